@@ -25,7 +25,7 @@ chaos-cluster: setup  ## real clients on three brokers, with everything below th
 	PYTHONPATH=tests/servers $(BIN)/python tests/chaos/cluster_run.py --minutes $(MINUTES) $(OPTIONS)
 
 docs: setup  ## the pages that are written from code, and all pages as a site; a broken link is an error
-	$(BIN)/python -m tidings.kafka.handlers.support > docs/kafka-support.md
+	$(BIN)/python -m tidings.kafka.support_page > docs/kafka-support.md
 	$(BIN)/python -m tidings.kafka.configs.configs_page > docs/configs.md
 	$(BIN)/python -m tidings.cli.settings.page > docs/settings.md
 	$(BIN)/python docs/site/structures.py > docs/stored-structures.md
@@ -65,19 +65,19 @@ scale: setup  ## ten times the usual size, beside Apache Kafka, in 20 minutes; O
 	$(BIN)/python benchmarks/scale $(OPTIONS)
 
 lakehouse: setup  ## Spark and Trino read a table whose brokers were killed; OPTIONS="--records 200000 --kills 8" takes minutes
-	$(BIN)/python tests/iceberg/lakehouse/lakehouse_run.py $(OPTIONS)
+	$(BIN)/python tests/services/iceberg/lakehouse/lakehouse_run.py $(OPTIONS)
 
 clients: setup  ## every client, rights, groups and trouble against Tidings and Apache Kafka; writes docs/clients.md
 	$(BIN)/python tests/kafka/compare_rights.py
 	$(BIN)/python tests/kafka/compare_groups.py
-	$(BIN)/python tests/trouble/compare_with_kafka.py
+	$(BIN)/python tests/testing/trouble/compare_with_kafka.py
 	$(BIN)/python tests/clients/compare.py
 
 software: setup  ## frameworks and tools for Kafka, doing work on the broker; writes docs/software.md
 	$(BIN)/python tests/clients/run_software.py
 
 trouble: setup  ## applications with the usual mistakes, until trouble finds them; writes docs/promises.md
-	$(BIN)/python tests/trouble/applications/run_collection.py $(OPTIONS)
+	$(BIN)/python tests/testing/trouble/applications/run_collection.py $(OPTIONS)
 
 SIM_DESIGNS := journal gossip offset-list naive
 SIM_SEEDS := 2000

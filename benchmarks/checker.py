@@ -19,8 +19,8 @@ from dataclasses import dataclass, field
 
 import click
 
-from tidings.checker.history import Event
-from tidings.checker.kafka import check
+from tidings.challenge.checker.history import Event
+from tidings.challenge.checker.kafka import check
 from tidings.types import Json
 
 CLIENTS = 10

@@ -30,9 +30,9 @@ from tidings.clock import SystemClock
 from tidings.core.state import State
 from tidings.engine.log import Log, NewBatch
 from tidings.errors import TidingsError
-from tidings.kafka.batches.keys import KeyedBatches
-from tidings.standalone import ENGINE, Alone
+from tidings.storage.standalone import ENGINE, Alone
 from tidings.stores.folder import open_folder
+from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import TopicPartition
 
 SHARES = (0.1, 0.5, 1.0)

@@ -19,10 +19,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tidings.workbench.figures import measure
-from tidings.workbench.runner import precise_loop, run
-from tidings.workbench.settings import Settings
-from tidings.workbench.spectators import PlainSpectator
+from tidings.challenge.workbench.figures import measure
+from tidings.challenge.workbench.runner import precise_loop, run
+from tidings.challenge.workbench.settings import Settings
+from tidings.challenge.workbench.spectators import PlainSpectator
 
 NODES = Path(__file__).parent / "nodes"
 KINDS = ("send", "poll")

@@ -16,7 +16,7 @@ SOURCE = ROOT / "src" / "tidings"
 MODULES = sorted(SOURCE.rglob("*.py"))
 PURE = [path for path in MODULES if path.relative_to(SOURCE).parts[0] in ("core", "engine")]
 
-AROUND_THE_STATE = ("engine", "kafka", "embedded", "registry", "maelstrom", "console", "simulator")
+AROUND_THE_STATE = ("engine", "kafka", "topics", "embedded", "services", "challenge", "simulator")
 """The packages that read the state of a log and wait for something."""
 
 Definition = ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef

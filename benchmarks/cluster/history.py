@@ -17,8 +17,8 @@ from cluster.batches import batch_of
 from tidings.clock import SystemClock
 from tidings.engine.log import Log, NewBatch
 from tidings.errors import TidingsError
-from tidings.kafka.cluster.storage import open_shared
-from tidings.standalone import Alone
+from tidings.storage.shared import open_shared
+from tidings.storage.standalone import Alone
 from tidings.types import TopicPartition
 
 TOPIC = "old"

@@ -1,22 +1,17 @@
-"""A Kafka-style log whose order is one compare-and-swap and whose record bytes are written once.
+"""A Kafka-compatible log whose order is one compare-and-swap and whose bytes are written once.
 
-A request comes in through a front end: `kafka`, `maelstrom`, or `embedded`, which `open` uses. It
-becomes a call of the `engine`, which folds the journal with `core` and keeps everything behind
-`ports`. `stores` and `peers` implement them.
+A request enters through a front end: `kafka` (the broker), `embedded` (the library behind `open`)
+or the Maelstrom node in `challenge`. It becomes a call to the `engine`, which folds the journal
+with `core` and reaches its `stores` through `ports`.
 
-- `cli` has the commands, `client` talks to any Kafka broker, and `verify` checks a data folder.
-- `copying` moves a log to other stores while clients go on.
-- `console` is a web page for a cluster.
-- `testing` has tools for tests, and `trouble` finds the bugs of applications with them. `simulator`
-  runs whole clusters from a seed. `workbench` runs nodes, and `checker` judges them.
-- `rest_proxy` writes and reads records over HTTP.
-- `registry` is a schema registry on the log, and `schemas` knows the formats of schemas.
-- `protocol` has Kafka's messages and record batches, for the broker and for clients.
-- `standalone` has the stores of a single-node log.
-- `sql` asks topics with DuckDB, and `tables` turns records into tables. `iceberg` keeps topics as
-  tables that others read.
-- `inputs` reads values and files as people write them, and `web` serves HTTP.
-- `types`, `errors`, `clock` and `crc` serve every layer.
+- `cli` has the commands, and `client` is the Kafka client that they use.
+- `services` has the console, the schema registry, the REST proxy and Iceberg tables.
+- `data` has schemas, columns and SQL. `maintenance` copies and verifies stored data.
+- `testing` has tools for testing applications, and `simulator` runs whole clusters from a seed.
+- `topics` has Kafka's rules for topics, `protocol` its wire format, and `storage` opens the stores.
+- `inputs` parses what users type, `web` serves HTTP, and `extras` detects optional dependencies.
+- `types`, `errors`, `clock` and `crc` are used by every layer.
+- `maelstrom` and `trouble` are documented aliases of modules in `challenge` and `testing`.
 """
 
 TYPE_CHECKING = False  # as typing has it, which need not be imported for it

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from tidings.maelstrom.designs import MODULES
+from tidings.challenge.node.designs import MODULES
 from tidings.types import Json
 
 pytestmark = pytest.mark.real
@@ -70,7 +70,7 @@ def test_local_index_skips_what_went_through_another_node(tmp_path: Path) -> Non
 
 @pytest.mark.parametrize("design", MODULES)
 def test_design_imports_nothing_once_clients_may_ask(design: str, tmp_path: Path) -> None:
-    node = Path(__file__).parents[1] / "maelstrom" / "nodes" / "complete.py"
+    node = Path(__file__).parent / "node" / "nodes" / "complete.py"
     options = "--node-count 2 --rate 60 --time-limit 2 --recovery-time 0"
     results = run_challenge(
         tmp_path, *options.split(), "--bin", sys.executable, "--", str(node), design

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from chaos_judge import Judgement, tally
 
-from tidings.checker.history import Event
+from tidings.challenge.checker.history import Event
 
 VALID, INVALID, IMPOSSIBLE = 0, 1, 2
 """Exit statuses."""

@@ -16,7 +16,7 @@ from chaos_history import NEMESIS
 from confluent_kafka import OFFSET_BEGINNING, KafkaException, TopicPartition
 from copier import COPIES, GROUP, SOURCE
 
-from tidings.checker.history import Event
+from tidings.challenge.checker.history import Event
 
 PYTHON_COPIER = (sys.executable, str(Path(__file__).with_name("copier.py")))
 

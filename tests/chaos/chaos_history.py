@@ -1,7 +1,7 @@
 """What clients did and saw, and what was done to the broker, in one history.
 
-The events of clients are those of `tidings.checker.history`, with a key for each partition
-("topic/0"). What the checker has no word for it passes over:
+The events of clients are those of `tidings.challenge.checker.history`, with a key for each
+partition ("topic/0"). What the checker has no word for it passes over:
 
     f          process         value
     commit     a client's      {key: offset}; its outcome is the event's type
@@ -19,7 +19,7 @@ import threading
 import time
 from collections.abc import Callable
 
-from tidings.checker.history import Event, EventType
+from tidings.challenge.checker.history import Event, EventType
 from tidings.types import Json
 
 NEMESIS = "nemesis"

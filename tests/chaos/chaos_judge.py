@@ -18,10 +18,10 @@ from math import inf
 from chaos_history import NEMESIS
 from cluster_figures import Period, faults
 
-from tidings.checker.history import Event
-from tidings.checker.kafka import check
-from tidings.checker.operations import Message, Operation, read_operations
-from tidings.checker.verdict import Verdict
+from tidings.challenge.checker.history import Event
+from tidings.challenge.checker.kafka import check
+from tidings.challenge.checker.operations import Message, Operation, read_operations
+from tidings.challenge.checker.verdict import Verdict
 from tidings.types import Json
 
 IDEMPOTENT = "idempotent"

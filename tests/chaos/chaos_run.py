@@ -36,7 +36,7 @@ from chaos_load import Load, at_work, wait_for_commit
 from confluent_kafka import KafkaException
 from copier import COPIES
 
-from tidings.checker.history import save_history
+from tidings.challenge.checker.history import save_history
 
 AT_WORK, WHEN_READY, STARTING = "at work", "when ready", "starting"
 

@@ -14,8 +14,8 @@ from statistics import median
 
 from chaos_history import NEMESIS
 
-from tidings.checker.history import Event
-from tidings.checker.operations import read_operations
+from tidings.challenge.checker.history import Event
+from tidings.challenge.checker.operations import read_operations
 
 START, STOP = "start-fault", "stop-fault"
 

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from chaos_clients import PATIENCE_S, TOPICS, key_of, to_message
 from chaos_history import Recorder
 
-from tidings.checker.history import Event
-from tidings.checker.operations import UNKNOWN_OFFSET, read_operations
+from tidings.challenge.checker.history import Event
+from tidings.challenge.checker.operations import UNKNOWN_OFFSET, read_operations
 from tidings.client import admin
 from tidings.client.cluster import Cluster, join
 from tidings.client.consuming import consume

@@ -40,7 +40,7 @@ from fetched import Missing
 from hosts import Network, alone, why_not
 from java_clients import java_clients, java_command, java_copier
 
-from tidings.checker.history import save_history
+from tidings.challenge.checker.history import save_history
 
 BROKERS = 3
 

@@ -10,7 +10,7 @@ from chaos_judge import judge
 from chaos_load import Load
 from chaos_run import Chaos, Settings
 
-from tidings.checker.history import load_history
+from tidings.challenge.checker.history import load_history
 from tidings.types import Json
 
 Line = tuple[str, int | str, str, Json]

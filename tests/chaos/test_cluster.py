@@ -20,7 +20,7 @@ from databases import Server
 from hosts import LOOPBACK, Network, why_not
 from obtaining import needed
 
-from tidings.checker.history import EventType
+from tidings.challenge.checker.history import EventType
 from tidings.testing import broker
 from tidings.types import Json
 

@@ -8,7 +8,7 @@ from chaos_history import NEMESIS, Recorder
 from cluster_figures import START, STOP, Period, faults, lines, recoveries, silences
 from cluster_plan import _SCOPES, KILL_BROKERS, KINDS, REST_S, SHIFT_CLOCKS, plan
 
-from tidings.checker.history import Event
+from tidings.challenge.checker.history import Event
 from tidings.types import Json
 
 HOUR_S = 3600.0

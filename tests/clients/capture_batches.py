@@ -1,4 +1,4 @@
-"""Writes down the record batches that real clients send: the files in tests/kafka/batches.
+"""Writes down the record batches that real clients send: the files in tests/protocol/batches.
 
     PYTHONPATH=tests/kafka python tests/clients/capture_batches.py
 
@@ -15,7 +15,7 @@ from broker_in_memory import read_response, request_frame
 from kafka_broker import serving
 from python_client import COMPRESSIONS, RECORDS, STRANGE, ClientRecord
 
-FOLDER = Path(__file__).parents[1] / "kafka" / "batches"
+FOLDER = Path(__file__).parents[1] / "protocol" / "batches"
 LIBRARIES = ("confluent_kafka", "kafka_python", "aiokafka")
 SENT = [*RECORDS, *STRANGE, ClientRecord(b"large", bytes(500), 2_000_000)]
 VERSION = 11

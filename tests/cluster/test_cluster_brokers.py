@@ -6,7 +6,6 @@ import pytest
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.errors import Corrupt, Unavailable
 from tidings.kafka.cluster.brokers import Moment, Sightings
-from tidings.kafka.cluster.known_brokers import Listener
 from tidings.kafka.cluster.registrations import (
     BROKERS_MAX,
     Registration,
@@ -14,6 +13,7 @@ from tidings.kafka.cluster.registrations import (
     encode_brokers,
     registered,
 )
+from tidings.kafka.known_brokers import Listener
 
 
 def broker(node_id: int, beat: int = 0, incarnation: str = "a") -> Registration:

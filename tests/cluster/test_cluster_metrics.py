@@ -13,10 +13,10 @@ from tidings.kafka.cluster.presence import Presence, register
 from tidings.kafka.cluster.registrations import Registration
 from tidings.kafka.cluster.settings import PresenceSettings
 from tidings.kafka.metrics.appends import AppendMetrics
-from tidings.kafka.metrics.exposition import Family, Sample
 from tidings.stores.memory import MemoryOrderStore
 from tidings.testing.loop import run
 from tidings.types import Offset, Slot, TopicPartition
+from tidings.web.prometheus import Family, Sample
 
 SETTINGS = PresenceSettings()
 

@@ -10,11 +10,11 @@ import pytest
 
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.errors import Fenced, Indeterminate, InvalidRequest, Unavailable
-from tidings.kafka.cluster.identity import read_or_make_identity
-from tidings.kafka.cluster.known_brokers import KnownBroker, Listener
 from tidings.kafka.cluster.presence import Presence, register
 from tidings.kafka.cluster.registrations import CELL, Registration, decode_brokers
 from tidings.kafka.cluster.settings import PresenceSettings
+from tidings.kafka.known_brokers import KnownBroker, Listener
+from tidings.storage.identity import read_or_make_identity
 from tidings.stores.memory import MemoryOrderStore
 from tidings.testing.loop import run
 from virtual_time import on_virtual_time

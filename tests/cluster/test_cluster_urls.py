@@ -1,8 +1,8 @@
 import pytest
 
 from tidings.errors import InvalidRequest
-from tidings.kafka.cluster.place import ClusterPlace
-from tidings.kafka.cluster.storage import check_urls
+from tidings.storage.location import ClusterPlace
+from tidings.storage.shared import check_urls
 
 MANY_HOSTS = "etcd://root:secret@a,b:1,[::1]:2,[::1]/logs"
 POSTGRES = "postgres://me:secret@db/log?password=secret"

@@ -13,15 +13,19 @@ import click
 import pytest
 
 import tidings.errors
+from tidings.challenge.node.designs import MODULES
+from tidings.challenge.node.protocol import CODE_OF_ERROR
 from tidings.cli import main
 from tidings.cli.settings.reading import settings_of
 from tidings.errors import TidingsError
-from tidings.maelstrom.designs import MODULES
-from tidings.maelstrom.protocol import CODE_OF_ERROR
 
 ROOT = Path(__file__).parents[2]
 DOCUMENTS = sorted(
-    [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("tests/checker/oracle/*.md")]
+    [
+        *ROOT.glob("*.md"),
+        *ROOT.glob("docs/**/*.md"),
+        *ROOT.glob("tests/challenge/checker/oracle/*.md"),
+    ]
 )
 SOURCE = ROOT / "src" / "tidings"
 
@@ -237,7 +241,9 @@ def anomaly_names() -> list[str]:
         r"|phantom|duplicate|unseen|G\d[a-z]?(-[a-z]+)?|(strong-)?PL-\d(-cycle-exists)?"
     )
     for module in ("polls", "sends", "records", "cycles", "verdict"):
-        for node in ast.walk(ast.parse((SOURCE / "checker" / f"{module}.py").read_text())):
+        for node in ast.walk(
+            ast.parse((SOURCE / "challenge" / "checker" / f"{module}.py").read_text())
+        ):
             if (
                 isinstance(node, ast.Constant)
                 and isinstance(node.value, str)

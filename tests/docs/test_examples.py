@@ -26,9 +26,9 @@ from obtaining import obtained
 
 from tidings.cli import main
 from tidings.kafka import serve
-from tidings.kafka.cluster.place import ClusterPlace
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.parts import WebPart
+from tidings.storage.location import ClusterPlace
 from tidings.stores.postgres.opening import open_postgres
 
 EXAMPLES = Path(__file__).parents[2] / "examples"

@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from tidings.embedded import EmbeddedLog
 from tidings.embedded.opening import running
-from tidings.standalone import in_memory
+from tidings.storage.standalone import in_memory
 from tidings.testing.clock import EPOCH_MS, SimClock
 from tidings.testing.loop import run
 

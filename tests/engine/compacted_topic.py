@@ -12,11 +12,11 @@ from tidings.core.entry import InTransaction, ProducerStamp
 from tidings.core.pages import PageFormat
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
-from tidings.kafka.batches.keys import KeyedBatches
-from tidings.kafka.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.ports import BlobStore
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression, read_header
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
+from tidings.topics.compaction_keys import KeyedBatches
+from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.types import Offset, TopicPartition
 
 FORMAT = PageFormat(20, 1000, 10**6, has_segments=True)

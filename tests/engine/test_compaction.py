@@ -26,11 +26,11 @@ from tidings.core.results import Done, Result
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.write.lane import Lane
 from tidings.errors import OffsetOutOfRange
-from tidings.kafka.handlers.offsets_by_time import first_at, newest
-from tidings.kafka.transactions.transaction_coordinator import TransactionCoordinator
-from tidings.kafka.workers import NO_THREADS
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import decode_batch
+from tidings.topics.offsets_by_time import first_at, newest
+from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
+from tidings.topics.workers import NO_THREADS
 from tidings.types import Offset, TopicPartition
 from virtual_time import on_virtual_time
 

@@ -16,15 +16,15 @@ import atheris
 
 with atheris.instrument_imports(include=["tidings.kafka"]):
     from tidings.crc import crc32c
-    from tidings.kafka.batches.append_rules import Accepted, AppendRules, accept, accept_plain
     from tidings.protocol.batches.compression import decompress
     from tidings.protocol.batches.record_batch import HEADER_BYTES, Compression, Refusal
     from tidings.protocol.batches.record_times import record_times
     from tidings.protocol.batches.records import decode_batch
     from tidings.protocol.batches.walk import NO_LIMITS, walk_in_python, walk_records
+    from tidings.topics.append_rules import Accepted, AppendRules, accept, accept_plain
     from tidings.types import TopicPartition
 
-BATCHES = Path(__file__).parents[1] / "kafka" / "batches"
+BATCHES = Path(__file__).parents[1] / "protocol" / "batches"
 
 NOW_MS = 1_700_000_000_000
 PRODUCE_VERSION = 9

@@ -3,12 +3,12 @@
 import pytest
 
 from tidings.client.record_lines import parsed, read_record
-from tidings.console.content import shown
+from tidings.data.schemas.catalog import Catalog
+from tidings.data.schemas.topic_records import Key, encode_key
 from tidings.errors import InvalidRequest
-from tidings.rest_proxy.formats import from_bytes
-from tidings.rest_proxy.messages import Failure
-from tidings.schemas.catalog import Catalog
-from tidings.schemas.topic_records import Key, encode_key
+from tidings.services.console.content import shown
+from tidings.services.rest_proxy.formats import from_bytes
+from tidings.services.rest_proxy.messages import Failure
 
 LATIN = '{"value": "Köln"}'.encode("latin-1")
 DEEP = b'{"value":' + 100_000 * b"["

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 from secure_broker import secure_broker
 
-from tidings.kafka.security.protocols import SecurityProtocol
-from tidings.kafka.security.settings import LoginSettings
+from tidings.protocol.security.protocols import SecurityProtocol
+from tidings.protocol.security.settings import LoginSettings
 
 SASL = SecurityProtocol.SASL_PLAINTEXT
 

@@ -8,10 +8,10 @@ from typing import Any
 from kio.serial import entity_reader, entity_writer
 
 from tidings.kafka.broker import Broker
-from tidings.kafka.cluster.known_brokers import Listener
-from tidings.kafka.security.principal import Client
+from tidings.kafka.known_brokers import Listener
 from tidings.kafka.server.request_handler import Peer, accept, answer, begin
 from tidings.kafka.settings import BrokerSettings
+from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.encoding import encode
 from tidings.protocol.wire.schema import Entity, request_class, response_class
 from tidings.testing.clock import SimClock

@@ -24,7 +24,7 @@ from kio.schema.errors import ErrorCode  # noqa: E402 -- as above
 from secure_broker import Client  # noqa: E402 -- as above
 from test_kafka_rights import GROUP, REQUESTS, TOPIC, TRANSACTION, codes, commit  # noqa: E402
 
-from tidings.kafka.security.acls import (  # noqa: E402 -- as above
+from tidings.protocol.security.acls import (  # noqa: E402 -- as above
     CLUSTER_NAME,
     Operation,
     Permission,

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from lone_broker import lone_broker
 
 from tidings.kafka.broker import Broker
-from tidings.kafka.security.acls import (
+from tidings.protocol.security.acls import (
     CLUSTER_NAME,
     Acl,
     Operation,
@@ -16,7 +16,7 @@ from tidings.kafka.security.acls import (
     ResourceType,
     document,
 )
-from tidings.kafka.security.principal import Client
+from tidings.protocol.security.principal import Client
 
 ADMIN = Client("127.0.0.1", "User:admin")
 ALICE = Client("127.0.0.1", "User:alice")

@@ -12,7 +12,7 @@ from tidings.engine.log import Log
 from tidings.kafka.apis import APIS
 from tidings.kafka.server.connection import DEPARTED_PATIENCE_S, Connection
 from tidings.kafka.server.connections import SWEEP_INTERVAL_S, Connections
-from tidings.standalone import Alone
+from tidings.storage.standalone import Alone
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import new_loop

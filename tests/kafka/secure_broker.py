@@ -11,15 +11,15 @@ from typing import Any, NamedTuple
 import trustme
 from broker_in_memory import read_response, request_frame
 
-from tidings.kafka.security.protocols import SecurityProtocol
-from tidings.kafka.security.settings import ClientAuth, TlsSettings
 from tidings.kafka.serve import Serving, loop_factory, serving
 from tidings.kafka.server.listening import listen_as_told
 from tidings.kafka.server.request_handler import Peer, Pending, RequestHandler, answer
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
+from tidings.protocol.security.protocols import SecurityProtocol
+from tidings.protocol.security.settings import ClientAuth, TlsSettings
 from tidings.protocol.wire.codec import Buffers
 from tidings.protocol.wire.schema import Entity
-from tidings.standalone import new_memory
+from tidings.storage.standalone import new_memory
 
 LOOPS = [None, loop_factory()]
 """asyncio's own event loop, and the one that brokers use."""

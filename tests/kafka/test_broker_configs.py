@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from tidings.cli.settings.serve import FIELDS
-from tidings.kafka.cluster.known_brokers import Listener
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, CLUSTER_CONFIGS, Start
 from tidings.kafka.configs.cluster_configs import parse_cluster_configs
-from tidings.kafka.security.protocols import SecurityProtocol
-from tidings.kafka.security.settings import ClientAuth, LoginSettings, TlsSettings, TokenSettings
+from tidings.kafka.known_brokers import Listener
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
+from tidings.protocol.security.protocols import SecurityProtocol
+from tidings.protocol.security.settings import ClientAuth, LoginSettings, TlsSettings, TokenSettings
 
 CHANGEABLE_IN_KAFKA: dict[str, str | None] = json.loads(
     Path(__file__).with_name("kafka_changeable_configs.json").read_text()

@@ -9,8 +9,9 @@ from confluent_kafka import KafkaError, Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from tidings.errors import Corrupt, Indeterminate, Unavailable
-from tidings.kafka.configs.cluster_configs import CELL, REFRESH_S, ClusterConfigs
+from tidings.kafka.configs.cluster_configs import REFRESH_S, ClusterConfigs
 from tidings.kafka.settings import BrokerSettings
+from tidings.storage.cells import CONFIGS_CELL
 from tidings.stores.memory import MemoryOrderStore
 from tidings.testing import broker
 from virtual_time import on_virtual_time
@@ -84,18 +85,18 @@ async def test_changes_at_once_and_without_an_answer_are_all_made() -> None:
 async def test_config_of_a_newer_broker_is_kept_and_not_obeyed() -> None:
     store = Store()
     newer = msgspec.msgpack.encode([{"config.of.tomorrow": "1"}, "a field of tomorrow"])
-    await store.swap_cell(CELL, None, newer)
+    await store.swap_cell(CONFIGS_CELL, None, newer)
     configs, _ = configs_on(store)
     await configs.change(lambda _: {"num.partitions": "2"})
     assert configs.changed == {"num.partitions": "2"}
-    stored = msgspec.msgpack.decode(await store.read_cell(CELL) or b"")
+    stored = msgspec.msgpack.decode(await store.read_cell(CONFIGS_CELL) or b"")
     assert stored[0] == {"config.of.tomorrow": "1", "num.partitions": "2"}
 
 
 @on_virtual_time
 async def test_cell_with_other_data_than_configs_is_corrupt() -> None:
     store = Store()
-    await store.swap_cell(CELL, None, b"\xc1")
+    await store.swap_cell(CONFIGS_CELL, None, b"\xc1")
     configs, _ = configs_on(store)
     with pytest.raises(Corrupt, match="configs"):
         await configs.load()

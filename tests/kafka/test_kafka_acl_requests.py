@@ -14,10 +14,10 @@ from tidings.core.limits import DOCUMENT_BYTES_MAX
 from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers import acls
-from tidings.kafka.refusals import INTERVAL_S, NAMED_MAX
 from tidings.kafka.security import authorizer
-from tidings.kafka.security.acls import OPERATIONS_OF, Operation, ResourceType, operations
 from tidings.kafka.security.rights import READ_GROUP
+from tidings.kafka.state.refusals import INTERVAL_S, NAMED_MAX
+from tidings.protocol.security.acls import OPERATIONS_OF, Operation, ResourceType, operations
 from virtual_time import on_virtual_time
 
 NONE = ErrorCode.none

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tidings.errors import InvalidRequest
-from tidings.kafka.security.acls import (
+from tidings.protocol.security.acls import (
     ALL_OPERATIONS,
     CLUSTER_NAME,
     Acl,
@@ -22,7 +22,7 @@ from tidings.kafka.security.acls import (
     is_host,
     read_document,
 )
-from tidings.kafka.security.principal import Client
+from tidings.protocol.security.principal import Client
 
 ALICE = Client("10.0.0.1", "User:alice")
 

@@ -8,7 +8,7 @@ from kio.schema.index import api_key_map, schema_name_map
 from tidings.cli.settings import page as settings_page
 from tidings.kafka.apis import APIS, Api
 from tidings.kafka.configs import configs_page
-from tidings.kafka.handlers.support import page
+from tidings.kafka.support_page import page
 
 ROOT = Path(__file__).parents[2]
 

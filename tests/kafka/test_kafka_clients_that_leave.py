@@ -19,7 +19,7 @@ from tidings.engine.log import Log
 from tidings.kafka import serve
 from tidings.kafka.server.listening import Listening, listen_as_told
 from tidings.kafka.settings import BrokerSettings
-from tidings.standalone import new_memory
+from tidings.storage.standalone import new_memory
 from tidings.types import TopicPartition
 
 pytestmark = pytest.mark.real

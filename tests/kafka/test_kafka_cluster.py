@@ -11,8 +11,8 @@ from served import versions_of
 
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.cluster import PARTITIONS_PER_ANSWER_MAX
-from tidings.kafka.security.principal import Client
-from tidings.sql.source import CATALOG_ENDPOINT
+from tidings.protocol.extensions import CATALOG_ENDPOINT
+from tidings.protocol.security.principal import Client
 from tidings.testing.loop import run
 from tidings.types import TopicPartition
 

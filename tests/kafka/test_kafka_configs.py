@@ -11,9 +11,9 @@ from served import versions_of
 
 from tidings.kafka.broker import Broker
 from tidings.kafka.configs.broker_configs import CLUSTER_CONFIGS
-from tidings.kafka.configs.topic_configs import TOPIC_CONFIGS
 from tidings.kafka.settings import ListenerSettings
 from tidings.testing.loop import run
+from tidings.topics.configs import TOPIC_CONFIGS
 
 TOPIC, BROKER, CLIENT_METRICS = 2, 4, 16
 SET, DELETE, APPEND, SUBTRACT = range(4)

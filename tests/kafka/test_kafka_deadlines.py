@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tidings.kafka.deadlines import STEP_S, TIMEOUT_S_MAX, Deadlines
+from tidings.kafka.state.deadlines import STEP_S, TIMEOUT_S_MAX, Deadlines
 from virtual_time import on_virtual_time
 
 

@@ -12,10 +12,10 @@ from test_kafka_transactions import RETRIABLE, Client
 from tidings.core.transactions import Status
 from tidings.errors import Unavailable
 from tidings.kafka.broker import Broker
-from tidings.kafka.transactions.transaction_coordinator import CHECK_INTERVAL_S
 from tidings.ports import AppendOutcome
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.loop import run
+from tidings.topics.transactions.transaction_coordinator import CHECK_INTERVAL_S
 from tidings.types import Slot
 
 Scenario = Callable[[Broker, Client], Awaitable[None]]

@@ -17,7 +17,7 @@ from tidings.protocol.wire.schema import Entity
 from tidings.testing import broker
 from tidings.testing.faults import Faults
 from tidings.testing.real_broker import RunningBroker
-from tidings.trouble.error_answers import _SHAPES
+from tidings.testing.trouble.error_answers import _SHAPES
 from virtual_time import on_virtual_time
 
 pytestmark = pytest.mark.real

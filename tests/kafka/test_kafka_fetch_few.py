@@ -17,10 +17,10 @@ from test_kafka_transactions import Client
 
 from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
-from tidings.kafka.security.acls import DOCUMENTS, Operation, ResourceType
 from tidings.kafka.server.connection import Connection
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.server.request_handler import Peer, accept, answer, begin
+from tidings.protocol.security.acls import DOCUMENTS, Operation, ResourceType
 from tidings.protocol.wire.codec import decode
 from tidings.protocol.wire.fetch_request import FewPartitions, read_few_partitions
 from tidings.types import Offset, TopicPartition

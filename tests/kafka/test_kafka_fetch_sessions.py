@@ -13,9 +13,9 @@ from kio.schema.errors import ErrorCode
 from lone_broker import lone_broker
 
 from tidings.kafka.broker import Broker
-from tidings.kafka.handlers import fetch_sessions
-from tidings.kafka.handlers.fetch_sessions import EPOCH_MAX, IDLE_S, LOOK_AT_ALL_S, PARTITIONS_MIN
-from tidings.kafka.security.acls import Operation, ResourceType
+from tidings.kafka.state import fetch_sessions
+from tidings.kafka.state.fetch_sessions import EPOCH_MAX, IDLE_S, LOOK_AT_ALL_S, PARTITIONS_MIN
+from tidings.protocol.security.acls import Operation, ResourceType
 from tidings.testing.loop import run
 from tidings.types import Offset, TopicPartition
 from virtual_time import on_virtual_time

@@ -7,7 +7,7 @@ from topics_log import TopicsLog
 
 from tidings.core.levels import FIRST_LEVEL, NEWEST_LEVEL
 from tidings.kafka.apis import API_OF_KEY
-from tidings.kafka.cluster.known_brokers import OneBroker
+from tidings.kafka.known_brokers import OneBroker
 from tidings.testing.loop import run
 
 FIND_COORDINATOR = API_OF_KEY[10]

@@ -11,10 +11,10 @@ from kio.schema.errors import ErrorCode
 from test_kafka_consumer_groups import beat, partitions_of
 
 from tidings.kafka.broker import Broker
-from tidings.kafka.configs.config_type import InvalidConfig
 from tidings.kafka.configs.group_configs import parse_group_configs
 from tidings.kafka.handlers.consumer_groups import WAITING_INTERVAL_MS
 from tidings.testing.loop import run
+from tidings.topics.config_type import InvalidConfig
 
 GROUP = 32
 HEARTBEAT = "consumer.heartbeat.interval.ms"

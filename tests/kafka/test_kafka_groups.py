@@ -19,7 +19,7 @@ from group_requests import (
 from kio.schema.errors import ErrorCode
 
 from tidings.errors import Indeterminate, TidingsError, Unavailable
-from tidings.kafka.security.acls import OPERATIONS_OF, ResourceType
+from tidings.protocol.security.acls import OPERATIONS_OF, ResourceType
 from tidings.testing.loop import run
 
 # Members ----------------------------------------------------------------------------------------

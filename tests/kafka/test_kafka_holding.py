@@ -4,7 +4,7 @@ import logging
 
 import pytest
 
-from tidings.kafka.server.holding import HOLD_S_MAX, WARNING_INTERVAL_S, Holds
+from tidings.kafka.state.loop_holds import HOLD_S_MAX, WARNING_INTERVAL_S, Holds
 
 
 def test_request_that_holds_the_loop_for_long_is_named_once_in_a_while(

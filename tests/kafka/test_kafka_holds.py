@@ -23,7 +23,7 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.server.connection import Connection
 from tidings.kafka.server.connections import Connections
 from tidings.protocol.wire.codec import API_VERSIONS_KEY
-from tidings.standalone import Alone
+from tidings.storage.standalone import Alone
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import SimLoop, new_loop

@@ -9,8 +9,8 @@ from lone_broker import lone_broker
 
 from tidings.errors import InvalidRequest
 from tidings.kafka.server.connections import Connections
-from tidings.kafka.server.large_answers import SMALL_BYTES_MAX, AnswerSize, LargeAnswers
 from tidings.kafka.settings import BrokerSettings
+from tidings.kafka.state.large_responses import SMALL_BYTES_MAX, AnswerSize, LargeAnswers
 from tidings.types import TopicPartition
 from virtual_time import on_virtual_time
 

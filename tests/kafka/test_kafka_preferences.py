@@ -11,9 +11,9 @@ from topics_log import TopicsLog
 from tidings.core.levels import EXACT_LEVEL
 from tidings.core.shared_documents import SharedDocument
 from tidings.engine.log import Log
-from tidings.kafka.cluster.assignments import DOCUMENTS
-from tidings.kafka.cluster.known_brokers import Listener
 from tidings.kafka.cluster.preferences import PLACES_MAX, Preferences, placed, preferred
+from tidings.kafka.known_brokers import Listener
+from tidings.kafka.state.assignments import DOCUMENTS
 from tidings.types import TopicPartition
 
 OUTSIDE = Listener("host", 1, "outside")

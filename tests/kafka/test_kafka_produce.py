@@ -23,12 +23,12 @@ from served import versions_of
 from tidings.core.results import Placed, Reason, Refused
 from tidings.errors import Indeterminate, InvalidRequest, TidingsError, Unavailable
 from tidings.kafka.broker import Broker
-from tidings.kafka.cluster.known_brokers import OneBroker
-from tidings.kafka.deadlines import STEP_S
 from tidings.kafka.handlers import produce_one
 from tidings.kafka.handlers.produce import TIMEOUT_S_MIN
+from tidings.kafka.known_brokers import OneBroker
 from tidings.kafka.server.request_handler import accept, answer
 from tidings.kafka.settings import BrokerSettings
+from tidings.kafka.state.deadlines import STEP_S
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.wire.codec import Prefix
 from tidings.testing.clock import SimClock

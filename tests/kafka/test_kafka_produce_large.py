@@ -13,14 +13,14 @@ from lone_broker import lone_broker
 from memory_transport import MemoryTransport
 from slow_stores import GatedOrder
 
-from tidings.kafka.batches import append_rules
-from tidings.kafka.batches.append_rules import COMPRESSED_ON_LOOP_BYTES_MAX
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers import produce_large
 from tidings.kafka.handlers.produce import BYTES_ON_LOOP_MAX, PARTITIONS_ON_LOOP_MAX
 from tidings.kafka.server.connection import Connection
 from tidings.kafka.server.connections import Connections
 from tidings.protocol.batches.record_batch import Compression
+from tidings.topics import append_rules
+from tidings.topics.append_rules import COMPRESSED_ON_LOOP_BYTES_MAX
 from tidings.types import Offset, TopicPartition
 from virtual_time import on_virtual_time
 

@@ -20,7 +20,7 @@ from tidings.kafka.security.quota_limits import Entity, Limit, Limits, entity_of
 from tidings.kafka.security.quotas import WINDOW_S, Purse
 from tidings.kafka.server.connection import Connection
 from tidings.kafka.server.connections import Connections
-from tidings.kafka.server.holding import Timed
+from tidings.kafka.state.loop_holds import Timed
 from virtual_time import on_virtual_time
 
 NONE = ErrorCode.none

@@ -12,7 +12,7 @@ from kio.schema.errors import ErrorCode
 from tidings.engine.log import Log
 from tidings.kafka.broker import Broker
 from tidings.ports import AppendOutcome, Unsettled
-from tidings.standalone import Alone
+from tidings.storage.standalone import Alone
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import run

@@ -11,12 +11,12 @@ from guarded_broker import ADMIN, ALICE, guarded_broker
 
 from tidings.kafka.apis import APIS
 from tidings.kafka.broker import Broker
-from tidings.kafka.security.acls import (
+from tidings.kafka.security.authorizer import Authorizer
+from tidings.kafka.security.rights import NEEDED, Right
+from tidings.protocol.security.acls import (
     CLUSTER_NAME,
 )
-from tidings.kafka.security.authorizer import Authorizer
-from tidings.kafka.security.principal import Client
-from tidings.kafka.security.rights import NEEDED, Right
+from tidings.protocol.security.principal import Client
 from virtual_time import on_virtual_time
 
 TOPIC, GROUP, TRANSACTION = "secret", "secret-group", "secret-id"

@@ -21,12 +21,12 @@ from kio.schema.errors import ErrorCode
 
 from tidings.engine.settings import Settings
 from tidings.kafka import serve
-from tidings.kafka.cluster.known_brokers import Listener
 from tidings.kafka.cluster.membership import Nobody
+from tidings.kafka.known_brokers import Listener
 from tidings.kafka.server.listening import listen_as_told
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.wire.schema import Entity
-from tidings.standalone import new_memory
+from tidings.storage.standalone import new_memory
 
 pytestmark = pytest.mark.real
 

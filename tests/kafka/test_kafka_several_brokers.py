@@ -13,7 +13,7 @@ from topics_log import TopicsLog
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.errors import Unavailable
 from tidings.kafka.broker import CATCH_UP_PATIENCE_S, Broker
-from tidings.kafka.cluster.known_brokers import KnownBroker, Listener, group_key, partition_key
+from tidings.kafka.known_brokers import KnownBroker, Listener, group_key, partition_key
 from tidings.kafka.settings import BrokerSettings
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import run

@@ -13,15 +13,15 @@ from test_kafka_transactions import Client as Producer
 
 from tidings.core.sharing import Verdict
 from tidings.errors import Conflict
-from tidings.kafka.batches.keys import KeyedBatches
 from tidings.kafka.broker import Broker
 from tidings.kafka.groups import share_partitions
 from tidings.kafka.groups.share_partitions import DOCUMENTS, ShareKey, SharePartitions
 from tidings.kafka.groups.sharing import LOOK_INTERVAL_MS, TIDY_INTERVAL_S
-from tidings.kafka.security.principal import Client
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
+from tidings.protocol.security.principal import Client
 from tidings.testing.loop import run
+from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import TopicPartition
 
 A = TopicPartition("a", 0)

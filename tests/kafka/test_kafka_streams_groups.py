@@ -16,7 +16,7 @@ from tidings.core.levels import SHARED_LEVEL
 from tidings.core.membership.topology import TOPICS_MAX, TOPOLOGY_BYTES_MAX, StatusCode
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.consumer_groups import WAITING_INTERVAL_MS
-from tidings.kafka.security.acls import Operation, ResourceType
+from tidings.protocol.security.acls import Operation, ResourceType
 from virtual_time import on_virtual_time
 
 GROUP_CONFIG = 32

@@ -12,7 +12,7 @@ from kio.schema.errors import ErrorCode
 from lone_broker import lone_broker
 
 from tidings.kafka.broker import Broker
-from tidings.kafka.cluster.known_brokers import KnownBroker, Listener
+from tidings.kafka.known_brokers import KnownBroker, Listener
 from virtual_time import on_virtual_time
 
 NONE = ErrorCode.none

@@ -11,8 +11,8 @@ from lone_broker import lone_broker
 from served import versions_of
 
 from tidings.kafka.broker import Broker
-from tidings.kafka.cluster.known_brokers import OneBroker
 from tidings.kafka.handlers.topics import PARTITION_COUNT_MAX
+from tidings.kafka.known_brokers import OneBroker
 from tidings.testing.loop import run
 
 Values = dict[str, Any]

@@ -13,13 +13,13 @@ from tidings.core.entry import Operation
 from tidings.core.levels import FENCED_LEVEL, NEWEST_LEVEL
 from tidings.core.needed_levels import needed_level
 from tidings.kafka.broker import Broker
-from tidings.kafka.transactions.transaction_coordinator import CHECK_INTERVAL_S, FORGET_INTERVAL_S
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression, read_header
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.protocol.wire.decoding import Cursor, reader_of
 from tidings.protocol.wire.schema import response_class
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import run
+from tidings.topics.transactions.transaction_coordinator import CHECK_INTERVAL_S, FORGET_INTERVAL_S
 from tidings.types import TopicPartition
 
 A = TopicPartition("a", 0)

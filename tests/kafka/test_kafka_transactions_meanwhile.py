@@ -17,10 +17,10 @@ from tidings.core.transactions import Status
 from tidings.engine.log import Log, NewBatch
 from tidings.errors import TidingsError, Unavailable
 from tidings.kafka.broker import Broker
-from tidings.kafka.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import run
+from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.types import TopicPartition
 
 A = TopicPartition("a", 0)

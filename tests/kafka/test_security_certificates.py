@@ -16,8 +16,8 @@ from obtaining import needed
 from secure_broker import Authority
 
 from tidings.errors import InvalidRequest
-from tidings.kafka.security.certificates import Certificates, refusal_of_clients
-from tidings.kafka.security.settings import ClientAuth, PemText, TlsSettings
+from tidings.protocol.security.certificates import Certificates, refusal_of_clients
+from tidings.protocol.security.settings import ClientAuth, PemText, TlsSettings
 
 
 @pytest.fixture

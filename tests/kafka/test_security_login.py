@@ -11,14 +11,14 @@ from secure_broker import LOOPS, Authority, Client, Running, in_time, secure_bro
 
 from tidings.errors import Unavailable
 from tidings.kafka.security import authenticator, login
-from tidings.kafka.security.protocols import SecurityProtocol
-from tidings.kafka.security.settings import LoginSettings
 from tidings.kafka.security.users import Users
 from tidings.kafka.server import logging_in
 from tidings.kafka.server.listening import listen_as_told
 from tidings.kafka.server.secure_listeners import warn_of_weakness
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
-from tidings.standalone import new_memory
+from tidings.protocol.security.protocols import SecurityProtocol
+from tidings.protocol.security.settings import LoginSettings
+from tidings.storage.standalone import new_memory
 
 SASL = SecurityProtocol.SASL_PLAINTEXT
 SETTINGS = LoginSettings(first_users=(("alice", "secret"), ("bob", "hidden")))

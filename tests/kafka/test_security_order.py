@@ -14,11 +14,11 @@ from memory_transport import MemoryTransport
 from tidings.errors import InvalidRequest
 from tidings.kafka.security.authenticator import Authenticator
 from tidings.kafka.security.login import Login
-from tidings.kafka.security.settings import LoginSettings
 from tidings.kafka.server.guest import Guest
 from tidings.kafka.server.logging_in import LOGIN_BYTES_MAX, log_in
 from tidings.kafka.server.request_handler import Pending
 from tidings.protocol.login.exchange import LoginRefused
+from tidings.protocol.security.settings import LoginSettings
 from tidings.protocol.wire.codec import Buffers
 from tidings.testing.loop import run
 

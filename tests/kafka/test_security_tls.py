@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 from secure_broker import LOOPS, Authority, Client, in_time, secure_broker
 
-from tidings.kafka.security import certificates
-from tidings.kafka.security.principal import ANONYMOUS
-from tidings.kafka.security.protocols import SecurityProtocol
-from tidings.kafka.security.settings import ClientAuth, LoginSettings
 from tidings.kafka.server import entrance, guest
+from tidings.protocol.security import certificates
+from tidings.protocol.security.principal import ANONYMOUS
+from tidings.protocol.security.protocols import SecurityProtocol
+from tidings.protocol.security.settings import ClientAuth, LoginSettings
 
 SSL, SASL_SSL = SecurityProtocol.SSL, SecurityProtocol.SASL_SSL
 

@@ -14,9 +14,9 @@ from joserfc.jwk import ECKey, KeySet, OctKey, RSAKey
 
 from tidings.errors import InvalidRequest
 from tidings.kafka.security import tokens
-from tidings.kafka.security.settings import TokenSettings
 from tidings.kafka.security.tokens import TokenChecker, TokenExchange, read_keys
 from tidings.protocol.login.exchange import Accepted, LoginRefused
+from tidings.protocol.security.settings import TokenSettings
 
 NOW_S = 1_800_000_000
 KEY = ECKey.generate_key("P-256", {"kid": "one"})

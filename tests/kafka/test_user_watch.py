@@ -8,11 +8,11 @@ from tidings.client.cluster import Cluster, reach
 from tidings.client.security import ClientLogin, ClientSecurity
 from tidings.client.users import delete_user, set_password, users
 from tidings.errors import Unavailable
-from tidings.kafka.security.protocols import SecurityProtocol
 from tidings.kafka.serve import serving
 from tidings.kafka.server.listening import listen_as_told
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
-from tidings.standalone import new_memory
+from tidings.protocol.security.protocols import SecurityProtocol
+from tidings.storage.standalone import new_memory
 
 pytestmark = pytest.mark.real
 

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 import pytest
 from secure_broker import Authority
 
-from tidings.kafka.security.protocols import SecurityProtocol
-from tidings.kafka.security.settings import ClientAuth, TlsSettings
 from tidings.kafka.server.listening import Listening
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
 from tidings.kafka.web.guard import protection_like
+from tidings.protocol.security.protocols import SecurityProtocol
+from tidings.protocol.security.settings import ClientAuth, TlsSettings
 from tidings.web.users import User
 
 OUTSIDE = "10.0.0.1"

@@ -16,7 +16,7 @@ from tidings.kafka.metrics.http import Page
 from tidings.kafka.metrics.service import readiness
 from tidings.kafka.metrics.stores import CountedBlobStore, StoreMetrics
 from tidings.kafka.settings import BrokerSettings
-from tidings.standalone import Alone, new_memory
+from tidings.storage.standalone import Alone, new_memory
 from tidings.stores.memory import MemoryBlobStore
 from tidings.testing.loop import run
 from virtual_time import on_virtual_time

@@ -23,9 +23,9 @@ from tidings.kafka.cluster.metrics import families
 from tidings.kafka.cluster.presence import Presence
 from tidings.kafka.cluster.registrations import CELL, Registration, encode_brokers
 from tidings.kafka.cluster.settings import PresenceSettings
-from tidings.kafka.metrics.exposition import render
 from tidings.stores.memory import MemoryOrderStore
 from tidings.testing.loop import run
+from tidings.web.prometheus import render
 
 pytestmark = pytest.mark.real
 

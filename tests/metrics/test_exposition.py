@@ -2,7 +2,7 @@
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from tidings.kafka.metrics.exposition import Family, Histogram, Sample, render
+from tidings.web.prometheus import Family, Histogram, Sample, render
 
 
 def test_labels_and_numbers_are_read_back_unchanged() -> None:

@@ -11,7 +11,7 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.metrics.state import families
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.settings import BrokerSettings
-from tidings.standalone import Alone, new_memory
+from tidings.storage.standalone import Alone, new_memory
 from tidings.testing.loop import run
 from tidings.types import Offset, TopicPartition
 

@@ -10,7 +10,7 @@ from tidings.kafka.metrics.http import Page
 from tidings.kafka.metrics.service import readiness
 from tidings.kafka.settings import BrokerSettings
 from tidings.ports import Trimmed
-from tidings.standalone import Alone, new_memory
+from tidings.storage.standalone import Alone, new_memory
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.loop import run
 from tidings.types import Slot

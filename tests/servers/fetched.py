@@ -15,9 +15,9 @@ from pathlib import Path
 
 HERE = Path(__file__).parent
 CLIENTS = HERE.parent / "clients"
-SQL = HERE.parent / "sql"
-LAKEHOUSE = HERE.parent / "iceberg" / "lakehouse"
-APPLICATIONS = HERE.parent / "trouble" / "applications"
+SQL = HERE.parent / "data" / "sql"
+LAKEHOUSE = HERE.parent / "services" / "iceberg" / "lakehouse"
+APPLICATIONS = HERE.parent / "testing" / "trouble" / "applications"
 
 FETCH_TIMEOUT_S = 1800.0
 """How long a registry and a compiler may take together."""

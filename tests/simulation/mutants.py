@@ -13,9 +13,9 @@ STATE = "core/state.py"
 LANE = "engine/write/lane.py"
 SUBMITTER = "engine/write/submitter.py"
 JOURNAL = "engine/journal.py"
-GOSSIP = "maelstrom/designs/gossip.py"
-LISTS = "maelstrom/designs/offset_list.py"
-NAIVE = "maelstrom/designs/naive.py"
+GOSSIP = "challenge/node/designs/gossip.py"
+LISTS = "challenge/node/designs/offset_list.py"
+NAIVE = "challenge/node/designs/naive.py"
 
 MUTANTS = [
     *UPKEEP_MUTANTS,
@@ -247,7 +247,7 @@ MUTANTS = [
     ),
     Mutant(
         "a time-out is called definite",
-        "maelstrom/node.py",
+        "challenge/node/node.py",
         "                ErrorCode.TIMEOUT, f",
         "                ErrorCode.TEMPORARILY_UNAVAILABLE, f",
     ),
@@ -289,7 +289,7 @@ MUTANTS = [
     ),
     Mutant(
         "a commit of the designs on lin-kv goes back",
-        "maelstrom/committed_offsets.py",
+        "challenge/node/committed_offsets.py",
         "while known is None or known < offset:",
         "while known is None or known != offset:",
         "naive",

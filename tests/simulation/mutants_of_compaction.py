@@ -53,7 +53,7 @@ _MUTANTS = [
     ),
     Mutant(
         "the oldest record of a key stays",
-        "kafka/batches/keys.py",
+        "topics/compaction_keys.py",
         "            note_keys(plain, header.record_count, base_offset, newest, digest_of)\n",
         "            found: dict[bytes, int] = {}\n"
         "            note_keys(plain, header.record_count, base_offset, found, digest_of)\n"
@@ -91,7 +91,7 @@ _MUTANTS = [
     ),
     Mutant(
         "a record without a value goes when it is compacted for the first time",
-        "kafka/batches/keys.py",
+        "topics/compaction_keys.py",
         "        if horizon_ms is not None and horizon_ms <= expiry.now_ms:\n",
         "        if True:\n",
     ),

@@ -8,7 +8,7 @@ STATE = "core/state.py"
 TRANSACTIONS = "core/transactions.py"
 ISOLATION = "core/isolation.py"
 GROUPS = "core/groups.py"
-COORDINATOR = "kafka/transactions/transaction_coordinator.py"
+COORDINATOR = "topics/transactions/transaction_coordinator.py"
 
 _MUTANTS = [
     Mutant(

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from random import Random
 
+from tidings.challenge.workbench.services import LinKV, SeqKV, Service
 from tidings.errors import Indeterminate
 from tidings.ports import BlobStore, OrderStore
 from tidings.stores.maelstrom_kv import (
@@ -15,7 +16,6 @@ from tidings.stores.maelstrom_kv import (
 )
 from tidings.testing.contract import Make
 from tidings.types import Json
-from tidings.workbench.services import LinKV, SeqKV, Service
 
 Body = dict[str, Json]
 

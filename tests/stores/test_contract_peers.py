@@ -11,12 +11,12 @@ import msgspec
 import pytest
 from memory_network import MemoryNetwork, networks
 
-from tidings.maelstrom import node
-from tidings.maelstrom.designs import journal
+from tidings.challenge.node import node
+from tidings.challenge.node.designs import journal
+from tidings.challenge.workbench.network import Latency, Message, Network
+from tidings.challenge.workbench.settings import LatencyDistribution
 from tidings.testing.contract import Make, PeersNode, peers_checks
 from tidings.testing.loop import run
-from tidings.workbench.network import Latency, Message, Network
-from tidings.workbench.settings import LatencyDistribution
 
 LOSSLESS = peers_checks(is_lossless=True)
 LOSSY = peers_checks(is_lossless=False)

@@ -21,13 +21,13 @@ from tidings.engine.journal import Journal
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.errors import Indeterminate, Unavailable
-from tidings.kafka.batches.keys import KeyedBatches
 from tidings.ports import BlobStore, Trimmed
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
 from tidings.stores.etcd import EtcdOrderStore, open_etcd
 from tidings.stores.postgres import PostgresOrderStore, open_postgres
 from tidings.stores.s3 import open_s3
+from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import Offset, Slot, TopicPartition
 
 pytestmark = pytest.mark.real

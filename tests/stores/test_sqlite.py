@@ -20,7 +20,7 @@ from tidings.clock import SystemClock
 from tidings.embedded.opening import running
 from tidings.errors import Corrupt, Indeterminate, InvalidRequest, Unavailable
 from tidings.ports import Appended, Occupied, Trimmed, Unsettled
-from tidings.standalone import Stores
+from tidings.storage.standalone import Stores
 from tidings.stores.memory import MemoryBlobStore
 from tidings.stores.sqlite import SqliteOrderStore, connection, store, wal
 from tidings.types import Slot

@@ -1,12 +1,12 @@
 """What `tidings.testing.broker(security=…)` takes, refuses and hands out."""
 
-import builtins
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tidings import extras
 from tidings.errors import InvalidRequest
 from tidings.testing import broker
 from tidings.testing.security import Security
@@ -26,15 +26,8 @@ def test_unknown_security_protocol_is_refused(security: Any, reason: str) -> Non
 
 
 def test_missing_library_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    imported = builtins.__import__
-
-    def missing(name: str, *rest: Any) -> Any:
-        if name == "tidings.testing.authority":
-            raise ImportError(name)
-        return imported(name, *rest)
-
-    monkeypatch.setattr(builtins, "__import__", missing)
-    with pytest.raises(InvalidRequest, match=r"pip install 'tidings\[testing\]'"):
+    monkeypatch.setattr(extras, "find_spec", lambda _: None)
+    with pytest.raises(InvalidRequest, match=r"'testing' extra.*pip install 'joserfc"):
         broker(security="SSL").__enter__()
 
 

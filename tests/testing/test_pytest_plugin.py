@@ -65,7 +65,7 @@ def test_each_test_has_the_broker_empty(tmp_path: Path, options: tuple[str, ...]
 def test_examples_of_the_guides_pass(tmp_path: Path) -> None:
     text = "".join(guide.read_text() for guide in GUIDES)
     blocks = re.findall(r"^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
-    # Those with trouble fail, as they should: see tests/trouble.
+    # Those with trouble fail, as they should: see tests/testing/trouble.
     tests = [block for block in blocks if "\ndef test_" in block and "kafka_trouble" not in block]
     assert len(tests) == 8
     assert "8 passed" in run_pytest(tmp_path, "\n".join(tests))

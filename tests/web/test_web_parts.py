@@ -12,7 +12,7 @@ from tidings.kafka.serve import serving
 from tidings.kafka.server.listening import listen_as_told
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.parts import WebPart, listen_for, serving_parts
-from tidings.standalone import new_memory
+from tidings.storage.standalone import new_memory
 
 pytestmark = pytest.mark.real
 

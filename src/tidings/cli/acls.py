@@ -13,7 +13,7 @@ from tidings.client import acls as client
 from tidings.client.acls import operations_on, principal_of, word
 from tidings.client.cluster import Cluster
 from tidings.errors import InvalidRequest
-from tidings.kafka.security.acls import (
+from tidings.protocol.security.acls import (
     ANYTHING,
     CLUSTER_NAME,
     Acl,

@@ -10,7 +10,18 @@ from pathlib import Path
 
 import click
 
-from tidings.checker.history import find_history
+from tidings.challenge.checker.history import find_history
+from tidings.challenge.node.designs import MODULES, TRANSACTIONAL
+from tidings.challenge.node.posix import require_posix
+from tidings.challenge.workbench import challenge as workbench
+from tidings.challenge.workbench.settings import (
+    DEFAULT_PARTITIONS,
+    Fault,
+    LatencyDistribution,
+    PartitionKind,
+    Settings,
+)
+from tidings.challenge.workbench.spectators import make_spectator
 from tidings.cli.copied_options import name_nodes, without_effect
 from tidings.cli.options import (
     NOT_NEGATIVE,
@@ -26,19 +37,8 @@ from tidings.cli.settings.values import Duration, FilePath, Word
 from tidings.errors import InvalidRequest
 from tidings.inputs.paths import read_path
 from tidings.inputs.quantities import MILLISECOND
-from tidings.maelstrom.designs import MODULES, TRANSACTIONAL
-from tidings.maelstrom.posix import require_posix
-from tidings.trouble.history import is_application_history
-from tidings.trouble.promises import Promise
-from tidings.workbench import challenge as workbench
-from tidings.workbench.settings import (
-    DEFAULT_PARTITIONS,
-    Fault,
-    LatencyDistribution,
-    PartitionKind,
-    Settings,
-)
-from tidings.workbench.spectators import make_spectator
+from tidings.testing.trouble.history import is_application_history
+from tidings.testing.trouble.promises import Promise
 
 _FAULTS = tuple(Fault)
 _PARTITIONS = tuple(PartitionKind)

@@ -89,8 +89,8 @@ def console(
         return await reach(*broker, security=security)
 
     def make() -> "ASGIApp":
-        from tidings.console.application import console_application  # noqa: PLC0415 -- see `serving`
-        from tidings.registry.elsewhere import registry_elsewhere  # noqa: PLC0415
+        from tidings.services.console.application import console_application  # noqa: PLC0415 -- see `serving`
+        from tidings.services.registry.elsewhere import registry_elsewhere  # noqa: PLC0415
 
         return console_application(
             reach_brokers,

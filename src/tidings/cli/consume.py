@@ -6,6 +6,7 @@ from datetime import datetime
 import click
 import msgspec
 
+from tidings import extras
 from tidings.cli.asking import Brokers, ask, broker_option, json_option
 from tidings.cli.choosing import FORMAT_HELP, Choice, conditions, line_format
 from tidings.cli.completing import topic_argument
@@ -18,7 +19,6 @@ from tidings.client.consuming import consume as records_of
 from tidings.client.record_lines import json_of
 from tidings.client.schemas import RegisteredSchemas
 from tidings.inputs.conditions import Condition
-from tidings.schemas.installed import HOW_TO_INSTALL, is_installed
 from tidings.types import Json
 
 COMMIT_EVERY = 1000
@@ -64,7 +64,7 @@ COMMIT_EVERY = 1000
     "--decode",
     is_flag=True,
     help="Print what was written with a schema of the cluster's schema registry as JSON. "
-    f"It needs more packages: {HOW_TO_INSTALL}",
+    "Requires the 'registry' extra.",
 )
 @broker_option
 @json_option
@@ -96,8 +96,8 @@ def consume(
     if form is not None and (as_json or keys):
         raise click.UsageError("--format says what to print, so leave out --json and --keys.")
     choice = Choice(wanted_keys, text, found_by)
-    if decode and not is_installed():
-        raise click.UsageError(f"--decode needs more packages: {HOW_TO_INSTALL}")
+    if decode and not extras.REGISTRY.is_installed():
+        raise click.UsageError(extras.REGISTRY.missing_message("--decode"))
     schemas = RegisteredSchemas() if decode else None
 
     def show(record: Consumed, key: Json, value: Json) -> None:
@@ -159,7 +159,7 @@ async def _decoded(
 
     One that does not fit its schema is told, and printed as it is.
     """
-    from tidings.schemas.decoding import schema_header  # noqa: PLC0415 -- for who decodes
+    from tidings.data.schemas.decoding import schema_header  # noqa: PLC0415 -- for who decodes
 
     data = record.fields.key if part == "key" else record.fields.value
     found = await schemas.tell(cluster, data, schema_header(record.fields.headers, part))

@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 
 import click
 
-from tidings.workbench.network import default_services
+from tidings.challenge.workbench.network import default_services
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
 

@@ -13,17 +13,17 @@ from tidings.cli.asking import INTERRUPTED
 from tidings.cli.logs import logs
 from tidings.cli.output import say, show_progress
 from tidings.cli.settings.values import EnvironmentOption
-from tidings.copying.copier import Copier
-from tidings.copying.folders import open_folder_destination, open_folder_source
-from tidings.copying.shared import open_shared_destination, open_shared_source
-from tidings.copying.stores import Destination, Source
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.paths import read_place, without_quotes
 from tidings.inputs.private import make_private
 from tidings.inputs.urls import check_password
-from tidings.kafka.cluster.place import ClusterPlace
-from tidings.kafka.cluster.storage import ETCD, check_urls
 from tidings.kafka.serve import loop_factory
+from tidings.maintenance.copy.copier import Copier
+from tidings.maintenance.copy.folders import open_folder_destination, open_folder_source
+from tidings.maintenance.copy.shared import open_shared_destination, open_shared_source
+from tidings.maintenance.copy.stores import Destination, Source
+from tidings.storage.location import ClusterPlace
+from tidings.storage.shared import ETCD, check_urls
 
 Place = Path | ClusterPlace
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from tidings import extras
 from tidings.cli.asking import Brokers, ask, broker_option
 from tidings.cli.completing import topic_argument
 from tidings.cli.output import counted, say
@@ -17,10 +18,9 @@ from tidings.client.cluster import Cluster
 from tidings.client.consuming import consume
 from tidings.client.errors import BrokerRefused
 from tidings.client.topic_source import ClusterSource
+from tidings.data.schemas.catalog import Catalog
+from tidings.data.schemas.topic_records import TOPIC as SCHEMAS
 from tidings.errors import InvalidRequest
-from tidings.schemas.catalog import Catalog
-from tidings.schemas.topic_records import TOPIC as SCHEMAS
-from tidings.tables.needed import check_installed
 
 SUFFIX = ".parquet"
 
@@ -71,7 +71,7 @@ def export(
     of transactions that are open or aborted are left out.
     """
     try:
-        check_installed()
+        extras.ARROW.require("Exporting")
     except InvalidRequest as error:
         raise click.ClickException(str(error)) from error
     if file.suffix.lower() != SUFFIX:
@@ -94,12 +94,12 @@ def export(
 
 async def _export(cluster: Cluster, topic: str, spans: Mapping[int, range], file: Path) -> int:
     """Write records to a file, which appears when it is complete; return how many."""
-    from tidings.sql.reading import gather_from  # noqa: PLC0415 -- pyarrow takes long
-    from tidings.tables.builder import TableBuilder  # noqa: PLC0415
-    from tidings.tables.gathering import in_thread  # noqa: PLC0415
-    from tidings.tables.parquet import write_parquet  # noqa: PLC0415
-    from tidings.tables.registered import RegisteredValues  # noqa: PLC0415
-    from tidings.tables.spool import FileSpool  # noqa: PLC0415
+    from tidings.data.columns.builder import TableBuilder  # noqa: PLC0415
+    from tidings.data.columns.gathering import in_thread  # noqa: PLC0415
+    from tidings.data.columns.parquet import write_parquet  # noqa: PLC0415
+    from tidings.data.columns.registered import RegisteredValues  # noqa: PLC0415
+    from tidings.data.columns.spool import FileSpool  # noqa: PLC0415
+    from tidings.data.sql.reading import gather_from  # noqa: PLC0415 -- pyarrow takes long
 
     schemas = RegisteredValues(await _schemas(cluster))
     source = ClusterSource(cluster)

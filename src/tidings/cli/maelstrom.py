@@ -2,9 +2,9 @@
 
 import click
 
+from tidings.challenge.node.launch import run
 from tidings.cli.options import design_option
 from tidings.errors import InvalidRequest
-from tidings.maelstrom.launch import run
 
 
 @click.command()

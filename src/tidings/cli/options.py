@@ -5,8 +5,8 @@ from typing import TypeVar
 
 import click
 
+from tidings.challenge.node.designs import MODULES
 from tidings.cli.settings.values import Duration
-from tidings.maelstrom.designs import MODULES
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
 

@@ -9,9 +9,9 @@ import click
 
 from tidings.cli.output import say, say_text
 from tidings.errors import InvalidRequest
-from tidings.trouble.history import Event, What, load_events
-from tidings.trouble.promises import Promise, judge, promise, promise_of_json
-from tidings.trouble.report import write_report
+from tidings.testing.trouble.history import Event, What, load_events
+from tidings.testing.trouble.promises import Promise, judge, promise, promise_of_json
+from tidings.testing.trouble.report import write_report
 
 KEPT = 0
 BROKEN = 1

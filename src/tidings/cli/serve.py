@@ -35,15 +35,15 @@ from tidings.inputs.paths import MEMORY_URL
 from tidings.inputs.private import make_private, warn_of_readable
 from tidings.inputs.urls import check_password
 from tidings.kafka import serve as broker
-from tidings.kafka.cluster.known_brokers import Address, Listener
-from tidings.kafka.security.protocols import SecurityProtocol
+from tidings.kafka.known_brokers import Address, Listener
 from tidings.kafka.server.listening import Listening
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.guard import WebAddress
+from tidings.protocol.security.protocols import SecurityProtocol
 from tidings.types import Json
 
 if TYPE_CHECKING:
-    from tidings.trouble.plan import Plan
+    from tidings.testing.trouble.plan import Plan
 
 _CONTEXT = {"auto_envvar_prefix": PREFIX, "show_default": True}
 
@@ -103,7 +103,7 @@ def _trouble(values: dict[str, object], place: object) -> broker.Between | None:
     if not (place is None or isinstance(place, Path)):
         raise click.UsageError("--trouble is for a broker that is alone.")
     # Imported late: hardly any broker has trouble.
-    from tidings.trouble.serving import EndlessTrouble  # noqa: PLC0415
+    from tidings.testing.trouble.serving import EndlessTrouble  # noqa: PLC0415
 
     return EndlessTrouble(plan)
 

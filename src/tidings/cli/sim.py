@@ -4,10 +4,10 @@ import sys
 
 import click
 
+from tidings.challenge.node.designs import MODULES
 from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
 from tidings.cli.output import say_text, show_progress
 from tidings.cli.settings.values import Word
-from tidings.maelstrom.designs import MODULES
 from tidings.simulator import command
 from tidings.simulator.clients.compaction_churn import COMPACTION
 from tidings.simulator.clients.transaction_churn import TRANSACTIONS

@@ -8,17 +8,18 @@ from typing import TYPE_CHECKING
 import click
 
 import tidings
+from tidings import extras
 from tidings.cli.asking import Brokers, ask, broker_option, carry_out, json_option
 from tidings.cli.output import is_terminal
 from tidings.cli.settings.values import FilePath
 from tidings.client.cluster import Cluster
 from tidings.client.topic_source import ClusterSource
+from tidings.data.sql.opening import open_session
+from tidings.data.sql.source import Source
 from tidings.errors import InvalidRequest, Unavailable
-from tidings.sql.needed import check_installed
-from tidings.sql.source import Source, open_session
 
 if TYPE_CHECKING:
-    from tidings.sql.session import Session
+    from tidings.data.sql.session import Session
 
 FORMATS = ["table", "csv", "jsonl", "parquet"]
 
@@ -62,7 +63,7 @@ def sql(
     A query reads all records that it needs. With --json, each row is an object on a line.
     """
     try:
-        check_installed()
+        extras.SQL.require("SQL")
     except InvalidRequest as error:
         raise click.ClickException(str(error)) from error
     chosen = _form("jsonl" if as_json else form, file)

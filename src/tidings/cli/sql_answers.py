@@ -16,9 +16,9 @@ from typing import IO, NamedTuple
 import pyarrow as pa
 
 from tidings.cli.output import is_terminal, say, say_bytes, say_table, show_progress
+from tidings.data.sql.answers import WRITERS, as_text, rows_of
+from tidings.data.sql.session import BATCH_ROWS, Session
 from tidings.errors import InvalidRequest
-from tidings.sql.answers import WRITERS, as_text, rows_of
-from tidings.sql.session import BATCH_ROWS, Session
 
 TABLE = "table"
 

@@ -16,9 +16,9 @@ from prompt_toolkit.history import FileHistory
 
 from tidings.cli.output import say
 from tidings.client.errors import BrokerRefused
+from tidings.data.sql.names import identifier
+from tidings.data.sql.session import Session
 from tidings.errors import TidingsError
-from tidings.sql.names import identifier
-from tidings.sql.session import Session
 
 HISTORY = ".tidings_sql_history"
 """A file in the home folder."""

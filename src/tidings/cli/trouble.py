@@ -19,12 +19,12 @@ from tidings.cli.promising import promise_options
 from tidings.cli.settings.values import FilePath, Value
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.testing import broker
-from tidings.trouble.commands import VARIABLES, CommandRuns, Ended, Task
-from tidings.trouble.plan import Plan, read_plan
-from tidings.trouble.promises import Promise
-from tidings.trouble.report import write_report
-from tidings.trouble.search import Run, Search
-from tidings.trouble.telling import describe
+from tidings.testing.trouble.commands import VARIABLES, CommandRuns, Ended, Task
+from tidings.testing.trouble.plan import Plan, read_plan
+from tidings.testing.trouble.promises import Promise
+from tidings.testing.trouble.report import write_report
+from tidings.testing.trouble.search import Run, Search
+from tidings.testing.trouble.telling import describe
 
 LINES_SHOWN = 20
 """The last lines of output that the report shows, …"""

@@ -12,8 +12,8 @@ from tidings.client.acls import acls
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.inputs.text import decode_text
-from tidings.kafka.security.acls import AclFilter
-from tidings.kafka.security.principal import user
+from tidings.protocol.security.acls import AclFilter
+from tidings.protocol.security.principal import user
 
 
 @click.group()

@@ -7,8 +7,8 @@ import click
 
 from tidings.cli.output import say
 from tidings.cli.settings.values import FilePath
-from tidings.kafka.batches.append_rules import find_malformed
-from tidings.verify.command import run
+from tidings.maintenance.verify.command import run
+from tidings.topics.append_rules import find_malformed
 
 
 @click.command()

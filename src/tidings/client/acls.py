@@ -5,7 +5,7 @@ from enum import IntEnum
 
 from tidings.client.cluster import Cluster
 from tidings.client.errors import check
-from tidings.kafka.security.acls import (
+from tidings.protocol.security.acls import (
     OPERATIONS_OF,
     Acl,
     AclFilter,
@@ -14,7 +14,7 @@ from tidings.kafka.security.acls import (
     Permission,
     ResourceType,
 )
-from tidings.kafka.security.principal import USER, user
+from tidings.protocol.security.principal import USER, user
 from tidings.protocol.wire.schema import Entity
 
 

@@ -18,9 +18,10 @@ from kio.schema.errors import ErrorCode
 
 from tidings.client.cluster import Cluster
 from tidings.client.security import OAUTHBEARER, ClientSecurity
+from tidings.data.sql.source import TableFiles
 from tidings.errors import TidingsError, Unavailable
+from tidings.protocol.extensions import CATALOG_ENDPOINT
 from tidings.protocol.wire.schema import Entity
-from tidings.sql.source import CATALOG_ENDPOINT, TableFiles
 
 PATIENCE_S = 10.0
 

@@ -12,9 +12,9 @@ from tidings.client.connection import Connection, connect
 from tidings.client.coordinated import CheckedCoordinator, Coordinator
 from tidings.client.errors import BrokerRefused, check
 from tidings.client.security import OPEN, ClientSecurity
+from tidings.data.sql.source import Tables
 from tidings.errors import Unavailable, UnknownTopicOrPartition
 from tidings.protocol.wire.schema import Entity
-from tidings.sql.source import Tables
 
 RETRY_PAUSE_S = 0.2
 RETRY_PATIENCE_S = 15.0

@@ -1,7 +1,7 @@
 """What the user of a connection may do, as far as brokers say it (KIP-430)."""
 
 from tidings.client.cluster import Cluster
-from tidings.kafka.security.acls import Operation
+from tidings.protocol.security.acls import Operation
 
 _NOT_SAID = -(2**31)
 """From brokers that do not check rights in this way."""

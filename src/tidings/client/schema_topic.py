@@ -4,8 +4,8 @@ from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consuming import consume
 from tidings.client.errors import BrokerRefused
-from tidings.schemas.catalog import Catalog
-from tidings.schemas.topic_records import TOPIC
+from tidings.data.schemas.catalog import Catalog
+from tidings.data.schemas.topic_records import TOPIC
 
 
 class SchemaTopic:

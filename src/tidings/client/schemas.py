@@ -9,8 +9,8 @@ import msgspec
 from tidings.client.cluster import Cluster
 
 if TYPE_CHECKING:
-    from tidings.schemas.decoding import Decoded, Told
-    from tidings.schemas.topic_records import SchemaVersion
+    from tidings.data.schemas.decoding import Decoded, Told
+    from tidings.data.schemas.topic_records import SchemaVersion
 
 PAUSE_S = 1.0
 """Least time between two searches for new schemas: records may look as if they had one."""
@@ -24,7 +24,7 @@ class RegisteredSchemas:
 
     def __init__(self) -> None:
         from tidings.client.schema_topic import SchemaTopic  # noqa: PLC0415 -- for who decodes
-        from tidings.schemas.decoding import Decoder  # noqa: PLC0415
+        from tidings.data.schemas.decoding import Decoder  # noqa: PLC0415
 
         self._topic = SchemaTopic()
         self._decoder = Decoder(self._topic.catalog)
@@ -46,12 +46,12 @@ class RegisteredSchemas:
     ) -> "Told | None":
         """Return a record's key or value in JSON; None if no registered schema wrote it.
 
-        `header` is what `tidings.schemas.decoding.schema_header` returns.
+        `header` is what `tidings.data.schemas.decoding.schema_header` returns.
 
         Raises:
             Unavailable: No answer.
         """
-        from tidings.schemas.decoding import schema_id_of  # noqa: PLC0415 -- see above
+        from tidings.data.schemas.decoding import schema_id_of  # noqa: PLC0415 -- see above
 
         if data is None or (header is None and schema_id_of(data) is None):
             return None
@@ -122,7 +122,7 @@ class RegisteredSchemas:
 
 
 def _encoded(told: "Told | None") -> "Decoded | None":
-    from tidings.schemas.decoding import Decoded  # noqa: PLC0415 -- see above
+    from tidings.data.schemas.decoding import Decoded  # noqa: PLC0415 -- see above
 
     if told is None or told.reason:
         return None

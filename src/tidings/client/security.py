@@ -10,9 +10,9 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.paths import read_path
 from tidings.inputs.properties import read_properties
 from tidings.inputs.text import decode_text
-from tidings.kafka.security.certificates import load_authorities, load_certificate
-from tidings.kafka.security.protocols import SecurityProtocol
-from tidings.kafka.security.settings import PemSource, PemText
+from tidings.protocol.security.certificates import load_authorities, load_certificate
+from tidings.protocol.security.protocols import SecurityProtocol
+from tidings.protocol.security.settings import PemSource, PemText
 
 PLAIN, OAUTHBEARER = "PLAIN", "OAUTHBEARER"
 

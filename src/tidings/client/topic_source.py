@@ -1,4 +1,4 @@
-"""The topics of a cluster, for queries; see `tidings.sql.source`."""
+"""The topics of a cluster, for queries; see `tidings.data.sql.source`."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -11,8 +11,8 @@ from tidings.client.catalog_tables import CatalogTables
 from tidings.client.cluster import Cluster
 from tidings.client.consuming import fetch
 from tidings.client.errors import BrokerRefused
+from tidings.data.sql.source import Part, TableFiles, Tables
 from tidings.errors import InvalidRequest
-from tidings.sql.source import Part, TableFiles, Tables
 
 
 @contextmanager

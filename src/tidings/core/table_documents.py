@@ -1,6 +1,6 @@
 """What the brokers share about the Iceberg tables of topics: a few shared documents.
 
-The fold does not know them. `tidings.iceberg` writes them.
+The fold does not know them. `tidings.services.iceberg` writes them.
 """
 
 from collections.abc import Iterator

@@ -8,9 +8,9 @@ from tidings.embedded.arguments import text, whole
 from tidings.embedded.records import NewRecord, Record
 from tidings.engine.log import NewBatch
 from tidings.errors import InvalidRequest
-from tidings.kafka.batches.append_rules import AppendRules, accept
 from tidings.protocol.batches.record_batch import HEADER_BYTES, Compression, Refusal
 from tidings.protocol.batches.records import RecordFields, encode_batch
+from tidings.topics.append_rules import AppendRules, accept
 from tidings.types import TopicPartition
 
 _PRODUCE_VERSION = 13

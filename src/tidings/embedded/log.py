@@ -9,7 +9,10 @@ from typing import TYPE_CHECKING, Literal, TypeAlias
 
 from msgspec.structs import replace
 
+from tidings import extras
 from tidings.core.entry import CommitOffsets
+from tidings.data.schemas.topic_records import TOPIC as SCHEMAS
+from tidings.data.sql.opening import open_session
 from tidings.embedded.arguments import mapping, text, texts, whole
 from tidings.embedded.batches import PlacedRecord, PlannedBatch, fields_of, plan_batches
 from tidings.embedded.lifetime import Lifetime
@@ -24,19 +27,15 @@ from tidings.errors import (
     TidingsError,
     UnknownTopicOrPartition,
 )
-from tidings.kafka.batches.append_rules import rules_of
-from tidings.kafka.configs.config_type import InvalidConfig
-from tidings.kafka.configs.topic_configs import own_configs, parse_configs
-from tidings.kafka.handlers.offsets_by_time import NOTHING, first_at
-from tidings.kafka.handlers.topic_names import colliding_name, name_refusal
-from tidings.kafka.transactions.transaction_coordinator import STATE_NAMES
 from tidings.ports import BlobStore, Clock
 from tidings.protocol.batches.partitioning import partition_of
 from tidings.protocol.batches.record_batch import Compression
-from tidings.schemas.topic_records import TOPIC as SCHEMAS
-from tidings.sql.needed import check_installed as check_sql_installed
-from tidings.sql.source import open_session
-from tidings.tables.needed import check_installed
+from tidings.topics.append_rules import rules_of
+from tidings.topics.config_type import InvalidConfig
+from tidings.topics.configs import own_configs, parse_configs
+from tidings.topics.names import colliding_name, name_refusal
+from tidings.topics.offsets_by_time import NOTHING, first_at
+from tidings.topics.transactions.transaction_coordinator import STATE_NAMES
 from tidings.types import Offset, TopicPartition
 
 if TYPE_CHECKING:
@@ -410,7 +409,7 @@ class EmbeddedLog:
             UnknownTopicOrPartition, OffsetOutOfRange: See `read`.
             InvalidRequest: The extra `tables` is not installed, or a time has no time zone.
         """
-        check_installed()
+        extras.ARROW.require("Reading a topic as a table")
         starts = await self._spots(topic, partition, start)
         reading = self.read(topic, partition=partition, start=starts, committed=committed)
         if isinstance(end, Mapping):
@@ -433,7 +432,7 @@ class EmbeddedLog:
             UnknownTopicOrPartition: There is no such topic.
             InvalidRequest: The query is wrong, or the extra `sql` is not installed.
         """
-        check_sql_installed()
+        extras.SQL.require("SQL")
         self._lifetime.check()
         session = await open_session(self.source())
         try:
@@ -442,7 +441,7 @@ class EmbeddedLog:
             session.close()
 
     def source(self) -> LogSource:
-        """Return the topics for a session of `tidings.sql`, which can ask several queries."""
+        """Return the topics for a session of `tidings.data.sql`, which can ask several queries."""
         return LogSource(self._log, self._lifetime, self._blobs)
 
     async def _spots(

@@ -1,9 +1,9 @@
-"""The Iceberg tables of a log, for queries; see `tidings.sql.source`."""
+"""The Iceberg tables of a log, for queries; see `tidings.data.sql.source`."""
 
 from tidings.core.table_documents import FOLDER, newest_table, reserved_name
+from tidings.data.sql.source import TableFiles
 from tidings.engine.log import Log
 from tidings.ports import BlobStore
-from tidings.sql.source import TableFiles
 
 TABLE_BYTES_MAX = 2 * 1024**3
 """A query gets whole files. With a larger table, the topic is read."""

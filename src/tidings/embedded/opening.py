@@ -14,11 +14,11 @@ from tidings.engine.log import Log
 from tidings.errors import TidingsError
 from tidings.inputs.paths import read_place
 from tidings.inputs.private import make_private
-from tidings.kafka.batches.keys import KeyedBatches
-from tidings.kafka.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.ports import Clock
-from tidings.standalone import ENGINE, Alone, Storage, in_memory
+from tidings.storage.standalone import ENGINE, Alone, Storage, in_memory
 from tidings.stores.folder import open_folder
+from tidings.topics.compaction_keys import KeyedBatches
+from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 
 _NODE = "n1"
 """The same name as that of a broker on this folder."""

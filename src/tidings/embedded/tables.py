@@ -4,15 +4,15 @@ from collections.abc import AsyncIterator
 
 import pyarrow as pa
 
+from tidings.data.columns.builder import Row, TableBuilder
+from tidings.data.columns.gathering import gather, in_thread
+from tidings.data.columns.registered import RegisteredValues
+from tidings.data.columns.spool import MemorySpool
+from tidings.data.schemas.catalog import Catalog
+from tidings.data.sql.reading import gather_from
 from tidings.embedded.reading import Reading
 from tidings.embedded.records import Record
 from tidings.embedded.topic_source import LogSource
-from tidings.schemas.catalog import Catalog
-from tidings.sql.reading import gather_from
-from tidings.tables.builder import Row, TableBuilder
-from tidings.tables.gathering import gather, in_thread
-from tidings.tables.registered import RegisteredValues
-from tidings.tables.spool import MemorySpool
 
 
 async def table_of(

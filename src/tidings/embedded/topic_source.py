@@ -1,16 +1,16 @@
-"""The topics of an embedded log, for queries; see `tidings.sql.source`."""
+"""The topics of an embedded log, for queries; see `tidings.data.sql.source`."""
 
 from collections.abc import Mapping, Sequence
 
+from tidings.data.sql.source import Part, TableFiles
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.log_tables import LogTables
 from tidings.embedded.reading import committed_of
 from tidings.engine.log import Log
 from tidings.errors import UnknownTopicOrPartition
-from tidings.kafka.handlers.offsets_by_time import NOTHING, first_at
 from tidings.ports import BlobStore
 from tidings.protocol.batches.record_batch import add_stamped
-from tidings.sql.source import Part, TableFiles
+from tidings.topics.offsets_by_time import NOTHING, first_at
 from tidings.types import Offset, TopicPartition
 
 

@@ -1,22 +1,19 @@
 """The Kafka broker: serves Kafka's wire protocol from a log.
 
-One request passes through these packages:
+From the outside in; each part imports only those below it:
 
-- `server` accepts connections, cuts the stream into requests and sends responses in order.
-- `tidings.protocol` decodes requests and encodes responses.
-- `handlers` has a function for each API; `apis` lists them with the versions they serve.
-- `batches` checks record batches before they are stored.
-- `groups` coordinates consumer groups.
-- `transactions` begins and ends transactions.
-- `security` knows who clients are, and what they may do.
-- `configs` holds topic and broker configs.
-- `cluster` makes several brokers one cluster.
-- `metrics` serves metrics and health over HTTP, and `web` has everything else there.
-
-`serve` puts a broker together and runs it. `broker` is what all handlers work with, `workers` do
-long work beside the event loop, and `deadlines` time requests out. `errors` maps our errors to
-Kafka's codes, `refusals` bounds what the log says of refused requests, and `settings` has every
-bound. `kept_for_tables` keeps records until the table of their topic has them.
+- `serve` assembles a broker and runs it. `kept_for_tables` delays the deletion of records until
+  the table of their topic has them. `support_page` generates docs/kafka-support.md.
+- `metrics` serves metrics and health checks.
+- `cluster` joins several brokers into a cluster, and `web` hosts the HTTP services.
+- `server` accepts connections, splits the stream into requests and sends responses in order.
+- `apis` lists the APIs and their versions, and `handlers` has a function for each.
+- `broker` is the object that all handlers work on.
+- `groups` coordinates consumer, streams and share groups.
+- `configs` has broker and group configs, `security` authenticates and authorizes clients, and
+  `state` has sessions and caches.
+- `settings` has every limit, `errors` maps exceptions to Kafka's error codes, `partitions` resolves
+  topic names and ids, and `known_brokers` lists the brokers that clients are told about.
 """
 
 from tidings.protocol.schema_library import import_without_hypothesis

@@ -10,8 +10,12 @@ from typing import TYPE_CHECKING
 from tidings.core.membership.classic_group import GroupLimits
 from tidings.engine.log import Log
 from tidings.errors import Unavailable
-from tidings.kafka.cluster.assignments import Assignments
-from tidings.kafka.cluster.known_brokers import (
+from tidings.kafka.configs.cluster_configs import ClusterConfigs
+from tidings.kafka.configs.group_configs import GroupConfigs
+from tidings.kafka.groups.group_coordinator import GroupCoordinator
+from tidings.kafka.groups.offset_retention import OffsetRetention
+from tidings.kafka.groups.sharing import Sharing
+from tidings.kafka.known_brokers import (
     KnownBrokers,
     Listener,
     OneBroker,
@@ -19,34 +23,29 @@ from tidings.kafka.cluster.known_brokers import (
     partition_key,
     transaction_key,
 )
-from tidings.kafka.configs.cluster_configs import ClusterConfigs
-from tidings.kafka.configs.group_configs import GroupConfigs
-from tidings.kafka.deadlines import Deadlines
-from tidings.kafka.groups.group_coordinator import GroupCoordinator
-from tidings.kafka.groups.offset_retention import OffsetRetention
-from tidings.kafka.groups.sharing import Sharing
-from tidings.kafka.handlers.encoded_topics import EncodedTopics
-from tidings.kafka.handlers.fetch_sessions import FetchSessions
-from tidings.kafka.refusals import Refusals
-from tidings.kafka.security.acls import CLUSTER_NAME
 from tidings.kafka.security.authorizer import Authorizer
-from tidings.kafka.security.principal import Client, user
 from tidings.kafka.security.quotas import Quotas
 from tidings.kafka.security.rights import DESCRIBE_CLUSTER, Right
-from tidings.kafka.server.holding import Holds
-from tidings.kafka.server.large_answers import LargeAnswers
 from tidings.kafka.settings import BrokerSettings
-from tidings.kafka.transactions.transaction_coordinator import TransactionCoordinator
-from tidings.kafka.workers import NoThreads, Workers
+from tidings.kafka.state.assignments import Assignments
+from tidings.kafka.state.deadlines import Deadlines
+from tidings.kafka.state.encoded_topics import EncodedTopics
+from tidings.kafka.state.fetch_sessions import FetchSessions
+from tidings.kafka.state.large_responses import LargeAnswers
+from tidings.kafka.state.loop_holds import Holds
+from tidings.kafka.state.refusals import Refusals
 from tidings.ports import BlobStore, Clock, OrderStore
+from tidings.protocol.security.acls import CLUSTER_NAME
+from tidings.protocol.security.principal import Client, user
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
+from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
+from tidings.topics.workers import NoThreads, Workers
 from tidings.types import TopicPartition
 
 if TYPE_CHECKING:
-    from tidings.kafka.metrics.exposition import Family
     from tidings.kafka.security.passwords import Passwords
     from tidings.kafka.security.users import Users
-    from tidings.kafka.server.request_handler import RequestHandler
+    from tidings.web.prometheus import Family
 
 logger = logging.getLogger(__name__)
 
@@ -129,9 +128,6 @@ class Broker:
 
     brokers: KnownBrokers = field(init=False)
     """This broker and the others."""
-
-    request_handler: "RequestHandler | None" = field(init=False, default=None)
-    """Answers clients; None if the broker does not listen. The console asks it as well."""
 
     _users: "Users | None" = field(init=False, default=None)
     _passwords: "Passwords | None" = field(init=False, default=None)

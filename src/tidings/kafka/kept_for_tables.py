@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from tidings.core.table_documents import newest_table
 from tidings.engine.log import Log
-from tidings.kafka.configs.topic_configs import TABLE_ENABLE
+from tidings.topics.configs import TABLE_ENABLE
 from tidings.types import Offset, TopicPartition
 
 KEPT_S_MAX = 24 * 60 * 60.0

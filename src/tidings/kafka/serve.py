@@ -15,30 +15,30 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 import tidings
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
-from tidings.kafka.batches.keys import KeyedBatches
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.membership import ClusterMembership, Surround, alone
 from tidings.kafka.kept_for_tables import KeptForTables
 from tidings.kafka.metrics.service import Metrics
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.server.guest import GUESTS_MAX
-from tidings.kafka.server.holding import Holds
 from tidings.kafka.server.listening import Listening, listen_as_told, listen_or_advise
 from tidings.kafka.server.process import allow_open_files, on_stop_signals, spare_garbage_collection
 from tidings.kafka.server.request_handler import REQUEST_HANDLER, RequestHandler
 from tidings.kafka.server.runtime import Runtime
 from tidings.kafka.server.server import Server
 from tidings.kafka.settings import BrokerSettings
+from tidings.kafka.state.loop_holds import Holds
 from tidings.kafka.web.exposure import warn_of_open_listeners
 from tidings.kafka.web.guard import WebAddress
 from tidings.kafka.web.parts import WebPart, listen_for, serving_parts
-from tidings.standalone import ENGINE, Storage, in_memory
+from tidings.storage.standalone import ENGINE, Storage, in_memory
 from tidings.stores.folder import open_folder
 from tidings.stores.folder_lock import is_wanted
+from tidings.topics.compaction_keys import KeyedBatches
 from tidings.web.limits import CONNECTIONS_MAX as PAGE_CONNECTIONS_MAX
 
 if TYPE_CHECKING:
-    from tidings.kafka.cluster.place import ClusterPlace
+    from tidings.storage.location import ClusterPlace
 
 logger = logging.getLogger(__name__)
 
@@ -165,7 +165,7 @@ async def _serve_place(
         return
     # These imports take a while, and a broker that serves alone does not need them.
     from tidings.kafka.cluster.joining import check_advertised, join  # noqa: PLC0415
-    from tidings.kafka.cluster.storage import open_shared  # noqa: PLC0415
+    from tidings.storage.shared import open_shared  # noqa: PLC0415
 
     check_advertised(settings)
     async with open_shared(place.order, place.blobs) as stores:
@@ -292,9 +292,9 @@ async def serving(
     async with working(storage, around, runtime) as broker, asyncio.TaskGroup() as requests:
         if between is not None:
             request_handler = between.surround(request_handler)
-        broker.request_handler = request_handler
+        listening = [listener._replace(request_handler=request_handler) for listener in listening]
         server = Server(broker, requests, request_handler)
-        everywhere = listening
+        everywhere: Sequence[Listening] = listening
         if between is not None:
             everywhere = between.begin(broker, server.connections, listening)
         await around.introduce()

@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass, field, replace
 
-from tidings.kafka.cluster.known_brokers import Address, Listener
-from tidings.kafka.security.protocols import SecurityProtocol
-from tidings.kafka.security.settings import ClientAuth, LoginSettings, TlsSettings
+from tidings.kafka.known_brokers import Address, Listener
+from tidings.protocol.security.protocols import SecurityProtocol
+from tidings.protocol.security.settings import ClientAuth, LoginSettings, TlsSettings
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,8 @@
 - `wire` has the messages: from bytes to requests, and from responses to bytes.
 - `batches` has the records in them.
 - `login` has the messages of a login by password.
+- `security` has principals, ACLs, certificates and TLS settings.
+- `extensions` has Tidings' additions to the protocol.
 - `schema_library` imports kio, the library that has Kafka's schemas.
 """
 

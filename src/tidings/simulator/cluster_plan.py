@@ -5,8 +5,8 @@ from random import Random
 from typing import Final
 
 from tidings.engine.settings import Settings
+from tidings.kafka.cluster.peers.settings import PeerSettings
 from tidings.kafka.cluster.settings import PresenceSettings
-from tidings.peers.settings import PeerSettings
 from tidings.simulator.plan import CHANCES, LATENCIES, Plan
 
 CLASSIC: Final = "classic"

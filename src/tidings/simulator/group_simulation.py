@@ -23,10 +23,10 @@ from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.offset_retention import CHECK_INTERVAL_S
 from tidings.kafka.groups.share_sessions import SessionKey
 from tidings.kafka.groups.sharing import Wish
-from tidings.kafka.security.principal import Client
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
+from tidings.protocol.security.principal import Client
 from tidings.simulator.brokers.lone_broker import LoneWorld, NoAnswer
 from tidings.simulator.clients.recording import within
 from tidings.simulator.judges.queue_judge import QueueJudge

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Final, NamedTuple
 
+from tidings.challenge.node.designs import MODULES
 from tidings.core.levels import FIRST_LEVEL
 from tidings.core.pages import PAGE_SLOTS, PageFormat
 from tidings.engine.settings import Settings
-from tidings.maelstrom.designs import MODULES
 
 CORRECT_DESIGNS: Final = tuple(name for name in MODULES if name != "local-index")
 

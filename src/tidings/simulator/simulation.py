@@ -16,8 +16,8 @@ from collections.abc import Callable, Coroutine, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from tidings.checker.history import Event
-from tidings.checker.kafka import check
+from tidings.challenge.checker.history import Event
+from tidings.challenge.checker.kafka import check
 from tidings.simulator.clients.clients import Clients, Records
 from tidings.simulator.clients.recording import within
 from tidings.simulator.faults.nemesis import haunt

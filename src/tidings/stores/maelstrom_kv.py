@@ -45,7 +45,7 @@ class CallFailed(TidingsError):
 
 
 class Caller(Protocol):
-    """Sends a request and awaits its reply; see `tidings.maelstrom.design.Network.call`."""
+    """Sends a request and awaits its reply; see `tidings.challenge.node.design.Network.call`."""
 
     async def call(
         self, destination: str, body: dict[str, Json], *, timeout_s: float

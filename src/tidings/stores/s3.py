@@ -1,6 +1,6 @@
 """The blob store in an object store: S3 and what speaks like it, Google's, Azure's, by URL.
 
-Needs obstore: `pip install tidings[s3]`.
+Requires the `s3` extra.
 
     <path of the URL>/<journal>/<name>.blob    a blob; its CRC-32 as metadata `crc32`
     <path of the URL>/<journal>/table/….avro   the same for files of Iceberg tables

@@ -6,6 +6,7 @@ broker runs in `broker_thread`. `quarantine` keeps out clients of earlier tests,
 cause. `security` has users and the settings of their clients; `authority` issues
 certificates and tokens.
 
+**Tests of applications.** `trouble` injects the faults of real clusters, from a seed.
 `judging` waits for an application, and judges what it promised.
 
 **Tests of stores**: the suites in `contract`.

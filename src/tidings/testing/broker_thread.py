@@ -32,17 +32,17 @@ from tidings.kafka.server.listening import Listening, listen_or_advise
 from tidings.kafka.server.runtime import Runtime
 from tidings.kafka.server.server import Server
 from tidings.kafka.settings import BrokerSettings
-from tidings.standalone import Storage, new_memory
+from tidings.storage.standalone import Storage, new_memory
 from tidings.stores.folder import BLOBS_FOLDER, IDENTITY_FILE, JOURNAL_FILE, open_folder
 from tidings.testing.faults import Faults
 from tidings.testing.full_disk import Disk, on_disk
 from tidings.testing.quarantine import Quarantine
 from tidings.testing.registry_of_lives import RegistryOfLives
-from tidings.trouble.history import Event, Recorder, stored_events
-from tidings.trouble.maker import Trouble
+from tidings.testing.trouble.history import Event, Recorder, stored_events
+from tidings.testing.trouble.maker import Trouble
 
 if TYPE_CHECKING:
-    from tidings.trouble.promises import Promise
+    from tidings.testing.trouble.promises import Promise
 
 PATIENCE_S = 30.0
 """How long a test waits for its broker before it fails."""

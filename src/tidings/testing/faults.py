@@ -24,7 +24,7 @@ from tidings.kafka.server.request_handler import (
     RequestHandler,
 )
 from tidings.protocol.wire.codec import Buffers
-from tidings.trouble.error_answers import check_answerable, refuse
+from tidings.testing.trouble.error_answers import check_answerable, refuse
 
 _MODULES = {api.module.replace("_", ""): api.module for api in APIS}
 

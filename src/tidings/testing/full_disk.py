@@ -2,7 +2,7 @@
 
 from tidings.errors import Unavailable
 from tidings.ports import AppendOutcome, BlobStore, OrderStore, Trimmed
-from tidings.standalone import Storage, Stores
+from tidings.storage.standalone import Storage, Stores
 from tidings.types import Slot
 
 _FULL = "the disk is full (a test filled it)"

@@ -4,8 +4,8 @@ from collections.abc import Callable, Sequence
 from math import ceil
 
 from tidings.errors import InvalidRequest
-from tidings.trouble.history import Event, Recorder
-from tidings.trouble.promises import Promise, PromiseBroken, Verdict, is_done, judge
+from tidings.testing.trouble.history import Event, Recorder
+from tidings.testing.trouble.promises import Promise, PromiseBroken, Verdict, is_done, judge
 
 LIMIT_S = 120.0
 """How long it may go on: one that tries the same record again and again is never done."""

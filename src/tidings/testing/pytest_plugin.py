@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from tidings.testing.real_broker import RunningBroker
 
 
-pytest_plugins = ["tidings.trouble.pytest_plugin"]
+pytest_plugins = ["tidings.testing.trouble.pytest_plugin"]
 
 
 @pytest.fixture(scope="session")

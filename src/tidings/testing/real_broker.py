@@ -12,18 +12,18 @@ from tidings.errors import InvalidRequest, UnknownTopicOrPartition
 from tidings.inputs.addresses import read_host
 from tidings.inputs.paths import read_place
 from tidings.kafka.broker import Broker
-from tidings.kafka.security.acls import Permission
 from tidings.kafka.settings import BrokerSettings
+from tidings.protocol.security.acls import Permission
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.faults import Fault, Kind, code_of_name
-from tidings.trouble.history import Event, Recorder
-from tidings.trouble.maker import Happened
-from tidings.trouble.plan import Plan
-from tidings.trouble.started import STARTED
+from tidings.testing.trouble.history import Event, Recorder
+from tidings.testing.trouble.maker import Happened
+from tidings.testing.trouble.plan import Plan
+from tidings.testing.trouble.started import STARTED
 
 if TYPE_CHECKING:
     from tidings.testing.security import ClientSettings, SecureBroker, Security
-    from tidings.trouble.kinds import End
+    from tidings.testing.trouble.kinds import End
 
 _NODE_ID_MAX = 2**31 - 1
 
@@ -339,7 +339,7 @@ class RunningBroker:
             InvalidRequest: It cannot be judged.
         """
         # Imported late: most tests do without it.
-        from tidings.trouble.promises import promise  # noqa: PLC0415
+        from tidings.testing.trouble.promises import promise  # noqa: PLC0415
 
         promised = promise(
             source,
@@ -367,7 +367,7 @@ class RunningBroker:
         if not self._thread.promises:
             return
         from tidings.testing.judging import judge_when_done  # noqa: PLC0415
-        from tidings.trouble.promises import PATIENCE_S  # noqa: PLC0415
+        from tidings.testing.trouble.promises import PATIENCE_S  # noqa: PLC0415
 
         promises = list(self._thread.promises)
         self._thread.promises.clear()
@@ -419,7 +419,7 @@ class RunningBroker:
 
     def expire_clients(self) -> None:
         """Let the sessions and transactions of clients that have gone time out now."""
-        from tidings.trouble.expiry import expire_clients  # noqa: PLC0415
+        from tidings.testing.trouble.expiry import expire_clients  # noqa: PLC0415
 
         gone = self._thread.ask(expire_clients)
         if self._thread.recorder is not None:

@@ -4,17 +4,16 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from tidings.errors import InvalidRequest
+from tidings import extras
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.listening import listen
-from tidings.registry.web_part import BODY_BYTES_MAX
-from tidings.schemas.installed import HOW_TO_INSTALL, is_installed
+from tidings.services.registry.web_part import BODY_BYTES_MAX
 from tidings.web.serving import serving
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp
 
-    from tidings.registry.service import RegistryService
+    from tidings.services.registry.service import RegistryService
 
 
 class RegistryOfLives:
@@ -32,8 +31,7 @@ class RegistryOfLives:
         Raises:
             InvalidRequest: The packages of the registry are not installed.
         """
-        if not is_installed():
-            raise InvalidRequest(f"the schema registry needs more packages: {HOW_TO_INSTALL}")
+        extras.REGISTRY.require("The schema registry")
         self._names = names
         self._living = living
         # The current broker, and the server of its schemas.
@@ -55,12 +53,12 @@ class RegistryOfLives:
             await asyncio.get_running_loop().create_future()
 
     def _application(self) -> "ASGIApp":
-        from tidings.registry.application import registry_application  # noqa: PLC0415 -- when asked
+        from tidings.services.registry.application import registry_application  # noqa: PLC0415 -- when asked
 
         return registry_application(self._find)
 
     def _find(self) -> "RegistryService":
-        from tidings.registry.service import RegistryService  # noqa: PLC0415 -- see above
+        from tidings.services.registry.service import RegistryService  # noqa: PLC0415 -- see above
 
         broker = self._living()
         if self._service is not None and self._service[0] is not broker:

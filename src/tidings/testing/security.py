@@ -11,10 +11,12 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from tidings import extras
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
-from tidings.kafka.security.acls import (
+from tidings.kafka.settings import BrokerSettings
+from tidings.protocol.security.acls import (
     ANYTHING,
     CLUSTER_NAME,
     EVERYBODY,
@@ -26,9 +28,9 @@ from tidings.kafka.security.acls import (
     check_acl,
     document,
 )
-from tidings.kafka.security.principal import user as principal
-from tidings.kafka.security.protocols import SecurityProtocol
-from tidings.kafka.security.settings import (
+from tidings.protocol.security.principal import user as principal
+from tidings.protocol.security.protocols import SecurityProtocol
+from tidings.protocol.security.settings import (
     MECHANISMS,
     OAUTHBEARER,
     ClientAuth,
@@ -36,7 +38,6 @@ from tidings.kafka.security.settings import (
     TlsSettings,
     TokenSettings,
 )
-from tidings.kafka.settings import BrokerSettings
 
 if TYPE_CHECKING:
     from tidings.testing.authority import Authority
@@ -209,12 +210,9 @@ def new_authority(folder: Path) -> "Authority":
     Raises:
         InvalidRequest: A library is missing.
     """
-    try:
-        from tidings.testing.authority import Authority  # noqa: PLC0415 -- needs an extra
-    except ImportError as error:
-        raise InvalidRequest(
-            "a broker with security needs more libraries: pip install 'tidings[testing]'"
-        ) from error
+    extras.TESTING.require("A test broker with security")
+    from tidings.testing.authority import Authority  # noqa: PLC0415 -- needs an extra
+
     return Authority(folder, SystemClock())
 
 

@@ -6,5 +6,7 @@ uvicorn, and the application itself, usually one of Starlette. Until then HTTP c
 - `server` limits the time and memory of each client.
 - `guard` refuses requests that come from another site, and those without a login if users have
   one. `users` has the types for that.
-- `limits` has the limits that other packages have to know.
+- `limits` has the limits that other packages depend on.
+- `prometheus` writes metrics in Prometheus' text format.
+- `markup` builds and escapes HTML and SVG, and `document` wraps it in a self-contained page.
 """

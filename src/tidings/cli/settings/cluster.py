@@ -14,7 +14,7 @@ from tidings.inputs.paths import without_quotes
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS
 
 if TYPE_CHECKING:
-    from tidings.kafka.cluster.place import ClusterPlace
+    from tidings.storage.location import ClusterPlace
 
 SECRET_VARIABLE = "TIDINGS_CLUSTER_SECRET"  # noqa: S105 -- its name
 """Not a setting, because options are visible in the list of processes.
@@ -95,8 +95,8 @@ def cluster_place(context: click.Context, values: dict[str, object]) -> "Cluster
             given = next(key for key in _PLACES if values[key])
             raise _contradiction(context, given, other)
     # Imported late: a broker that serves alone starts faster without it.
-    from tidings.kafka.cluster.place import ClusterPlace  # noqa: PLC0415
-    from tidings.kafka.cluster.storage import check_urls  # noqa: PLC0415
+    from tidings.storage.location import ClusterPlace  # noqa: PLC0415
+    from tidings.storage.shared import check_urls  # noqa: PLC0415
 
     order, blobs = _urls(context, values)
     try:
@@ -179,7 +179,7 @@ def _secret(values: dict[str, object]) -> bytes | None:
         if not secret:
             return None
     # Imported late: see above.
-    from tidings.peers import SECRET_BYTES_MIN  # noqa: PLC0415
+    from tidings.kafka.cluster.peers import SECRET_BYTES_MIN  # noqa: PLC0415
 
     if len(secret) < SECRET_BYTES_MIN:
         raise click.UsageError(

@@ -15,14 +15,14 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.server.listening import Listening
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.parts import WebPart
-from tidings.registry.web_part import BrokerRegistry
+from tidings.services.registry.web_part import BrokerRegistry
 from tidings.web.serving import MakeApplication
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp
 
     from tidings.client.cluster import Cluster
-    from tidings.console.visitors import Visitor
+    from tidings.services.visitors import Visitor
 
 logger = logging.getLogger(__name__)
 
@@ -107,10 +107,10 @@ def console_part(
     def application(broker: Broker, listeners: Sequence[Listening]) -> MakeApplication:
         def make() -> "ASGIApp":
             # Imported when the page is first opened.
-            from tidings.console.application import console_application  # noqa: PLC0415
-            from tidings.console.inside import client_of, reach_inside  # noqa: PLC0415
-            from tidings.embedded.table_source import ReadableTables  # noqa: PLC0415
-            from tidings.iceberg.status import table_status  # noqa: PLC0415
+            from tidings.services.console.application import console_application  # noqa: PLC0415
+            from tidings.services.iceberg.catalog.table_source import ReadableTables  # noqa: PLC0415
+            from tidings.services.iceberg.status import table_status  # noqa: PLC0415
+            from tidings.services.in_process import client_of, reach_inside  # noqa: PLC0415
 
             async def reach(who: "Visitor") -> "Cluster":
                 cluster = await reach_inside(broker, listeners, who)

@@ -15,8 +15,8 @@ import click
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import Address, read_address, split_scheme
-from tidings.kafka.security.protocols import SecurityProtocol
 from tidings.kafka.settings import ListenerSettings
+from tidings.protocol.security.protocols import SecurityProtocol
 
 NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]*")
 UNNAMED = ""

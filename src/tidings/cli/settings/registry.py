@@ -5,13 +5,13 @@ from collections.abc import Mapping
 
 import click
 
+from tidings import extras
 from tidings.cli.settings.console import names_told
 from tidings.cli.settings.reading import Setting, is_given
 from tidings.cli.settings.values import HOST, Integer
 from tidings.errors import InvalidRequest
 from tidings.kafka.web.parts import WebPart
-from tidings.registry.web_part import PORT, BrokerRegistry, registry_part
-from tidings.schemas.installed import HOW_TO_INSTALL, is_installed
+from tidings.services.registry.web_part import PORT, BrokerRegistry, registry_part
 
 logger = logging.getLogger(__name__)
 
@@ -19,7 +19,7 @@ REGISTRY_SETTINGS = [
     Setting(
         ["--schema-registry/--no-schema-registry"],
         default=True,
-        help=f"Serve a schema registry. It needs more packages: {HOW_TO_INSTALL}",
+        help="Serve a schema registry. Requires the 'registry' extra.",
     ),
     Setting(
         ["--schema-registry-host"],
@@ -45,10 +45,10 @@ def chosen_registry(context: click.Context, values: Mapping[str, object]) -> Bro
     """
     if not values["schema_registry"]:
         return None
-    if not is_installed():
+    if not extras.REGISTRY.is_installed():
         if any(is_given(context, setting.key) for setting in REGISTRY_SETTINGS):
-            raise InvalidRequest(f"The schema registry needs more packages: {HOW_TO_INSTALL}")
-        logger.info("there is no schema registry, as its packages are missing: %s", HOW_TO_INSTALL)
+            raise InvalidRequest(extras.REGISTRY.missing_message("The schema registry"))
+        logger.info("the schema registry is disabled: the 'registry' extra is not installed")
         return None
     return BrokerRegistry()
 

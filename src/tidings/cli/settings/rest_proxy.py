@@ -11,7 +11,7 @@ from tidings.cli.settings.values import HOST, Integer
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.listening import Listening
 from tidings.kafka.web.parts import WebPart
-from tidings.registry.web_part import BrokerRegistry
+from tidings.services.registry.web_part import BrokerRegistry
 from tidings.web.serving import MakeApplication
 
 if TYPE_CHECKING:
@@ -54,8 +54,8 @@ def rest_proxy_parts(
     def application(broker: Broker, listeners: Sequence[Listening]) -> MakeApplication:
         def make() -> "ASGIApp":
             # Imported when the first client connects.
-            from tidings.console.inside import reach_inside  # noqa: PLC0415
-            from tidings.rest_proxy.application import proxy_application  # noqa: PLC0415
+            from tidings.services.in_process import reach_inside  # noqa: PLC0415
+            from tidings.services.rest_proxy.application import proxy_application  # noqa: PLC0415
 
             return proxy_application(
                 partial(reach_inside, broker, listeners),

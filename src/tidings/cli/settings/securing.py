@@ -12,8 +12,9 @@ from tidings.cli.settings.reading import is_given, origin
 from tidings.cli.settings.security import SECURITY_SETTINGS, USERS_VARIABLE
 from tidings.cli.settings.single_listeners import Values
 from tidings.inputs.text import decode_text
-from tidings.kafka.security.principal import ANONYMOUS
-from tidings.kafka.security.settings import (
+from tidings.kafka.settings import BrokerSettings, ListenerSettings
+from tidings.protocol.security.principal import ANONYMOUS
+from tidings.protocol.security.settings import (
     OAUTHBEARER,
     ClientAuth,
     LoginSettings,
@@ -21,7 +22,6 @@ from tidings.kafka.security.settings import (
     TlsSettings,
     TokenSettings,
 )
-from tidings.kafka.settings import BrokerSettings, ListenerSettings
 
 _KEYSTORE = ("ssl_keystore_location", "ssl_keystore_certificate_chain")
 _OF_KEY = ("ssl_key_location", "ssl_keystore_key", "ssl_key_password", "ssl_key_password_file")

@@ -10,7 +10,7 @@ from tidings.inputs.paths import read_place, without_quotes
 from tidings.inputs.quantities import MILLISECOND
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS
 from tidings.kafka.security.certificate_names import MappingRules
-from tidings.kafka.security.settings import (
+from tidings.protocol.security.settings import (
     DEFAULT_RULES,
     MECHANISMS,
     OAUTHBEARER,
@@ -52,7 +52,7 @@ def _pem(option: str) -> Setting:
 
     def read(text: str) -> PemText:
         # Imported late: most brokers have no such setting.
-        from tidings.kafka.security.pem import read_pem  # noqa: PLC0415
+        from tidings.protocol.security.pem import read_pem  # noqa: PLC0415
 
         found = PemText(text, option)
         read_pem(found)

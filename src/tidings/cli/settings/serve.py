@@ -28,10 +28,10 @@ from tidings.cli.settings.values import (
 )
 from tidings.inputs.quantities import MILLISECOND, MINUTE
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, TOPIC_CONFIG_OF, BrokerConfig, Unit
-from tidings.kafka.configs.config_type import ConfigType
-from tidings.kafka.security.principal import read_principals
 from tidings.kafka.settings import BrokerSettings
-from tidings.trouble.plan import read_plan
+from tidings.protocol.security.principal import read_principals
+from tidings.testing.trouble.plan import read_plan
+from tidings.topics.config_type import ConfigType
 
 _PORT = Integer(0, 2**16 - 1)
 _COUNT = Integer(1, 2**31 - 1)

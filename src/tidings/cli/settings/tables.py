@@ -3,19 +3,17 @@
 import logging
 import os
 from collections.abc import Mapping
-from importlib.util import find_spec
 from urllib.parse import parse_qsl, urlsplit
 
 import click
 
+from tidings import extras
 from tidings.cli.settings.console import names_told
 from tidings.cli.settings.reading import Setting, is_given
 from tidings.cli.settings.values import HOST, Integer
 from tidings.core.table_documents import EXTENSION
 from tidings.errors import InvalidRequest
 from tidings.kafka.web.parts import WebPart
-
-HOW_TO_INSTALL = "pip install 'tidings[tables]'"
 
 PORT = 8181
 """Where examples of Iceberg expect a catalog."""
@@ -27,7 +25,7 @@ TABLES_SETTINGS = [
         ["--tables/--no-tables"],
         default=True,
         help="Write topics with table.enable=true as Iceberg tables, and serve a catalog of them. "
-        f"It needs more packages: {HOW_TO_INSTALL}",
+        "Requires the 'tables' extra.",
     ),
     Setting(
         ["--tables-host"],
@@ -94,12 +92,12 @@ def tables_parts(context: click.Context, values: Mapping[str, object]) -> list[W
     """
     if not values["tables"]:
         return []
-    if find_spec("pyiceberg") is None or find_spec("pyarrow") is None:
+    if not extras.TABLES.is_installed():
         if any(is_given(context, setting.key) for setting in TABLES_SETTINGS):
-            raise InvalidRequest(f"Iceberg tables need more packages: {HOW_TO_INSTALL}")
-        logger.info("there are no tables, as their packages are missing: %s", HOW_TO_INSTALL)
+            raise InvalidRequest(extras.TABLES.missing_message("Writing Iceberg tables"))
+        logger.info("Iceberg tables are disabled: the 'tables' extra is not installed")
         return []
-    from tidings.iceberg.catalog.part import catalog_part  # noqa: PLC0415 -- only where it can work
+    from tidings.services.iceberg.catalog.part import catalog_part  # noqa: PLC0415 -- only where it can work
 
     around, is_direct = addresses_in(str(values["blobs"] or "")), bool(values["tables_direct"])
     if is_direct and around == BROKER_ONLY:

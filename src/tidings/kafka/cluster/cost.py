@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from tidings.core.pages import IN_SEGMENTS
 from tidings.engine.settings import KIB, MIB, Settings
 from tidings.kafka.cluster.settings import PresenceSettings
-from tidings.kafka.cluster.storage import engine_on
+from tidings.storage.shared import engine_on
 
 INLINE_BYTES_MAX_ON_ETCD = 16 * KIB
 INLINE_BYTES_MAX_ON_POSTGRES = 64 * KIB

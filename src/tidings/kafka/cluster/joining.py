@@ -14,18 +14,18 @@ from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
-from tidings.kafka.cluster.known_brokers import Listener
 from tidings.kafka.cluster.metrics import families
-from tidings.kafka.cluster.place import ClusterPlace
+from tidings.kafka.cluster.peers import Encryption, PeerAddress, PeerSettings, TcpPeers
 from tidings.kafka.cluster.presence import Presence, register
 from tidings.kafka.cluster.registrations import Registration
 from tidings.kafka.cluster.settings import RECALL_INTERVAL_S, PresenceSettings
-from tidings.kafka.cluster.storage import FollowedOrderStore, SharedStorage
-from tidings.kafka.metrics.exposition import Family
+from tidings.kafka.known_brokers import Listener
 from tidings.kafka.server.runtime import Runtime
 from tidings.kafka.settings import BrokerSettings
-from tidings.peers import Encryption, PeerAddress, PeerSettings, TcpPeers
+from tidings.storage.location import ClusterPlace
+from tidings.storage.shared import FollowedOrderStore, SharedStorage
 from tidings.types import Slot
+from tidings.web.prometheus import Family
 
 logger = logging.getLogger(__name__)
 
@@ -130,7 +130,7 @@ def _encryption(settings: BrokerSettings) -> Callable[[], Encryption] | None:
     if tls is None:
         return None
     # Imported late: a broker without security starts faster without it.
-    from tidings.kafka.security.certificates import Certificates  # noqa: PLC0415
+    from tidings.protocol.security.certificates import Certificates  # noqa: PLC0415
 
     certificates = Certificates(tls)
 

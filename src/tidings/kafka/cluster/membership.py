@@ -7,11 +7,11 @@ from tidings.core.levels import NEWEST_LEVEL
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.kafka.broker import Broker
-from tidings.kafka.cluster.known_brokers import KnownBrokers, Listener
-from tidings.kafka.metrics.exposition import Family
+from tidings.kafka.known_brokers import KnownBrokers, Listener
 from tidings.kafka.settings import BrokerSettings
 from tidings.ports import Peers
-from tidings.standalone import ENGINE, Alone
+from tidings.storage.standalone import ENGINE, Alone
+from tidings.web.prometheus import Family
 
 
 class ClusterMembership(Protocol):

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator
 from tidings.inputs.addresses import write_address
 from tidings.kafka.cluster.presence import Presence
 from tidings.kafka.cluster.registrations import Registration
-from tidings.kafka.metrics.exposition import Family, Sample
+from tidings.web.prometheus import Family, Sample
 
 
 def families(presence: Presence, linked: Collection[int]) -> Iterator[Family]:

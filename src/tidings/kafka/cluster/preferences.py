@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 from tidings.core.levels import EXACT_LEVEL
 from tidings.core.topics import Topic
 from tidings.engine.log import Log
-from tidings.kafka.cluster.assignments import Assignments
-from tidings.kafka.cluster.known_brokers import Listener
 from tidings.kafka.cluster.settings import PREFERENCES_MAX
+from tidings.kafka.known_brokers import Listener
+from tidings.kafka.state.assignments import Assignments
 from tidings.types import TopicPartition
 
 PLACES_MAX = 1000

@@ -17,7 +17,6 @@ from tidings.engine.log import Log
 from tidings.errors import Fenced, Indeterminate, InvalidRequest, Unavailable
 from tidings.kafka.cluster.agreed_level import AgreedLevel
 from tidings.kafka.cluster.brokers import LATE_BEATS_MAX, Moment, Sightings
-from tidings.kafka.cluster.known_brokers import KnownBroker, KnownBrokers, Listener
 from tidings.kafka.cluster.preferences import Preferences
 from tidings.kafka.cluster.registrations import (
     CELL,
@@ -31,6 +30,7 @@ from tidings.kafka.cluster.settings import (
     SWAP_TRIES_MAX,
     PresenceSettings,
 )
+from tidings.kafka.known_brokers import KnownBroker, KnownBrokers, Listener
 from tidings.ports import OrderStore
 from tidings.types import TopicPartition
 

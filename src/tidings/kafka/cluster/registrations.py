@@ -11,7 +11,7 @@ import msgspec
 
 from tidings.core.levels import FIRST_LEVEL
 from tidings.errors import Corrupt, Unavailable
-from tidings.kafka.cluster.known_brokers import Listener
+from tidings.kafka.known_brokers import Listener
 
 CELL = "brokers"
 """The name of the cell."""

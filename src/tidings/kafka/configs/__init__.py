@@ -1,9 +1,8 @@
-"""Configs of topics, groups and brokers, by Kafka's names.
+"""Broker and group configs, by Kafka's names. Topic configs are in `tidings.topics.configs`.
 
-- `config_type` has the types of values, with their bounds.
-- `topic_configs` and `broker_configs` list the configs that are served.
-- `cluster_configs` keeps what clients change of the brokers' configs while they run.
-- `broker_loggers` has the levels of loggers, which look like configs to clients.
-- `group_configs` keeps the configs of groups.
-- `configs_page` writes docs/configs.md from these lists.
+- `broker_configs` lists the broker configs.
+- `cluster_configs` stores the broker configs that clients change at run time.
+- `broker_loggers` exposes log levels as configs.
+- `group_configs` stores the configs of groups.
+- `configs_page` generates docs/configs.md.
 """

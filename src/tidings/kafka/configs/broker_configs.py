@@ -15,12 +15,12 @@ from typing import NamedTuple
 
 from tidings.core.membership.assignors import ASSIGNORS
 from tidings.inputs.addresses import write_address
-from tidings.kafka.cluster.known_brokers import Listener
-from tidings.kafka.configs.config_type import Config, ConfigType, Treatment
 from tidings.kafka.configs.group_configs import GROUP_CONFIGS, defaults_of_groups
-from tidings.kafka.configs.topic_configs import TOPIC_CONFIGS
-from tidings.kafka.security.settings import DEFAULT_RULES, MECHANISMS, OAUTHBEARER, ClientAuth
+from tidings.kafka.known_brokers import Listener
 from tidings.kafka.settings import BrokerSettings
+from tidings.protocol.security.settings import DEFAULT_RULES, MECHANISMS, OAUTHBEARER, ClientAuth
+from tidings.topics.config_type import Config, ConfigType, Treatment
+from tidings.topics.configs import TOPIC_CONFIGS
 
 PARTITION_COUNT_MAX = 10_000
 """The most partitions of a topic, and the most that one request may create."""

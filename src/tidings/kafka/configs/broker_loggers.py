@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Mapping
 
-from tidings.kafka.configs.config_type import InvalidConfig
+from tidings.topics.config_type import InvalidConfig
 
 ROOT = "root"
 

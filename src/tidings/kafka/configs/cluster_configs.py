@@ -23,12 +23,10 @@ from tidings.kafka.configs.broker_configs import (
     REPLICATION_FACTOR,
     TOPIC_CONFIG_OF,
 )
-from tidings.kafka.configs.config_type import InvalidConfig
 from tidings.kafka.settings import BrokerSettings
 from tidings.ports import OrderStore
-
-CELL = "configs"
-"""The name of the cell that holds the document."""
+from tidings.storage.cells import CONFIGS_CELL
+from tidings.topics.config_type import InvalidConfig
 
 REFRESH_S = 2.0
 """The time between two reads of the configs, which other brokers may have changed."""
@@ -106,7 +104,7 @@ class ClusterConfigs:
             Unavailable: The order store gave no answer.
             Corrupt: The cell holds something else.
         """
-        self._take(_decode(await self._order.read_cell(CELL)))
+        self._take(_decode(await self._order.read_cell(CONFIGS_CELL)))
 
     async def load(self) -> None:
         """Read the set before clients connect; if the order store is away, `run` reads it later.
@@ -137,7 +135,7 @@ class ClusterConfigs:
             Corrupt: The cell holds something else.
         """
         for _ in range(SWAP_TRIES_MAX):
-            cell = await self._order.read_cell(CELL)
+            cell = await self._order.read_cell(CONFIGS_CELL)
             present = _decode(cell)
             changes = plan(present)
             merged = {**present, **changes}
@@ -147,7 +145,9 @@ class ClusterConfigs:
                 return
             # The next read shows whether it happened.
             with suppress(Indeterminate):
-                await self._order.swap_cell(CELL, cell, msgspec.msgpack.encode(_Document(configs)))
+                await self._order.swap_cell(
+                    CONFIGS_CELL, cell, msgspec.msgpack.encode(_Document(configs))
+                )
         raise Unavailable("the cluster's configs keep changing; try again")
 
     def _take(self, configs: Mapping[str, str]) -> None:
@@ -170,4 +170,4 @@ def _decode(cell: bytes | None) -> dict[str, str]:
     try:
         return _decoder.decode(cell).configs
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Corrupt(f"the cell {CELL} holds no configs: {error}") from error
+        raise Corrupt(f"the cell {CONFIGS_CELL} holds no configs: {error}") from error

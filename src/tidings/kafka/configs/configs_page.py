@@ -4,9 +4,9 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, TOPIC_CONFIG_OF
-from tidings.kafka.configs.config_type import Config, ConfigType, Treatment
 from tidings.kafka.configs.group_configs import GROUP_CONFIGS
-from tidings.kafka.configs.topic_configs import TOPIC_CONFIGS
+from tidings.topics.config_type import Config, ConfigType, Treatment
+from tidings.topics.configs import TOPIC_CONFIGS
 
 _PAGE = """\
 # Topic configs

@@ -13,8 +13,8 @@ import msgspec
 from tidings.core.sharing import SharingRules
 from tidings.engine.log import Log
 from tidings.errors import Conflict
-from tidings.kafka.configs.config_type import Config, ConfigType, InvalidConfig, Treatment
 from tidings.kafka.settings import BrokerSettings
+from tidings.topics.config_type import Config, ConfigType, InvalidConfig, Treatment
 
 DOCUMENTS = "group-configs/"
 """The prefix of the documents' names. Each holds the configs of one group."""

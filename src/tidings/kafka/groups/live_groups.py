@@ -47,8 +47,8 @@ from tidings.kafka.groups.group_log import GroupLog, StoredGroup
 from tidings.kafka.groups.live_group import AnyGroup, Keeper, LiveGroup, loop_now_ms
 from tidings.kafka.groups.refusals import Refusals
 from tidings.kafka.groups.turnstile import Turnstile
-from tidings.kafka.workers import NO_THREADS, Workers
 from tidings.ports import Clock
+from tidings.topics.workers import NO_THREADS, Workers
 
 LIVE_GROUPS_MAX = 50_000
 """Groups with members. Each takes some 4 KB, and more with more members."""

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from kio.schema.errors import ErrorCode
 
 from tidings.core.membership.assignors import TopicIdPartition
-from tidings.kafka.security.principal import Client
+from tidings.protocol.security.principal import Client
 
 SESSIONS_MAX = 2_000
 """The most sessions."""

@@ -28,9 +28,9 @@ from tidings.kafka.groups.share_partitions import (
     key_of,
 )
 from tidings.kafka.groups.share_sessions import SessionKey, ShareSessions
-from tidings.kafka.security.principal import Client
 from tidings.ports import Clock
 from tidings.protocol.batches.record_batch import read_header
+from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.pacing import slices
 from tidings.types import Offset, TopicPartition
 

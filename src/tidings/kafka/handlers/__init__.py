@@ -17,13 +17,7 @@ in `consumer_groups`, an offset commit in `offsets`.
 Several handlers share the other modules:
 
 - `fetch_partition` says what a client is told of one partition.
-- `fetch_sessions` remembers the partitions of consumers.
 - `pending_append` waits for the outcome of an append, without a task.
-- `partitions` resolves topic names, topic ids and leader epochs.
-- `topic_names` checks the names of new topics.
-- `offsets_by_time` finds the offset that belongs to a time.
 - `refusal` refuses one item of a request without refusing the others.
 - `together` carries out many changes of one request.
-- `encoded_topics` keeps the encoded topics of Metadata responses.
-- `support` writes docs/kafka-support.md from the table of APIs.
 """

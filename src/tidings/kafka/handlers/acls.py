@@ -15,7 +15,8 @@ from tidings.errors import InvalidRequest, TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.handlers.refusal import Refused, check_right, error_fields
-from tidings.kafka.security.acls import (
+from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER, Right
+from tidings.protocol.security.acls import (
     Acl,
     AclFilter,
     Operation,
@@ -26,7 +27,6 @@ from tidings.kafka.security.acls import (
     document,
     is_host,
 )
-from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER, Right
 from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 

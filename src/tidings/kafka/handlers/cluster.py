@@ -23,12 +23,12 @@ from tidings.kafka.handlers.metadata import (
     partition_row,
     topic_operations,
 )
-from tidings.kafka.handlers.topic_names import name_refusal
 from tidings.kafka.security.rights import DESCRIBE_TOPIC
+from tidings.protocol.extensions import CATALOG_ENDPOINT
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
-from tidings.sql.source import CATALOG_ENDPOINT
+from tidings.topics.names import name_refusal
 
 PARTITIONS_PER_ANSWER_MAX = 2000
 """The most partitions in one answer to DescribeTopicPartitions; clients may ask for fewer."""

@@ -21,7 +21,6 @@ from kio.schema.errors import ErrorCode
 from tidings.core.topics import Topic
 from tidings.errors import UnknownTopicOrPartition
 from tidings.kafka.broker import Broker, Context
-from tidings.kafka.cluster.known_brokers import broker_count
 from tidings.kafka.configs.broker_configs import (
     BROKER_CONFIGS,
     CLUSTER_CONFIGS,
@@ -31,18 +30,9 @@ from tidings.kafka.configs.broker_configs import (
 )
 from tidings.kafka.configs.broker_loggers import change_levels, check_levels, logger_levels
 from tidings.kafka.configs.cluster_configs import parse_cluster_configs
-from tidings.kafka.configs.config_type import Config, ConfigType, InvalidConfig, split_list
 from tidings.kafka.configs.group_configs import GROUP_CONFIGS, parse_group_configs
-from tidings.kafka.configs.topic_configs import (
-    TOPIC_CONFIGS,
-    check_lags,
-    check_replicas,
-    own_configs,
-    parse_configs,
-)
 from tidings.kafka.handlers.refusal import REFUSALS, Refused, check_right, error_fields, repeated
-from tidings.kafka.handlers.topic_names import name_refusal
-from tidings.kafka.security.acls import CLUSTER_NAME, ResourceType
+from tidings.kafka.known_brokers import broker_count
 from tidings.kafka.security.rights import (
     ALTER_CLUSTER_CONFIGS,
     ALTER_GROUP_CONFIGS,
@@ -52,9 +42,19 @@ from tidings.kafka.security.rights import (
     DESCRIBE_TOPIC_CONFIGS,
     Right,
 )
+from tidings.protocol.security.acls import CLUSTER_NAME, ResourceType
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.paced_encoding import EncodedItems, Steps, encode_items
 from tidings.protocol.wire.schema import Entity, item_class, response_class
+from tidings.topics.config_type import Config, ConfigType, InvalidConfig, split_list
+from tidings.topics.configs import (
+    TOPIC_CONFIGS,
+    check_lags,
+    check_replicas,
+    own_configs,
+    parse_configs,
+)
+from tidings.topics.names import name_refusal
 
 Values = dict[str, Any]
 

@@ -28,7 +28,12 @@ from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.handlers.fetch_partition import check_topic, look_at, read_from
-from tidings.kafka.handlers.fetch_sessions import (
+from tidings.kafka.partitions import (
+    NO_LEADER_EPOCH,
+    by_topic,
+    named_topic,
+)
+from tidings.kafka.state.fetch_sessions import (
     NO_EPOCH,
     OPENS_SESSION,
     PARTITIONS_PER_TURN,
@@ -37,12 +42,7 @@ from tidings.kafka.handlers.fetch_sessions import (
     has_long_name,
     name_in_session,
 )
-from tidings.kafka.handlers.partitions import (
-    NO_LEADER_EPOCH,
-    by_topic,
-    named_topic,
-)
-from tidings.kafka.server.large_answers import Held
+from tidings.kafka.state.large_responses import Held
 from tidings.protocol.wire.codec import Encoded, field
 from tidings.protocol.wire.fetch_response import (
     NO_SESSION,

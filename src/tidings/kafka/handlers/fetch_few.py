@@ -15,12 +15,12 @@ from tidings.core.partition import Partition
 from tidings.engine.read.reader import RecordBatch
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.fetch_partition import read_from
-from tidings.kafka.handlers.fetch_sessions import NO_EPOCH, OPENS_SESSION, PARTITIONS_MIN
-from tidings.kafka.handlers.partitions import NO_LEADER_EPOCH
-from tidings.kafka.security.principal import Client
+from tidings.kafka.partitions import NO_LEADER_EPOCH
 from tidings.kafka.security.rights import READ_TOPIC
-from tidings.kafka.server.large_answers import ITEM_BYTES
+from tidings.kafka.state.fetch_sessions import NO_EPOCH, OPENS_SESSION, PARTITIONS_MIN
+from tidings.kafka.state.large_responses import ITEM_BYTES
 from tidings.protocol.batches.record_batch import LEADER_EPOCH
+from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.codec import FETCH_KEY, Buffers, Prefix, response_head
 from tidings.protocol.wire.fetch_request import FewPartitions, read_few_partitions
 from tidings.protocol.wire.fetch_response import (

@@ -8,14 +8,14 @@ from tidings.core.isolation import AbortedTransaction
 from tidings.core.state import State
 from tidings.engine.read.reader import RecordBatch
 from tidings.kafka.broker import Context
-from tidings.kafka.handlers.fetch_sessions import Wanted
-from tidings.kafka.handlers.partitions import (
+from tidings.kafka.partitions import (
     NO_LEADER_EPOCH,
     NO_TOPIC_ID,
     NamedTopic,
     check_leader_epoch,
 )
 from tidings.kafka.security.rights import READ_TOPIC
+from tidings.kafka.state.fetch_sessions import Wanted
 from tidings.protocol.wire.fetch_response import FetchedBatch, FetchedPartition
 from tidings.types import Offset, TopicPartition
 

@@ -10,8 +10,8 @@ from kio.schema.errors import ErrorCode
 
 from tidings.core.levels import TRANSACTIONS_LEVEL
 from tidings.kafka.broker import Broker, Context
-from tidings.kafka.cluster.known_brokers import group_key, preferred_broker, transaction_key
 from tidings.kafka.handlers.refusal import error_fields, lacking
+from tidings.kafka.known_brokers import group_key, preferred_broker, transaction_key
 from tidings.kafka.security.rights import DESCRIBE_GROUP, DESCRIBE_TRANSACTIONAL_ID
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity

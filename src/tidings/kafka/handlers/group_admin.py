@@ -41,13 +41,13 @@ from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.group_coordinator import Description
 from tidings.kafka.groups.group_errors import code_of_failure, code_of_refusal
-from tidings.kafka.security.acls import ResourceType
 from tidings.kafka.security.rights import (
     DELETE_GROUP,
     DESCRIBE_CLUSTER,
     DESCRIBE_GROUP,
     DESCRIBE_TOPIC,
 )
+from tidings.protocol.security.acls import ResourceType
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity

@@ -21,22 +21,22 @@ from kio.schema.errors import ErrorCode
 from tidings.core.topics import Topic
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
-from tidings.kafka.cluster.assignments import DOCUMENTS
-from tidings.kafka.cluster.known_brokers import broker_count, partition_key, replicas
-from tidings.kafka.configs.topic_configs import replication_factor, stored_configs
 from tidings.kafka.errors import code_of
-from tidings.kafka.handlers.topic_names import name_refusal
-from tidings.kafka.security.acls import ResourceType
+from tidings.kafka.known_brokers import broker_count, partition_key, replicas
 from tidings.kafka.security.rights import (
     CREATE_ON_CLUSTER,
     CREATE_TOPIC,
     DESCRIBE_CLUSTER,
     DESCRIBE_TOPIC,
 )
+from tidings.kafka.state.assignments import DOCUMENTS
+from tidings.protocol.security.acls import ResourceType
 from tidings.protocol.wire.codec import encode_item_paced, field
 from tidings.protocol.wire.paced_encoding import Steps
 from tidings.protocol.wire.pacing import slices
 from tidings.protocol.wire.schema import Entity
+from tidings.topics.configs import replication_factor, stored_configs
+from tidings.topics.names import name_refusal
 
 LEADER_EPOCH = 0
 """Constant, because every broker can append to every partition."""

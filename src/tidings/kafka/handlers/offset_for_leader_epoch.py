@@ -15,7 +15,7 @@ from tidings.engine.log import Log
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
-from tidings.kafka.handlers.partitions import NO_LEADER_EPOCH, check_leader_epoch
+from tidings.kafka.partitions import NO_LEADER_EPOCH, check_leader_epoch
 from tidings.kafka.security.rights import CLUSTER_ACTION, DESCRIBE_TOPIC
 from tidings.protocol.batches.record_batch import LEADER_EPOCH
 from tidings.protocol.wire.schema import Entity

@@ -8,7 +8,7 @@ from tidings.core.results import Result
 from tidings.engine.log import NewBatch, outcome
 from tidings.errors import Indeterminate, TidingsError
 from tidings.kafka.broker import Broker
-from tidings.kafka.deadlines import TimeoutBucket
+from tidings.kafka.state.deadlines import TimeoutBucket
 from tidings.types import Offset
 
 T = TypeVar("T")

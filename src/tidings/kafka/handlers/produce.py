@@ -16,21 +16,11 @@ from kio.schema.errors import ErrorCode
 from tidings.core.entry import InTransaction, ProducerStamp
 from tidings.engine.log import NewBatch
 from tidings.errors import InvalidRequest, NoTransaction, ProducerFenced, TidingsError
-from tidings.kafka.batches.append_rules import (
-    COMPRESSED_ON_LOOP_BYTES_MAX,
-    Accepted,
-    AppendRules,
-    Room,
-    TakesLong,
-    accept,
-    rules_of,
-)
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
-from tidings.kafka.handlers.partitions import NO_TOPIC_ID, NamedTopic, by_topic, named_topic
 from tidings.kafka.handlers.pending_append import TAKEN_OVER, Outcome, PendingAppend
+from tidings.kafka.partitions import NO_TOPIC_ID, NamedTopic, by_topic, named_topic
 from tidings.kafka.security.rights import WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
-from tidings.kafka.transactions.refused_batches import TopicKey
 from tidings.protocol.batches.record_batch import (
     HEADER_BYTES,
     MAGIC,
@@ -42,6 +32,16 @@ from tidings.protocol.batches.record_batch import (
 from tidings.protocol.wire.codec import Encoded
 from tidings.protocol.wire.produce_response import ProducedPartition, ProducedTopic, encode
 from tidings.protocol.wire.schema import Entity
+from tidings.topics.append_rules import (
+    COMPRESSED_ON_LOOP_BYTES_MAX,
+    Accepted,
+    AppendRules,
+    Room,
+    TakesLong,
+    accept,
+    rules_of,
+)
+from tidings.topics.transactions.refused_batches import TopicKey
 from tidings.types import Offset, TopicPartition
 
 T = TypeVar("T")

@@ -9,9 +9,7 @@ from functools import partial
 from itertools import groupby, islice
 from typing import Any
 
-from tidings.kafka.batches.append_rules import Accepted, Room, TakesLong, accept
 from tidings.kafka.broker import Broker, Context
-from tidings.kafka.handlers.partitions import NamedTopic
 from tidings.kafka.handlers.pending_append import PendingAppend
 from tidings.kafka.handlers.produce import (
     Item,
@@ -24,12 +22,14 @@ from tidings.kafka.handlers.produce import (
     timeout_s_of,
     wanted,
 )
+from tidings.kafka.partitions import NamedTopic
 from tidings.protocol.batches.compression import DECOMPRESSED_BYTES_MAX
 from tidings.protocol.batches.record_batch import Refusal
 from tidings.protocol.wire.codec import Encoded
 from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.produce_response import ProducedPartition
 from tidings.protocol.wire.schema import Entity
+from tidings.topics.append_rules import Accepted, Room, TakesLong, accept
 
 BATCHES_PER_PART = 50
 """Batches that are checked and appended together."""

@@ -9,7 +9,6 @@ from functools import partial
 
 from tidings.engine.log import NewBatch
 from tidings.errors import TidingsError
-from tidings.kafka.batches.append_rules import Room, accept_plain, rules_of
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.pending_append import Outcome, PendingAppend
 from tidings.kafka.handlers.produce import (
@@ -19,8 +18,8 @@ from tidings.kafka.handlers.produce import (
     TIMEOUT_S_MIN,
     refusal_code,
 )
-from tidings.kafka.security.principal import Client
 from tidings.kafka.security.rights import WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
+from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.codec import PRODUCE_KEY, Buffers, Prefix, response_head
 from tidings.protocol.wire.produce_request import TOPIC_IDS_FROM, Head, read_one_batch
 from tidings.protocol.wire.produce_response import (
@@ -29,6 +28,7 @@ from tidings.protocol.wire.produce_response import (
     encode,
     one_appended,
 )
+from tidings.topics.append_rules import Room, accept_plain, rules_of
 from tidings.types import TopicPartition
 
 _WANTS_ANSWER = (-1, 1)

@@ -15,10 +15,10 @@ from kio.schema.errors import ErrorCode
 from tidings.core.membership.assignors import TopicIdPartition
 from tidings.core.sharing import Acknowledgement, Verdict
 from tidings.kafka.broker import Broker, Context
-from tidings.kafka.cluster.known_brokers import partition_key
 from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.share_sessions import BEGINS, ENDS, SessionKey, ShareSession
 from tidings.kafka.groups.sharing import Handed, Wish
+from tidings.kafka.known_brokers import partition_key
 from tidings.kafka.security.rights import READ_GROUP, READ_TOPIC
 from tidings.protocol.batches.record_batch import LEADER_EPOCH, add_stamped
 from tidings.protocol.wire.codec import field

@@ -18,9 +18,9 @@ from tidings.core.membership.topology import (
 )
 from tidings.kafka.broker import Context
 from tidings.kafka.handlers.refusal import Refused, check_right
-from tidings.kafka.handlers.topic_names import name_refusal
 from tidings.kafka.security.rights import DESCRIBE_TOPIC
 from tidings.protocol.wire.schema import Entity
+from tidings.topics.names import name_refusal
 
 Values = dict[str, Any]
 

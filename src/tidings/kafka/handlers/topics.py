@@ -31,9 +31,7 @@ from tidings.core.membership.topology import InternalTopic
 from tidings.core.topics import Topic
 from tidings.errors import TidingsError, UnknownTopicOrPartition
 from tidings.kafka.broker import Broker, Context
-from tidings.kafka.cluster.known_brokers import broker_count
 from tidings.kafka.configs.broker_configs import PARTITION_COUNT_MAX
-from tidings.kafka.configs.topic_configs import replication_factor, stored_configs
 from tidings.kafka.handlers.configs import describe_topic_configs, topic_table
 from tidings.kafka.handlers.reassignments import check_brokers
 from tidings.kafka.handlers.refusal import (
@@ -46,7 +44,7 @@ from tidings.kafka.handlers.refusal import (
     repeated,
 )
 from tidings.kafka.handlers.together import together
-from tidings.kafka.handlers.topic_names import Names, name_refusal
+from tidings.kafka.known_brokers import broker_count
 from tidings.kafka.security.quota_limits import Limit
 from tidings.kafka.security.rights import (
     ALTER_TOPIC,
@@ -59,6 +57,8 @@ from tidings.kafka.security.rights import (
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
+from tidings.topics.configs import replication_factor, stored_configs
+from tidings.topics.names import Names, name_refusal
 
 logger = logging.getLogger(__name__)
 

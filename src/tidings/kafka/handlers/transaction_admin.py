@@ -25,9 +25,9 @@ from tidings.kafka.security.rights import (
     DESCRIBE_TRANSACTIONAL_ID,
     READ_TOPIC,
 )
-from tidings.kafka.transactions.transaction_coordinator import STATE_NAMES
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
+from tidings.topics.transactions.transaction_coordinator import STATE_NAMES
 from tidings.types import TopicPartition
 
 _OTHER_STATES = ("PrepareCommit", "PrepareAbort", "Dead", "PrepareEpochFence")

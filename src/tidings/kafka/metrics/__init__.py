@@ -1,7 +1,7 @@
 """Metrics, health and readiness; docs/operations.md has their meaning.
 
 `service` puts counters around a broker and serves them on the pages of `http`, in the format of
-`exposition`.
+`tidings.web.prometheus`.
 
 - `requests`, `stores` and `appends` count while the broker works.
 - `state` reads gauges when the page is requested.

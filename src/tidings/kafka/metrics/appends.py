@@ -10,8 +10,8 @@ from tidings.core.entry import Append, Entry, InBlob, Inline
 from tidings.core.results import Placed
 from tidings.core.state import Applied
 from tidings.engine.write.gossip import node_of
-from tidings.kafka.metrics.exposition import Family, Histogram, Sample
 from tidings.types import Slot
+from tidings.web.prometheus import Family, Histogram, Sample
 
 _BATCHES = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000)
 

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from tidings.kafka.broker import Broker
-from tidings.kafka.metrics.exposition import Family, Histogram, Sample
 from tidings.kafka.server.request_handler import (
     REQUEST_HANDLER,
     Begun,
@@ -14,6 +13,7 @@ from tidings.kafka.server.request_handler import (
 )
 from tidings.protocol.wire.codec import Buffers
 from tidings.protocol.wire.framing import SIZE_BYTES
+from tidings.web.prometheus import Family, Histogram, Sample
 
 DURATIONS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 """Upper bounds of the buckets of every duration."""

@@ -15,7 +15,6 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.membership import ClusterMembership
 from tidings.kafka.metrics.appends import AppendMetrics
 from tidings.kafka.metrics.blob_probe import BlobProbe
-from tidings.kafka.metrics.exposition import CONTENT_TYPE, render
 from tidings.kafka.metrics.http import Page, pages_application
 from tidings.kafka.metrics.requests import RequestMetrics
 from tidings.kafka.metrics.state import families
@@ -23,6 +22,7 @@ from tidings.kafka.metrics.stores import StoreMetrics
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.web.guard import Protection, WebAddress, protection
 from tidings.ports import BlobStore
+from tidings.web.prometheus import CONTENT_TYPE, render
 from tidings.web.serving import serving
 
 READY_PATIENCE_S = 2.0

@@ -10,9 +10,9 @@ import tidings
 from tidings.core.extents import compacted_part, end_of
 from tidings.core.state import State
 from tidings.kafka.broker import Broker
-from tidings.kafka.metrics.exposition import Family, Sample
 from tidings.kafka.server.connections import Connections, Guests
 from tidings.types import Offset, TopicPartition
+from tidings.web.prometheus import Family, Sample
 
 SERIES_MAX = 10_000
 """The most partitions with metrics of their own, and the most partitions of groups."""

@@ -5,7 +5,6 @@ from contextlib import contextmanager
 
 from tidings.engine.journal import CHECKPOINT_CELL, checkpoint_slot
 from tidings.errors import Unavailable
-from tidings.kafka.metrics.exposition import Family, Histogram, Sample
 from tidings.kafka.metrics.requests import DURATIONS_S
 from tidings.ports import (
     AppendOutcome,
@@ -17,8 +16,9 @@ from tidings.ports import (
     append_with_blobs,
     room_of,
 )
-from tidings.standalone import Storage, Stores
+from tidings.storage.standalone import Storage, Stores
 from tidings.types import Slot
+from tidings.web.prometheus import Family, Histogram, Sample
 
 _ENTRY_BYTES = tuple(256.0 * 4**power for power in range(8))
 """Upper bounds, from 256 bytes to 4 MiB."""

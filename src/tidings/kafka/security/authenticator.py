@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, NamedTuple
 from tidings.engine.log import Log
 from tidings.errors import Conflict, Indeterminate, InvalidRequest, Unavailable
 from tidings.kafka.security.passwords import Passwords
-from tidings.kafka.security.settings import OAUTHBEARER, LoginSettings, TokenSettings
 from tidings.kafka.security.users import Users
 from tidings.ports import Clock
 from tidings.protocol.login.exchange import Accepted, Exchange, LoginRefused, hide_effort
 from tidings.protocol.login.plain import PLAIN, PlainExchange
 from tidings.protocol.login.scram import NONCE_BYTES, Scram, ScramExchange
+from tidings.protocol.security.settings import OAUTHBEARER, LoginSettings, TokenSettings
 
 if TYPE_CHECKING:
     from tidings.kafka.security.tokens import TokenChecker

@@ -8,7 +8,8 @@ import logging
 from collections.abc import Iterable
 
 from tidings.engine.log import Log
-from tidings.kafka.security.acls import (
+from tidings.kafka.security.rights import Right
+from tidings.protocol.security.acls import (
     ALL_OPERATIONS,
     CLUSTER_NAME,
     DOCUMENTS,
@@ -19,8 +20,7 @@ from tidings.kafka.security.acls import (
     ResourceType,
     read_document,
 )
-from tidings.kafka.security.principal import Client
-from tidings.kafka.security.rights import Right
+from tidings.protocol.security.principal import Client
 
 logger = logging.getLogger(__name__)
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from tidings.errors import InvalidRequest
-from tidings.kafka.security.keystores import der_value
+from tidings.protocol.security.keystores import der_value
 
 _NAMES = {
     "2.5.4.3": "CN",

@@ -12,7 +12,7 @@ from enum import StrEnum
 import msgspec
 
 from tidings.errors import InvalidRequest
-from tidings.kafka.security.acls import ANYTHING, is_host
+from tidings.protocol.security.acls import ANYTHING, is_host
 
 USER = "user"
 CLIENT_ID = "client-id"

@@ -8,7 +8,6 @@ import math
 from collections.abc import Callable
 
 from tidings.engine.log import Log
-from tidings.kafka.security.principal import Client
 from tidings.kafka.security.quota_limits import (
     DOCUMENTS,
     Limit,
@@ -16,6 +15,7 @@ from tidings.kafka.security.quota_limits import (
     Owner,
     read_document,
 )
+from tidings.protocol.security.principal import Client
 
 WINDOW_S = 10.0
 """A client may save up its limit for this time; the same as in Kafka."""

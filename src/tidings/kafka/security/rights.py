@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from kio.schema.errors import ErrorCode
 
-from tidings.kafka.security.acls import Operation, ResourceType
+from tidings.protocol.security.acls import Operation, ResourceType
 
 _REFUSALS = {
     ResourceType.TOPIC: ErrorCode.topic_authorization_failed,

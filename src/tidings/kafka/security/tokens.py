@@ -1,7 +1,7 @@
 """OAUTHBEARER (RFC 7628): the client sends a JSON Web Token of an identity provider.
 
 The provider's keys are in a key set, at a URL or in a file. It is read again at intervals, and when
-a token names an unknown key. joserfc does the cryptography; `pip install 'tidings[oauth]'` brings
+a token names an unknown key. joserfc does the cryptography; the `oauth` extra provides
 it.
 """
 
@@ -17,9 +17,10 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 from urllib.request import urlopen
 
+from tidings import extras
 from tidings.errors import InvalidRequest
-from tidings.kafka.security.settings import TokenSettings
 from tidings.protocol.login.exchange import Accepted, LoginRefused
+from tidings.protocol.security.settings import TokenSettings
 
 if TYPE_CHECKING:
     from joserfc.jwk import Key
@@ -62,12 +63,7 @@ def require_joserfc() -> None:
     Raises:
         InvalidRequest: It is not; the message says how to install it.
     """
-    try:
-        import joserfc  # noqa: F401, PLC0415 -- an extra
-    except ImportError as error:
-        raise InvalidRequest(
-            "Logins by OAUTHBEARER need a library: pip install 'tidings[oauth]'."
-        ) from error
+    extras.OAUTH.require("SASL/OAUTHBEARER")
 
 
 class TokenChecker:

@@ -11,8 +11,6 @@ request, calls the handler of its API and encodes the response.
 - `connections` bounds the memory of all connections together.
 - `hanging_up` reads the rest from a client's socket and ends the connection.
 - `encrypted_output` sends large responses over TLS in parts.
-- `large_answers` bounds the memory of answers while the broker makes them.
-- `holding` measures how long requests hold the event loop.
 - `throttling` delays clients that exceed their quotas.
 - `listening` opens the listeners, and finds the address that clients get.
 - `process` raises the limit of open files and listens for signals.

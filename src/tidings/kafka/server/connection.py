@@ -25,7 +25,6 @@ from typing import cast
 
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.kafka.broker import Broker, Turn
-from tidings.kafka.security.principal import ANONYMOUS, Client
 from tidings.kafka.security.quota_limits import Limit
 from tidings.kafka.server.connections import Connections, Held
 from tidings.kafka.server.encrypted_output import EncryptedOutput
@@ -42,6 +41,7 @@ from tidings.kafka.server.request_handler import (
 )
 from tidings.kafka.server.throttling import Throttled
 from tidings.kafka.settings import ListenerSettings
+from tidings.protocol.security.principal import ANONYMOUS, Client
 from tidings.protocol.wire.codec import API_VERSIONS_KEY, Buffers
 from tidings.protocol.wire.framing import SIZE_BYTES, FrameReader
 

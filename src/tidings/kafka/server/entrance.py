@@ -18,8 +18,6 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.security.authenticator import Authenticator
 from tidings.kafka.security.certificate_names import distinguished_name
 from tidings.kafka.security.login import Login
-from tidings.kafka.security.principal import ANONYMOUS, Client, user
-from tidings.kafka.security.settings import LoginSettings
 from tidings.kafka.server.complaints import Complaints
 from tidings.kafka.server.guest import GUEST_PATIENCE_S, GUESTS_MAX, Guest
 from tidings.kafka.server.listening import Listening, plain_address
@@ -29,6 +27,8 @@ from tidings.kafka.server.secure_listeners import Way, warn_of_weakness, ways_in
 from tidings.kafka.server.user_watch import UserWatch
 from tidings.kafka.settings import ListenerSettings
 from tidings.protocol.login.exchange import LoginRefused
+from tidings.protocol.security.principal import ANONYMOUS, Client, user
+from tidings.protocol.security.settings import LoginSettings
 from tidings.protocol.wire.codec import Buffers
 
 logger = logging.getLogger(__name__)

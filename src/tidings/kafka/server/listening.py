@@ -8,7 +8,8 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from tidings.errors import InvalidRequest
-from tidings.kafka.cluster.known_brokers import Address, Listener
+from tidings.kafka.known_brokers import Address, Listener
+from tidings.kafka.server.request_handler import REQUEST_HANDLER, RequestHandler
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
 
 BACKLOG = 1024
@@ -26,6 +27,8 @@ class Listening(NamedTuple):
 
     settings: ListenerSettings
     socket: socket.socket
+    request_handler: RequestHandler = REQUEST_HANDLER
+    """Handles its requests, including those of services in the broker's own process."""
 
     @property
     def address(self) -> Address:

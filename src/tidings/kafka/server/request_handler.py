@@ -10,16 +10,15 @@ from kio.schema.errors import ErrorCode
 
 from tidings.errors import InvalidRequest
 from tidings.kafka.apis import API_OF_KEY, APIS, Answer, Api, advertised
-from tidings.kafka.batches.append_rules import TakesLong
 from tidings.kafka.broker import Broker, Context, Turn
-from tidings.kafka.cluster.known_brokers import Listener
 from tidings.kafka.handlers import api_versions, fetch_few, produce_one
 from tidings.kafka.handlers.produce import BYTES_ON_LOOP_MAX
-from tidings.kafka.security.principal import Client
-from tidings.kafka.server.holding import Timed
-from tidings.kafka.server.large_answers import ITEM_BYTES, AnswerSize, Held
+from tidings.kafka.known_brokers import Listener
 from tidings.kafka.server.throttling import Charging
 from tidings.kafka.settings import BrokerSettings
+from tidings.kafka.state.large_responses import ITEM_BYTES, AnswerSize, Held
+from tidings.kafka.state.loop_holds import Timed
+from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.codec import (
     API_VERSIONS_KEY,
     FETCH_KEY,
@@ -37,6 +36,7 @@ from tidings.protocol.wire.codec import (
 )
 from tidings.protocol.wire.decoding import TooManyItems, drop_items
 from tidings.protocol.wire.schema import Entity
+from tidings.topics.append_rules import TakesLong
 
 DECODED_ON_LOOP_BYTES_MAX = 4096
 """Larger requests are decoded on another thread."""

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from tidings.clock import SystemClock
 from tidings.core.pages import PageFormat
 from tidings.kafka.server.listening import listen
-from tidings.kafka.workers import Workers, WorkerThreads
 from tidings.ports import Clock
+from tidings.topics.workers import Workers, WorkerThreads
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -6,13 +6,13 @@ from typing import NamedTuple
 
 from tidings.errors import InvalidRequest
 from tidings.kafka.security.certificate_names import MappingRules
-from tidings.kafka.security.certificates import Certificates, refusal_of_clients
-from tidings.kafka.security.protocols import SecurityProtocol
-from tidings.kafka.security.settings import TlsSettings
 from tidings.kafka.security.tokens import require_joserfc
 from tidings.kafka.server.listening import Listening
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.login.plain import PLAIN
+from tidings.protocol.security.certificates import Certificates, refusal_of_clients
+from tidings.protocol.security.protocols import SecurityProtocol
+from tidings.protocol.security.settings import TlsSettings
 
 logger = logging.getLogger(__name__)
 

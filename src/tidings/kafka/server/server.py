@@ -9,13 +9,13 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from tidings.kafka.broker import Broker
-from tidings.kafka.security.principal import ANONYMOUS
-from tidings.kafka.security.protocols import SecurityProtocol
 from tidings.kafka.server.connection import Connection
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.server.listening import BACKLOG, Listening
 from tidings.kafka.server.request_handler import REQUEST_HANDLER, RequestHandler
 from tidings.kafka.settings import ListenerSettings
+from tidings.protocol.security.principal import ANONYMOUS
+from tidings.protocol.security.protocols import SecurityProtocol
 
 if TYPE_CHECKING:
     from tidings.kafka.security.login import Login

@@ -7,8 +7,8 @@ import logging
 from collections.abc import Callable
 
 from tidings.engine.log import Log
-from tidings.kafka.security.principal import user
 from tidings.kafka.security.users import DOCUMENTS, Credentials, Users
+from tidings.protocol.security.principal import user
 
 logger = logging.getLogger(__name__)
 

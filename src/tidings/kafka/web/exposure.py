@@ -4,9 +4,9 @@ import logging
 from collections.abc import Sequence
 from ipaddress import ip_address
 
-from tidings.kafka.security.settings import ClientAuth
 from tidings.kafka.server.listening import Listening
 from tidings.kafka.settings import BrokerSettings
+from tidings.protocol.security.settings import ClientAuth
 
 logger = logging.getLogger(__name__)
 

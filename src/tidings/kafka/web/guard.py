@@ -11,12 +11,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 
 from tidings.kafka.broker import Broker
-from tidings.kafka.security.protocols import SecurityProtocol
 from tidings.kafka.server.complaints import Complaints
 from tidings.kafka.server.listening import Listening
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.exposure import is_here, is_open, leads_to
 from tidings.protocol.login.exchange import LoginRefused, hide_effort
+from tidings.protocol.security.protocols import SecurityProtocol
 from tidings.web.users import IsUser, User
 
 logger = logging.getLogger(__name__)
@@ -92,6 +92,6 @@ def _tls(settings: BrokerSettings, host: str) -> ssl.SSLContext | None:
     if settings.own_tls is None or is_here(host):
         return None
     # Imported late: a broker without security starts faster without it.
-    from tidings.kafka.security.certificates import Certificates  # noqa: PLC0415
+    from tidings.protocol.security.certificates import Certificates  # noqa: PLC0415
 
     return Certificates(settings.own_tls).following_context()

@@ -14,17 +14,13 @@ from typing import Any, Final, cast
 from tidings.engine.log import Log
 from tidings.errors import Indeterminate, Unavailable
 from tidings.kafka.broker import Broker
-from tidings.kafka.cluster.identity import read_or_make_identity
 from tidings.kafka.cluster.joining import join
-from tidings.kafka.cluster.known_brokers import Listener
 from tidings.kafka.cluster.membership import ClusterMembership
-from tidings.kafka.cluster.place import ClusterPlace
-from tidings.kafka.cluster.storage import SharedStorage
+from tidings.kafka.known_brokers import Listener
 from tidings.kafka.serve import Serving, serving
 from tidings.kafka.server.listening import Listening
 from tidings.kafka.server.runtime import Runtime
 from tidings.kafka.settings import BrokerSettings
-from tidings.kafka.workers import NoThreads
 from tidings.simulator.brokers.process import Process, ProcessLoop
 from tidings.simulator.brokers.tcp import TcpNetwork
 from tidings.simulator.brokers.watched_order import WatchedOrderStore, WatchedSlots, Watches
@@ -34,6 +30,10 @@ from tidings.simulator.nodes.life import Answer, CarryOut, Crash, Life
 from tidings.simulator.nodes.storage import MemoryStorage
 from tidings.simulator.trace import Trace
 from tidings.simulator.world import SimNode, World
+from tidings.storage.identity import read_or_make_identity
+from tidings.storage.location import ClusterPlace
+from tidings.storage.shared import SharedStorage
+from tidings.topics.workers import NoThreads
 
 CLIENT_PORT: Final = 9092
 BROKER_PORT: Final = 9093
@@ -196,7 +196,7 @@ class ClusterWorld(World[SimBroker]):
         )
 
     async def _open(self, life: BrokerLife, runtime: Runtime) -> SharedStorage:
-        """Open the stores; see `tidings.kafka.cluster.storage.open_shared`."""
+        """Open the stores; see `tidings.storage.shared.open_shared`."""
         order = WatchedOrderStore(
             self.storage.order, life, self.trace, process=life.process, watches=self.watches
         )

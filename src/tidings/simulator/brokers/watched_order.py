@@ -11,7 +11,6 @@ from typing import Final
 
 from tidings.errors import Indeterminate, Unavailable
 from tidings.kafka.cluster.registrations import CELL as BROKERS_CELL
-from tidings.kafka.cluster.storage import FollowedOrderStore, Heard
 from tidings.ports import Appended, AppendOutcome
 from tidings.simulator.brokers.process import Process, ProcessLoop
 from tidings.simulator.nodes.faulty_stores import FaultyOrderStore
@@ -19,6 +18,7 @@ from tidings.simulator.nodes.life import Life
 from tidings.simulator.nodes.storage import MemoryStorage
 from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
+from tidings.storage.shared import FollowedOrderStore, Heard
 from tidings.stores.memory import MemoryOrderStore
 from tidings.types import Slot
 

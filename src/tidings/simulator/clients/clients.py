@@ -9,13 +9,13 @@ from abc import ABC, abstractmethod
 from random import Random
 from typing import Final, Generic
 
-from tidings.checker.history import Event
+from tidings.challenge.checker.history import Event
+from tidings.challenge.workbench.operations import Operation, Recorder
+from tidings.challenge.workbench.settings import CLIENT_TIMEOUT_S
+from tidings.challenge.workbench.workload import KafkaWorkload, polled_offsets
 from tidings.simulator.clients.recording import RecordedClient, within
 from tidings.simulator.world import N, World
 from tidings.types import Json
-from tidings.workbench.operations import Operation, Recorder
-from tidings.workbench.settings import CLIENT_TIMEOUT_S
-from tidings.workbench.workload import KafkaWorkload, polled_offsets
 
 SERVE_S: Final = 30.0
 """Within this time after all faults healed, every node takes a record …"""

@@ -3,13 +3,13 @@
 import asyncio
 from random import Random
 
+from tidings.challenge.workbench.operations import Operation
+from tidings.challenge.workbench.settings import CLIENT_TIMEOUT_S
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld, SimBroker
 from tidings.simulator.clients.clients import RETRY_S, Clients
 from tidings.simulator.clients.kafka_caller import KafkaCaller, NoAnswer
 from tidings.simulator.clients.kafka_process import KafkaProcess
 from tidings.simulator.clients.recording import RecordedClient
-from tidings.workbench.operations import Operation
-from tidings.workbench.settings import CLIENT_TIMEOUT_S
 
 
 class ClusterClients(Clients[SimBroker]):

@@ -17,7 +17,6 @@ from tidings.engine.log import Log, NewBatch
 from tidings.engine.read.reader import RecordBatch
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, OffsetOutOfRange, TidingsError
-from tidings.kafka.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression, read_header
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, decode_batch, encode_batch
 from tidings.simulator.judges.compacted_topic import (
@@ -29,6 +28,7 @@ from tidings.simulator.judges.compacted_topic import (
 from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
 from tidings.simulator.plan import Plan, draw_nodes
 from tidings.testing.clock import SimClock
+from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.types import Offset, TopicPartition
 
 CONFIGS: Final = {

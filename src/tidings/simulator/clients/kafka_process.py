@@ -10,13 +10,13 @@ from typing import Final
 
 from kio.schema.errors import ErrorCode
 
+from tidings.challenge.workbench.operations import Completion, Operation
 from tidings.client.consuming import records_of
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, encode_batch
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld
 from tidings.simulator.clients.kafka_caller import KafkaCaller, NoAnswer
 from tidings.types import Json
-from tidings.workbench.operations import Completion, Operation
 
 RETRY_S: Final = 0.1
 

@@ -12,9 +12,9 @@ from tidings.core.entry import EndTransaction, Inline, InTransaction, ProducerSt
 from tidings.core.transactions import Identity, Status
 from tidings.engine.log import Log, NewBatch
 from tidings.errors import Indeterminate, TidingsError
-from tidings.kafka.transactions.markers import marker
-from tidings.kafka.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.ports import Clock
+from tidings.topics.transactions.markers import marker
+from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.types import Offset, TopicPartition
 
 TRIES: Final = 3

@@ -4,13 +4,8 @@ import asyncio
 from random import Random
 from typing import Final, TypeVar
 
-from tidings.checker.history import Event
-from tidings.errors import Unavailable
-from tidings.simulator.clients.clients import Clients
-from tidings.simulator.clients.recording import RecordedClient
-from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
-from tidings.types import Json, TopicPartition
-from tidings.workbench.client import (
+from tidings.challenge.checker.history import Event
+from tidings.challenge.workbench.client import (
     CommitOk,
     CommittedOk,
     Connection,
@@ -21,9 +16,14 @@ from tidings.workbench.client import (
     SendOk,
     TxnOk,
 )
-from tidings.workbench.operations import Completion, Operation
-from tidings.workbench.settings import CLIENT_TIMEOUT_S
-from tidings.workbench.workload import LIVE_KEYS, sent_offsets
+from tidings.challenge.workbench.operations import Completion, Operation
+from tidings.challenge.workbench.settings import CLIENT_TIMEOUT_S
+from tidings.challenge.workbench.workload import LIVE_KEYS, sent_offsets
+from tidings.errors import Unavailable
+from tidings.simulator.clients.clients import Clients
+from tidings.simulator.clients.recording import RecordedClient
+from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
+from tidings.types import Json, TopicPartition
 
 _Reply = TypeVar("_Reply", InitOk, SendOk, PollOk, TxnOk, CommitOk, CommittedOk)
 

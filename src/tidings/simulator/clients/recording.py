@@ -5,10 +5,10 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Protocol
 
-from tidings.checker.history import Event
+from tidings.challenge.checker.history import Event
+from tidings.challenge.workbench.operations import Completion, Operation, Recorder
 from tidings.simulator.trace import Trace
 from tidings.types import Json
-from tidings.workbench.operations import Completion, Operation, Recorder
 
 
 @asynccontextmanager

@@ -27,9 +27,9 @@ from tidings.errors import (
     UnknownProducer,
     UnknownTopicOrPartition,
 )
-from tidings.kafka.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.simulator.nodes.life import Life
 from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
+from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.types import TopicPartition
 
 TOPIC: Final = "made-again"

@@ -17,10 +17,10 @@ from tidings.core.levels import TRANSACTIONS_LEVEL
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, ProducerFenced, TidingsError, UnknownProducer
-from tidings.kafka.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.simulator.clients.loop_producer import LoopProducer, committed_number
 from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
 from tidings.simulator.plan import Plan, draw_nodes
+from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.types import Offset, TopicPartition
 
 LOOPS: Final = ("loop-0", "loop-1")

@@ -8,7 +8,7 @@ import asyncio
 import math
 from collections.abc import Callable
 
-from tidings.maelstrom.node import Node
+from tidings.challenge.node.node import Node
 from tidings.simulator.faults.weather import Gate, Weather
 from tidings.simulator.trace import Trace
 

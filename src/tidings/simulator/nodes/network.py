@@ -10,13 +10,13 @@ from collections.abc import Callable
 
 import msgspec
 
+from tidings.challenge.workbench.network import Message
 from tidings.simulator.faults.weather import Weather
 from tidings.simulator.nodes.life import Answer, Life
 from tidings.simulator.nodes.watched_service import WatchedService
 from tidings.simulator.trace import Trace
 from tidings.simulator.world import Links
 from tidings.types import Json
-from tidings.workbench.network import Message
 
 _decode_message = msgspec.json.Decoder(Message).decode
 _decode_body = msgspec.json.Decoder(dict[str, Json]).decode
@@ -41,13 +41,13 @@ class SimNetwork(Links):
     # Clients ------------------------------------------------------------------------------------
 
     def attach_client(self, endpoint: Callable[[Message], None]) -> str:
-        """See `tidings.workbench.client.Carrier`."""
+        """See `tidings.challenge.workbench.client.Carrier`."""
         name = f"c{len(self._clients)}"
         self._clients[name] = endpoint
         return name
 
     def detach_client(self, name: str) -> None:
-        """See `tidings.workbench.client.Carrier`."""
+        """See `tidings.challenge.workbench.client.Carrier`."""
         self._clients[name] = None
 
     def send(self, message: Message) -> None:

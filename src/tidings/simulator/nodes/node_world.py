@@ -11,6 +11,11 @@ from typing import Final
 
 import msgspec
 
+from tidings.challenge.node.design import Design, Network, Polled
+from tidings.challenge.node.designs import load
+from tidings.challenge.node.designs.journal import Journal, Peers
+from tidings.challenge.node.node import Node
+from tidings.challenge.workbench.network import Message
 from tidings.core.blob_numbers import data_blob
 from tidings.core.entry import (
     Append,
@@ -27,11 +32,6 @@ from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.limits import TOPIC_ID_BYTES
 from tidings.engine.log import Log
 from tidings.errors import Corrupt
-from tidings.kafka.batches.keys import KeyedBatches
-from tidings.maelstrom.design import Design, Network, Polled
-from tidings.maelstrom.designs import load
-from tidings.maelstrom.designs.journal import Journal, Peers
-from tidings.maelstrom.node import Node
 from tidings.ports import BlobStore, OrderStore
 from tidings.simulator.faults.weather import Weather
 from tidings.simulator.judges.audit import Auditor
@@ -44,8 +44,8 @@ from tidings.simulator.trace import Trace
 from tidings.simulator.world import SimNode, World
 from tidings.stores.maelstrom_kv import MaelstromBlobStore, MaelstromOrderStore
 from tidings.testing.clock import EPOCH_MS
+from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import Slot, TopicPartition
-from tidings.workbench.network import Message
 
 RECORDS_SHARE: Final = 0.25
 """The share of the slots filled beforehand that hold a record."""

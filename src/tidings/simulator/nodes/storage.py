@@ -5,6 +5,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Protocol
 
+from tidings.challenge.workbench.network import default_services
 from tidings.errors import Unavailable
 from tidings.ports import AppendOutcome, Room, Trimmed
 from tidings.simulator.nodes.faulty_stores import FaultyBlobStore, at_once
@@ -14,7 +15,6 @@ from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.types import Slot
-from tidings.workbench.network import default_services
 
 JOURNAL = "journal"
 SERVICES = ("lin-kv", "seq-kv")

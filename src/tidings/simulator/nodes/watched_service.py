@@ -2,16 +2,16 @@
 
 from typing import Final
 
+from tidings.challenge.workbench.services import Body, Service
 from tidings.simulator.trace import Trace
 from tidings.types import Json
-from tidings.workbench.services import Body, Service
 
 REFUSAL: Final[Body] = {"type": "error", "code": 11, "text": "no space is left"}
 """The answer of a full service: Maelstrom's definite "temporarily unavailable"."""
 
 
 class WatchedService:
-    """Hands requests on; see `tidings.workbench.services.Service`."""
+    """Hands requests on; see `tidings.challenge.workbench.services.Service`."""
 
     def __init__(self, name: str, inner: Service, trace: Trace) -> None:
         self._name = name

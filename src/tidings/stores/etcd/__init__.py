@@ -1,4 +1,4 @@
-"""The order store in etcd. Needs grpcio: `pip install 'tidings[etcd]'`.
+"""The order store in etcd. Requires the `etcd` extra.
 
 An append is a transaction that `order` builds. `client` sends it to the member that `members`
 chooses, and translates errors.

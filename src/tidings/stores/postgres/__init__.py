@@ -1,4 +1,4 @@
-"""Order and blobs in one PostgreSQL database. Needs asyncpg: `pip install 'tidings[postgres]'`.
+"""Order and blobs in one PostgreSQL database. Requires the `postgres` extra.
 
 `opening` checks the server and opens both stores. An append is one statement of `order`, and a put
 one of `blobs`; `connections` runs them with deadlines and translates errors.

@@ -1,0 +1,184 @@
+"""`journal`: one compare-and-swap in lin-kv orders everything; the project's own engine.
+
+    lin-kv   journal/<slot>              an entry: a batch of operations of any clients, on any keys
+             journal/cell/checkpoint     up to where the newest checkpoint reaches
+    seq-kv   journal/data/<life>/<n>     large messages, written before the entry that names them
+             journal/index/<n>           where the records of 256 slots are
+             journal/checkpoint/<slot>   the state, so that a new node need not start at slot 0
+
+A send waits until the entry that holds it is in lin-kv, and gets its offset from the fold of the
+journal. A node gathers operations for a moment; one preferred node publishes those of all. A poll
+is answered from memory. See `tidings.engine.log`.
+
+Costs, in messages between servers: one entry costs 2 (swap and reply), one forward for each other
+node that has something in it, and one gossip message to each of those; however many sends and
+commits it holds. A poll costs none, a list 2 (shared by all that wait at that moment). A
+transaction costs what one send does: all that it changes is in one entry.
+
+What breaks it: nothing known. When the preferred publisher is dead or unreachable, the others soon
+publish their own operations; they then compete for slots, which costs messages and time.
+"""
+
+import random
+from base64 import b64decode, b64encode
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from tidings.challenge.node.design import Body, Network, Polled
+from tidings.clock import SystemClock
+from tidings.core.entry import CommitOffsets
+from tidings.engine.log import Log, NewBatch
+from tidings.engine.settings import Settings
+from tidings.errors import Corrupt, TidingsError
+from tidings.stores.maelstrom_kv import MaelstromBlobStore, MaelstromOrderStore
+from tidings.types import Json, Offset, TopicPartition
+
+JOURNAL = "journal"
+
+GROUP = "kafka"
+"""Clients of the workload share one set of committed offsets."""
+
+LANES = 8
+"""An operation need not wait for the outcome of those before it, only gather where many clients of
+one node ask at once. Clients of this protocol wait for one reply before they ask again, so none
+misses the order of one lane."""
+
+GATHER_OPERATIONS_PER_NODE = 1.6
+GATHER_S_PER_NODE = 0.005
+GATHER_S_MAX = 0.014
+GATHER_APPENDS = 2.0
+"""How long a publish waits for more operations; see `Settings`. An entry costs up to two messages
+for each node (swap and reply; a forward from and gossip to each of the others), so that this bounds
+what a cluster of any size sends. See docs/designs.md."""
+
+LOOK_AHEAD_SLOTS = 1
+"""Each slot needs a separate call here, and a call for an empty slot is wasted."""
+
+POLL_BYTES_MAX = 1024 * 1024
+"""Message bytes of one key in one poll."""
+
+_encoder = msgspec.json.Encoder()
+
+
+class Peers:
+    """The engine's peers over Maelstrom's network."""
+
+    def __init__(self, network: Network) -> None:
+        self._network = network
+        self.node_id = network.node_id
+        self.node_ids = list(network.node_ids)
+
+    def send(self, node_id: str, message: bytes) -> None:
+        """See `tidings.ports.Peers`. Maelstrom itself ends a run that names an unknown node."""
+        if node_id not in self.node_ids:
+            return
+        data = b64encode(message).decode("ascii")
+        self._network.send(node_id, {"type": "gossip", "data": data})
+
+
+class Journal:
+    """The design; see the module."""
+
+    def __init__(self, log: Log) -> None:
+        self._log = log
+
+    async def run(self) -> None:
+        """Recover from the services, then follow and publish."""
+        await self._log.run()
+
+    async def send(self, key: str, message: Json) -> int:
+        """Append a message; see `Design.send`."""
+        return await self._log.append(_partition(key), _encoder.encode(message), create_topic=True)
+
+    async def poll(self, offsets: Mapping[str, int]) -> Polled:
+        """Return what this node knows of from each offset on; see `Design.poll`."""
+        polled: Polled = {}
+        for key, offset in offsets.items():
+            name = _partition(key)
+            if offset >= await self._log.known_end_offset(name):
+                continue
+            batches = await self._log.fetch(name, Offset(offset), POLL_BYTES_MAX)
+            polled[key] = [(batch.base_offset, msgspec.Raw(batch.data)) for batch in batches]
+        return polled
+
+    async def commit_offsets(self, offsets: Mapping[str, int]) -> None:
+        """Commit; the engine's committed offset is the next to read. See `Design`."""
+        # Another client may have got further already: then there is nothing to store.
+        wanted = {
+            name: Offset(offset + 1)
+            for key, offset in offsets.items()
+            if (self._log.state.committed_offset(GROUP, name := _partition(key)) or 0) <= offset
+        }
+        if wanted:
+            await self._log.commit_offsets(GROUP, wanted)
+
+    async def list_committed_offsets(self, keys: Sequence[str]) -> dict[str, int]:
+        """Return committed offsets, current; see `Design`."""
+        committed = await self._log.committed_offsets(GROUP, [_partition(key) for key in keys])
+        return {name.topic: offset - 1 for name, offset in committed.items()}
+
+    async def transact(
+        self, sends: Sequence[tuple[str, Json]], poll_count: int, offsets: Mapping[str, int]
+    ) -> tuple[list[int], list[Polled]]:
+        """Poll, then append and commit with one submission; see `Transactional`."""
+        next_offsets = dict(offsets)
+        polled: list[Polled] = []
+        for _ in range(poll_count):
+            polled.append(await self.poll(next_offsets))
+            for key, records in polled[-1].items():
+                next_offsets[key] = records[-1][0] + 1
+        processed = [
+            (_partition(key), Offset(offset))
+            for key, offset in next_offsets.items()
+            if offset != offsets[key]
+        ]
+        if not sends and not processed:
+            return [], polled
+        outcomes = await self._log.append_all(
+            [NewBatch(_partition(key), _encoder.encode(message)) for key, message in sends],
+            commits=[CommitOffsets(GROUP, processed)] if processed else [],
+            create_topics=True,
+        )
+        placed = [outcome for outcome in outcomes if not isinstance(outcome, TidingsError)]
+        assert len(placed) == len(sends), "keys are not deleted, so no send is refused by itself"
+        return list(placed), polled
+
+    def handle_message(self, source: str, body: Body) -> None:
+        """Take gossip from another node.
+
+        Raises:
+            Corrupt: It is none.
+        """
+        try:
+            data = b64decode(body["data"], validate=True)
+        except (KeyError, TypeError, ValueError) as error:
+            raise Corrupt(f"no gossip: {body!r:.200}") from error
+        self._log.handle_message(source, data)
+
+
+def _partition(key: str) -> TopicPartition:
+    return TopicPartition(key, 0)
+
+
+def create(network: Network, rng: random.Random, *, gossip: bool = True) -> Journal:
+    """Return the design for one node."""
+    node_count = len(network.node_ids)
+    log = Log(
+        MaelstromOrderStore(network, JOURNAL),
+        MaelstromBlobStore(network, JOURNAL, network.node_id, rng),
+        peers=Peers(network),
+        clock=SystemClock(),
+        rng=rng,
+        settings=Settings(
+            gossip=gossip,
+            lanes=LANES,
+            linger_s=0.0,
+            gather_operations=int(GATHER_OPERATIONS_PER_NODE * node_count),
+            gather_s=min(GATHER_S_PER_NODE * node_count, GATHER_S_MAX),
+            gather_appends=GATHER_APPENDS,
+            look_ahead_slots=LOOK_AHEAD_SLOTS,
+        ),
+        journal=JOURNAL,
+    )
+    return Journal(log)

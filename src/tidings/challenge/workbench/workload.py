@@ -1,0 +1,186 @@
+"""The kafka workload: generates the operations.
+
+Pure: it gets the time, randomness and completed operations, and returns the next operation.
+`tidings.challenge.workbench.runner` decides which client performs it, and when.
+
+- Half of the operations send, half poll. `key_count` keys are live; each is twice as popular as the
+  one before. After `max_writes_per_key` sends a key is retired and a new one takes its place. The
+  messages of a key are 1, 2, 3, …
+- With transactions, an operation has up to `max_txn_length` such sends and polls. One that has
+  several is a `txn`.
+- With probability 1/64 an assign of the keys that the next operation would touch goes before it;
+  a third of these assigns also take in every key that has records sent but not polled.
+- A client crashes at the start, and then every 30 s / concurrency on average.
+
+Source: jepsen.tests.kafka, and wr-txns in Elle's generator.
+"""
+
+from random import Random
+from typing import Final, NamedTuple
+
+from tidings.challenge.checker.history import Event
+from tidings.challenge.checker.operations import TRANSFERS
+from tidings.challenge.workbench.operations import Operation
+from tidings.types import Json
+
+LIVE_KEYS: Final = 10
+"""The default number of keys in use at a time."""
+
+ASSIGN_PROBABILITY: Final = 1 / 64
+POLL_UNSEEN_PROBABILITY: Final = 1 / 3
+CRASH_INTERVAL_S: Final = 30.0
+
+
+class _Due(NamedTuple):
+    """An operation that is due, and the keys that it is about."""
+
+    keys: list[str]
+    operation: Operation
+
+
+class KafkaWorkload:
+    """Generates the operations of the main phase, without end."""
+
+    def __init__(
+        self,
+        rng: Random,
+        *,
+        concurrency: int,
+        max_writes_per_key: int,
+        key_count: int = LIVE_KEYS,
+        txn: bool = False,
+        max_txn_length: int = 4,
+    ) -> None:
+        self._rng = rng
+        self._txn = txn
+        self._max_txn_length = max_txn_length
+        # Separate, so that the times of crashes do not change the operations.
+        self._crash_rng = Random(rng.random())
+        self._max_writes_per_key = max_writes_per_key
+        self._crash_spread_s = 2 * CRASH_INTERVAL_S / concurrency
+        self._crash_at_s = 0.0
+        self._live_keys = list(range(key_count))
+        self._popularity = [2**place for place in range(key_count)]
+        # How many messages were sent to each key.
+        self._written: dict[int, int] = {}
+        # The operation before which an assign was put.
+        self._postponed: _Due | None = None
+        # Of each key that is not caught up: the highest offsets sent and polled so far.
+        self._sent: dict[str, int] = {}
+        self._polled: dict[str, int] = {}
+        # The highest offset known of each key, from sends and polls.
+        self._highest: dict[str, int] = {}
+
+    @property
+    def highest_offsets(self) -> dict[str, int]:
+        """The highest offset seen of each key: what the final polls must reach."""
+        return dict(sorted(self._highest.items(), key=lambda item: int(item[0])))
+
+    def next_operation(self, now_s: float) -> Operation:
+        """Return the operation for `now_s` seconds after the start."""
+        if now_s >= self._crash_at_s:
+            self._crash_at_s = now_s + self._crash_rng.uniform(0, self._crash_spread_s)
+            return Operation("crash")
+        due = self._postponed or self._draw()
+        if self._rng.random() < ASSIGN_PROBABILITY:
+            self._postponed = due
+            return self._assign(due.keys)
+        self._postponed = None
+        return due.operation
+
+    def observe(self, event: Event) -> None:
+        """Learn from a completed operation."""
+        if event.type != "ok":
+            return
+        sent, polled = sent_offsets(event), polled_offsets(event)
+        for known, news in (
+            (self._sent, sent),
+            (self._polled, polled),
+            (self._highest, sent),
+            (self._highest, polled),
+        ):
+            _raise_to(known, news)
+        for key in (*sent, *polled):
+            if self._polled.get(key, -1) >= self._sent.get(key, -1):
+                self._sent.pop(key, None)
+                self._polled.pop(key, None)
+
+    def _draw(self) -> _Due:
+        count = self._rng.randint(1, self._max_txn_length) if self._txn else 1
+        touches = [self._touch() for _ in range(count)]
+        keys = list(dict.fromkeys(str(key) for key, _ in touches))
+        steps = [step for _, step in touches]
+        return _Due(keys, Operation(steps[0][0] if count == 1 else "txn", steps))
+
+    def _touch(self) -> tuple[int, Json]:
+        """Return a send or poll, and the key it is about."""
+        while True:
+            is_send = self._rng.random() < 0.5
+            place = self._choose_place()
+            key = self._live_keys[place]
+            if not is_send:
+                return key, ["poll"]
+            message = self._written.get(key, 0) + 1
+            if message <= self._max_writes_per_key:
+                self._written[key] = message
+                return key, ["send", str(key), message]
+            self._live_keys[place] = max(self._live_keys) + 1
+
+    def _choose_place(self) -> int:
+        return self._rng.choices(range(len(self._live_keys)), self._popularity)[0]
+
+    def _assign(self, keys: list[str]) -> Operation:
+        if self._rng.random() < POLL_UNSEEN_PROBABILITY:
+            keys = [*self._sent, *(name for name in keys if name not in self._sent)]
+        return Operation("assign", keys)
+
+
+class FinalPolls:
+    """The final operations of one worker: it reads everything from the beginning.
+
+    Give it every completed operation; it is done once all `targets` have been polled.
+    """
+
+    def __init__(self, targets: dict[str, int]) -> None:
+        self._missing = dict(targets)
+        self.opening = (
+            Operation("crash"),
+            Operation("assign", list(targets), seek_to_beginning=True),
+        )
+
+    @property
+    def is_done(self) -> bool:
+        """Whether every key has been polled as far as is known."""
+        return not self._missing
+
+    def observe(self, event: Event) -> None:
+        """Learn from a completed operation."""
+        if event.type == "ok":
+            for key, offset in polled_offsets(event).items():
+                if offset >= self._missing.get(key, offset + 1):
+                    del self._missing[key]
+
+
+def sent_offsets(event: Event) -> dict[str, int]:
+    """Return the highest offset that an operation's completed sends were given, by key."""
+    highest: dict[str, int] = {}
+    for step in event.value if event.f in TRANSFERS else ():
+        if step[0] == "send":
+            _, key, (offset, _) = step
+            _raise_to(highest, {key: offset})
+    return highest
+
+
+def polled_offsets(event: Event) -> dict[str, int]:
+    """Return the highest offset that an operation's completed polls returned, by key."""
+    highest: dict[str, int] = {}
+    for step in event.value if event.f in TRANSFERS else ():
+        if step[0] == "poll":
+            _, records = step
+            _raise_to(highest, {key: max(o for o, _ in r) for key, r in records.items() if r})
+    return highest
+
+
+def _raise_to(known: dict[str, int], news: dict[str, int]) -> None:
+    for key, offset in news.items():
+        known[key] = max(known.get(key, -1), offset)

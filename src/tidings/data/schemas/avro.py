@@ -1,0 +1,157 @@
+"""Avro schemas. Their rules are those of Avro's library for Java, which other registries use."""
+
+import io
+import json
+import re
+from base64 import b64decode, b64encode
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+
+import fastavro
+
+from tidings.data.schemas.avro_compatibility import misreadings
+from tidings.data.schemas.avro_json import json_of, payload_of
+from tidings.data.schemas.avro_reading import is_endless, runtime_schema
+from tidings.data.schemas.avro_types import AvroReader
+from tidings.data.schemas.avro_writing import canonical, normalized
+from tidings.data.schemas.json_text import check_depth, compact, parse_json
+from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema, Source, identity_of
+from tidings.types import Json
+
+_COMMENT = re.compile(r'("(?:[^"\\]|\\.)*")|//[^\n]*|/\*.*?\*/', re.DOTALL)
+"""Avro's library for Java allows comments. Texts come first, as a URL has two slashes."""
+
+
+class AvroSchema:
+    """An Avro schema, with the types of other schemas that it names."""
+
+    def __init__(self, source: Source) -> None:
+        """Parse a schema.
+
+        Raises:
+            InvalidSchema: It is none.
+        """
+        # Every schema that this one needs, in the order of their dependencies.
+        self.documents = _documents(source)
+        reader = AvroReader()
+        try:
+            for each in self.documents.values():
+                reader.read(each)
+            document = _document(source.text)
+            self.schema = reader.read(document)
+            self._faults = reader.faults
+            self._known = [each.schema.name for each in _referenced(source)]
+            written = canonical(self.schema, self._known)
+            check_depth(written)
+            self.text = compact(written)
+            # References do not count: a schema that contains the types is equal.
+            self.identity = identity_of(json.dumps(normalized(self.schema)).encode())
+        except InvalidSchema as error:
+            raise InvalidSchema(f"this is not an Avro schema: {error}") from error
+        except RecursionError as error:
+            raise InvalidSchema("the types are too deep inside each other") from error
+        self.documents[self.text] = document
+
+    def faults(self) -> Sequence[str]:
+        """See `ParsedSchema`: names and defaults that Avro forbids."""
+        return self._faults
+
+    def misreads(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
+        """See `ParsedSchema`. The rules are those of Avro's specification."""
+        del is_lenient
+        assert isinstance(writer, AvroSchema), "schemas of one format are compared"
+        return misreadings(self.schema, writer.schema)
+
+    def objections(self, writer: ParsedSchema, *, is_lenient: bool = False) -> Sequence[str]:
+        """See `ParsedSchema`: there are none."""
+        del writer, is_lenient
+        return ()
+
+    def rendered(self, form: str) -> str:
+        """See `ParsedSchema`. `resolved` has the definitions of all types in it."""
+        match form:
+            case "normalized":
+                return compact(normalized(self.schema, self._known))
+            case "resolved":
+                return compact(canonical(self.schema))
+            case _:
+                return self.text
+
+    def decode(self, payload: bytes) -> Json | object:
+        """See `ParsedSchema`. Logical types become Python's: datetime, Decimal, UUID."""
+        if self._is_bytes:
+            return payload
+        if self._is_endless:
+            # It raises an error for what fastavro does not survive.
+            json_of(payload, self.schema)
+        stream = io.BytesIO(payload)
+        try:
+            value = fastavro.schemaless_reader(stream, self._runtime, None)
+        except (EOFError, IndexError, KeyError, OverflowError, TypeError) as error:
+            raise ValueError(f"the bytes do not fit the schema: {_reason(error)}") from error
+        if stream.tell() != len(payload):
+            raise ValueError(f"{len(payload) - stream.tell()} bytes follow the value")
+        return value
+
+    def told(self, payload: bytes) -> str:
+        """See `ParsedSchema`."""
+        if self._is_bytes:
+            return compact(b64encode(payload).decode())
+        return compact(json_of(payload, self.schema))
+
+    def encode(self, text: str, like: bytes | None = None) -> bytes:
+        """See `ParsedSchema`."""
+        del like
+        value = json.loads(text)
+        if self._is_bytes and isinstance(value, str):
+            return b64decode(value, validate=True)
+        return payload_of(value, self.schema)
+
+    @property
+    def _is_bytes(self) -> bool:
+        """Whether values are bytes and nothing else: serializers write them as they are."""
+        return self.schema.kind == "bytes" and not self.schema.attributes
+
+    @cached_property
+    def _is_endless(self) -> bool:
+        return is_endless(self.schema)
+
+    @cached_property
+    def _runtime(self) -> Json:
+        return fastavro.parse_schema(runtime_schema(self.schema))
+
+
+def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
+    """Parse schemas; return each, or its error."""
+    found: list[ParsedSchema | InvalidSchema] = []
+    for source in sources:
+        try:
+            found.append(AvroSchema(source))
+        except InvalidSchema as error:
+            found.append(error)
+    return found
+
+
+def _document(text: str) -> Json:
+    try:
+        return parse_json(text)[0]
+    except InvalidSchema:
+        return parse_json(_COMMENT.sub(r"\1 ", text))[0]
+
+
+def _referenced(source: Source) -> Iterator[AvroSchema]:
+    for _, schema in source.references:
+        assert isinstance(schema, AvroSchema), "schemas refer to those of their own format"
+        yield schema
+
+
+def _documents(source: Source) -> dict[str, Json]:
+    """Return all schemas that a schema refers to, directly or not, each once, by their text."""
+    found: dict[str, Json] = {}
+    for schema in _referenced(source):
+        found |= schema.documents
+    return found
+
+
+def _reason(error: Exception) -> str:
+    return str(error) or type(error).__name__

@@ -1,0 +1,392 @@
+"""Avro values in JSON that people can change: what is written again unchanged has the same bytes.
+
+Times are ISO 8601, bytes are Base64. Avro's own JSON names the type of each value in a union. Here
+that is only done where the value alone leads to another member: {"long": 5} in ["int", "long"].
+"""
+
+import binascii
+import struct
+from base64 import b64decode, b64encode
+from collections.abc import Mapping
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal, InvalidOperation
+from math import isfinite
+from typing import Final
+
+import msgspec
+
+from tidings.data.schemas.avro_reading import TIMES, unscaled
+from tidings.data.schemas.avro_types import MISSING, AvroType, branch_name
+from tidings.types import Json
+
+EMPTY_MAX: Final = 1_000_000
+"""Values that take no bytes, such as nulls in an array: a short record could claim any number."""
+
+BYTES_MAX: Final = 64 * 1024 * 1024
+"""Bytes of a value that is written: defaults inside defaults can have any number."""
+
+DIGITS_MAX: Final = 4000
+"""Zeros that are added to a decimal; a schema can ask for billions."""
+
+_FLOATS: Final = {"float": struct.Struct("<f"), "double": struct.Struct("<d")}
+_DURATION: Final = struct.Struct("<III")
+_ENDLESS: Final = {"NaN": float("nan"), "Infinity": float("inf"), "-Infinity": float("-inf")}
+"""Numbers that JSON lacks, by their names in other languages."""
+
+
+class _Input:
+    """The bytes of a value."""
+
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+        self._next = 0
+        self._empty = 0
+
+    @property
+    def left(self) -> int:
+        return len(self._data) - self._next
+
+    def take(self, count: int) -> bytes:
+        if not 0 <= count <= self.left:
+            raise ValueError("the bytes end amid a value")
+        self._next += count
+        return self._data[self._next - count : self._next]
+
+    def nothing(self) -> None:
+        """Take a value that has no bytes."""
+        self._empty += 1
+        if self._empty > len(self._data) + EMPTY_MAX:
+            raise ValueError("it has too many values without bytes")
+
+    def number(self) -> int:
+        """Return a number as Avro writes it: the sign in the last bit, seven bits a byte."""
+        value = shift = 0
+        while shift < 70:
+            (byte,) = self.take(1)
+            value |= (byte & 0x7F) << shift
+            if byte < 0x80:
+                return value >> 1 ^ -(value & 1)
+            shift += 7
+        raise ValueError("a number is too long")
+
+
+def json_of(payload: bytes, schema: AvroType) -> Json:
+    """Return a value in JSON.
+
+    Raises:
+        ValueError: The bytes do not fit the schema.
+    """
+    data = _Input(payload)
+    try:
+        found = _read(data, schema)
+    except RecursionError as error:
+        raise ValueError("its values are too deep inside each other") from error
+    if data.left:
+        raise ValueError(f"{data.left} bytes follow the value")
+    return found
+
+
+def _read(data: _Input, schema: AvroType) -> Json:
+    match schema.kind:
+        case "null":
+            data.nothing()
+            return None
+        case "boolean":
+            return data.take(1) != b"\0"
+        case "int" | "long":
+            return _told(data.number(), schema.logical)
+        case "float" | "double" as kind:
+            (number,) = _FLOATS[kind].unpack(data.take(_FLOATS[kind].size))
+            return number if isfinite(number) else _name_of(number)
+        case "string":
+            return data.take(data.number()).decode()
+        case "bytes":
+            return _bytes(data.take(data.number()), schema)
+        case "fixed":
+            if not schema.size:
+                data.nothing()
+            return _bytes(data.take(schema.size), schema)
+        case "enum":
+            return _member(schema.symbols, data.number())
+        case "array":
+            return [_read(data, schema.parts[0]) for _ in _blocks(data)]
+        case "map":
+            return {
+                data.take(data.number()).decode(): _read(data, schema.parts[0])
+                for _ in _blocks(data)
+            }
+        case "union":
+            member = _member(schema.parts, data.number())
+            value = _read(data, member)
+            is_clear = value is None or _branch(value, schema) == (member, value)
+            return value if is_clear else {branch_name(member): value}
+        case _:
+            if not schema.parts:
+                data.nothing()
+            return {
+                field.name: _read(data, part)
+                for field, part in zip(schema.fields, schema.parts, strict=True)
+            }
+
+
+def _member(members: list[Json], place: int) -> Json:
+    if not 0 <= place < len(members):
+        raise ValueError(f"there is no member {place} of an enum or union")
+    return members[place]
+
+
+def _blocks(data: _Input) -> Json:
+    """Yield once for each item."""
+    while count := data.number():
+        if count < 0:
+            count = -count
+            data.number()  # the size of the block, for readers that skip it
+        yield from range(count)
+
+
+def _told(number: int, logical: str) -> Json:
+    if logical not in TIMES:
+        return number
+    try:
+        return msgspec.to_builtins(TIMES[logical](number))
+    except (OverflowError, ValueError):
+        return number
+
+
+def _name_of(number: float) -> str:
+    return next((name for name, each in _ENDLESS.items() if each == number), "NaN")
+
+
+def _bytes(data: bytes, schema: AvroType) -> Json:
+    match schema.logical:
+        case "decimal":
+            return str(unscaled(data, schema.attributes.get("scale", 0)))
+        case "duration":
+            return dict(zip(("months", "days", "millis"), _DURATION.unpack(data), strict=True))
+        case _:
+            return b64encode(data).decode()
+
+
+# Writing ----------------------------------------------------------------------------------------
+
+
+def payload_of(value: Json, schema: AvroType) -> bytes:
+    """Return the bytes of a value in JSON.
+
+    Raises:
+        ValueError: It does not fit the schema; the text names the place.
+    """
+    found = bytearray()
+    _write(found, value, schema, "the value")
+    return bytes(found)
+
+
+def _write(out: bytearray, value: Json, schema: AvroType, where: str) -> None:
+    match schema.kind, value:
+        case "null", None:
+            pass
+        case "boolean", bool():
+            out.append(value)
+        case (("int" | "long"), int() | str()) if type(value) is not bool:
+            number = _count(value, schema, where)
+            bits = 31 if schema.kind == "int" else 63
+            if not -(2**bits) <= number < 2**bits:
+                raise ValueError(f"{where}: {value} is too large for the type {schema.kind}")
+            _write_number(out, number)
+        case (("float" | "double" as kind), int() | float() | str()) if type(value) is not bool:
+            if isinstance(value, str) and value not in _ENDLESS:
+                raise _misfit(value, schema, where)
+            try:
+                out += _FLOATS[kind].pack(_ENDLESS[value] if isinstance(value, str) else value)
+            except (OverflowError, struct.error) as error:
+                raise ValueError(f"{where}: {value} is too large for the type {kind}") from error
+        case "string", str():
+            _write_bytes(out, value.encode())
+        case "bytes", _:
+            _write_bytes(out, _raw(value, schema, where))
+        case "fixed", _:
+            data = _raw(value, schema, where)
+            if len(data) != schema.size:
+                raise ValueError(f"{where}: {len(data)} bytes are not the {schema.size} that fit")
+            out += data
+        case "enum", str() if value in schema.symbols:
+            _write_number(out, schema.symbols.index(value))
+        case "array", list():
+            if value:
+                _write_number(out, len(value))
+            for place, each in enumerate(value):
+                _write(out, each, schema.parts[0], f"{where}, item {place}")
+            out.append(0)
+        case "map", dict():
+            if value:
+                _write_number(out, len(value))
+            for key, each in value.items():
+                _write_bytes(out, key.encode())
+                _write(out, each, schema.parts[0], f"{where}, key {key}")
+            out.append(0)
+        case "record", dict():
+            _write_record(out, value, schema, where)
+        case "union", _:
+            member, inner = _branch(value, schema)
+            if member is None:
+                raise _misfit(value, schema, where)
+            _write_number(out, schema.parts.index(member))
+            _write(out, inner, member, where)
+        case _:
+            raise _misfit(value, schema, where)
+
+
+def _write_record(out: bytearray, value: Mapping[str, Json], schema: AvroType, where: str) -> None:
+    unknown = [name for name in value if name not in schema.by_name]
+    if unknown:
+        raise ValueError(f"{where}: {schema.name} has no field {unknown[0]}")
+    for field, part in zip(schema.fields, schema.parts, strict=True):
+        here = f"{where}, field {field.name}"
+        if field.name in value:
+            _write(out, value[field.name], part, here)
+        elif field.default is MISSING:
+            raise ValueError(f"{here}: it is missing, and has no default")
+        else:
+            if field.written is None:
+                default = bytearray()
+                _write(default, _from_default(field.default, part), part, here)
+                field.written = bytes(default)
+            out += field.written
+            if len(out) > BYTES_MAX:
+                raise ValueError(f"{here}: with its defaults the value is too large")
+
+
+def _from_default(value: Json, schema: AvroType) -> Json:
+    """Return a default as people write values: in schemas, bytes are text with their characters."""
+    match schema.kind, value:
+        case (("bytes" | "fixed"), str()):
+            data = value.encode("latin-1", "replace")
+            return _bytes(data, schema)
+        case "record", dict():
+            return {
+                field.name: _from_default(value[field.name], part)
+                for field, part in zip(schema.fields, schema.parts, strict=True)
+                if field.name in value
+            }
+        case "array", list():
+            return [_from_default(each, schema.parts[0]) for each in value]
+        case "map", dict():
+            return {key: _from_default(each, schema.parts[0]) for key, each in value.items()}
+        case "union", _ if value is not None:
+            member, inner = _branch(value, schema)
+            return value if member is None else {branch_name(member): _from_default(inner, member)}
+        case _:
+            return value
+
+
+def _misfit(value: Json, schema: AvroType, where: str) -> ValueError:
+    told = msgspec.json.encode(value).decode()
+    told = told if len(told) < 100 else f"{told[:100]}…"
+    return ValueError(f"{where}: {told} is not of the type {branch_name(schema)}")
+
+
+def _write_number(out: bytearray, number: int) -> None:
+    rest = number << 1 if number >= 0 else ~(number << 1)
+    while rest > 0x7F:
+        out.append(rest & 0x7F | 0x80)
+        rest >>= 7
+    out.append(rest)
+
+
+def _write_bytes(out: bytearray, data: bytes) -> None:
+    _write_number(out, len(data))
+    out += data
+
+
+def _count(value: int | str, schema: AvroType, where: str) -> int:
+    """Return the number that stands for a time."""
+    if isinstance(value, int):
+        return value
+    try:
+        return _number_of(value, schema.logical)
+    except ValueError as error:
+        raise _misfit(value, schema, where) from error
+
+
+def _number_of(text: str, logical: str) -> int:
+    unit = timedelta(microseconds=1 if logical.endswith("micros") else 1000)
+    match logical:
+        case "date":
+            return (date.fromisoformat(text) - date(1970, 1, 1)).days
+        case "time-millis" | "time-micros":
+            at = time.fromisoformat(text)
+            since = timedelta(hours=at.hour, minutes=at.minute, seconds=at.second)
+            return (since + timedelta(microseconds=at.microsecond)) // unit
+        case name if name in TIMES:
+            start = TIMES[logical](0)
+            assert isinstance(start, datetime), "all others are timestamps"
+            at_ = datetime.fromisoformat(text)
+            if (at_.tzinfo is None) != (start.tzinfo is None):
+                raise ValueError("a time zone is missing, or is too much")
+            return (at_ - start) // unit
+        case _:
+            raise ValueError("this is not a number")
+
+
+def _raw(value: Json, schema: AvroType, where: str) -> bytes:
+    """Return the bytes that a value stands for."""
+    try:
+        match schema.logical, value:
+            case "decimal", str() | int() | float() if type(value) is not bool:
+                return _scaled(Decimal(str(value)), schema)
+            case "duration", {"months": int(months), "days": int(days), "millis": int(millis)}:
+                return _DURATION.pack(months, days, millis)
+            case _, str():
+                return b64decode(value, validate=True)
+            case _:
+                pass
+    except (binascii.Error, ValueError, InvalidOperation, OverflowError, struct.error) as error:
+        raise ValueError(f"{_misfit(value, schema, where)}: {error}") from error
+    raise _misfit(value, schema, where)
+
+
+def _scaled(number: Decimal, schema: AvroType) -> bytes:
+    scale = schema.attributes.get("scale", 0)
+    sign, digits, exponent = number.as_tuple()
+    if not isinstance(exponent, int) or exponent + len(digits) > schema.attributes["precision"]:
+        raise ValueError("it has too many digits")
+    shift = exponent + scale
+    if shift > DIGITS_MAX:
+        raise ValueError(f"zeros after its last digit: at most {DIGITS_MAX} can be added")
+    if shift < 0 and any(digits[shift:]):
+        raise ValueError(f"it has more than {scale} digits after the point")
+    whole = int("".join(map(str, digits[: shift or None] if shift < 0 else digits)) or "0")
+    whole = (-1 if sign else 1) * whole * 10 ** max(shift, 0)
+    size = schema.size if schema.kind == "fixed" else (whole + (whole < 0)).bit_length() // 8 + 1
+    return int.to_bytes(whole, size, signed=True)
+
+
+def _branch(value: Json, union: AvroType) -> tuple[AvroType | None, Json]:
+    """Return the member of a union that a value leads to, and its value there."""
+    if isinstance(value, dict) and len(value) == 1:
+        for member in union.parts:
+            if branch_name(member) in value:
+                return member, value[branch_name(member)]
+    for member in union.parts:
+        if _suits(value, member):
+            return member, value
+    return None, value
+
+
+def _suits(value: Json, member: AvroType) -> bool:
+    """Return whether a value looks as if it were of a type; its parts are not checked."""
+    match member.kind, value:
+        case "record", dict():
+            return value.keys() <= member.by_name.keys() and all(
+                field.name in value or field.default is not MISSING for field in member.fields
+            )
+        case ("map", dict()) | ("array", list()):
+            return True
+        case (("record" | "map" | "array"), _):
+            return False
+        case _:
+            try:
+                payload_of(value, member)
+            except ValueError:
+                return False
+            return True

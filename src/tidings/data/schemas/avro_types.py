@@ -1,0 +1,403 @@
+"""The types of an Avro schema.
+
+A type that is named again is the same object, so a recursive schema is a circle. The rules are
+those of Avro's library for Java, whose verdicts other registries give. Some of them count only for
+new schemas: what an older registry accepted can still be used.
+"""
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from math import floor, log10
+from typing import Final
+
+from tidings.data.schemas.parsed import InvalidSchema
+from tidings.types import Json
+
+PRIMITIVES: Final = ("null", "boolean", "int", "long", "float", "double", "bytes", "string")
+
+NAMED: Final = ("record", "enum", "fixed")
+
+_UNKNOWN: Final = "unknown"
+"""The kind of a type that is named before its definition."""
+
+_RESERVED: Final = frozenset(
+    ("doc", "fields", "items", "name", "namespace", "size", "symbols", "values", "type", "aliases")
+)
+_OF_FIELDS: Final = frozenset(("default", "doc", "name", "order", "type", "aliases"))
+"""Attributes with a meaning. All others are kept as they are."""
+
+_ORDERS: Final = ("ascending", "descending", "ignore")
+
+_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+
+_SIZE_MAX: Final = 2**31 - 9
+"""Of a fixed type; the longest array in Java."""
+
+MISSING: Final = object()
+"""Instead of a default: a default can be null."""
+
+
+@dataclass(slots=True, eq=False)
+class AvroField:
+    """A field of a record; its type is in the record's `parts`."""
+
+    name: str
+    doc: str | None
+    default: Json
+    order: str
+    aliases: list[str]
+    attributes: dict[str, Json]
+    written: bytes | None = None
+    """The default as it is written, once it was."""
+
+
+@dataclass(slots=True, eq=False)
+class AvroType:
+    """A type."""
+
+    kind: str
+    """The name of a primitive type, or record, enum, fixed, array, map or union."""
+    parts: list["AvroType"] = field(default_factory=list)
+    """The types of a record's fields or a union's members; that of items or values."""
+    attributes: dict[str, Json] = field(default_factory=dict)
+    """Those without a meaning of their own, and those of logical types."""
+    name: str = ""
+    """With its namespace."""
+    aliases: list[str] = field(default_factory=list)
+    """Other names, with their namespaces. One that begins with a dot has none."""
+    doc: str | None = None
+    fields: list[AvroField] = field(default_factory=list)
+    is_error: bool = False
+    """Whether a record is an error in a protocol."""
+    symbols: list[str] = field(default_factory=list)
+    default: str | None = None
+    """The symbol that stands for unknown ones."""
+    size: int = 0
+    by_name: dict[str, int] = field(default_factory=dict)
+    """The places of a record's fields."""
+
+    @property
+    def short_name(self) -> str:
+        """The name without its namespace."""
+        return self.name.rpartition(".")[2]
+
+    @property
+    def space(self) -> str:
+        """The namespace."""
+        return self.name.rpartition(".")[0]
+
+    @property
+    def logical(self) -> str:
+        """The logical type; "" if there is none, or if it does not fit and is to be ignored."""
+        name = self.attributes.get("logicalType")
+        if not isinstance(name, str) or self.kind not in _LOGICAL.get(name, ()):
+            return ""
+        if self.kind == "fixed" and name in _SIZES and self.size != _SIZES[name]:
+            return ""
+        return "" if name == "decimal" and not self._is_decimal() else name
+
+    def _is_decimal(self) -> bool:
+        precision, scale = self.attributes.get("precision"), self.attributes.get("scale", 0)
+        if type(precision) is not int or type(scale) is not int:
+            return False
+        most = floor(log10(2) * (8 * self.size - 1)) if self.kind == "fixed" else precision
+        return 0 < precision <= most and 0 <= scale <= precision
+
+
+_LOGICAL: Final[Mapping[str, tuple[str, ...]]] = {
+    "date": ("int",),
+    "time-millis": ("int",),
+    "time-micros": ("long",),
+    "timestamp-millis": ("long",),
+    "timestamp-micros": ("long",),
+    "timestamp-nanos": ("long",),
+    "local-timestamp-millis": ("long",),
+    "local-timestamp-micros": ("long",),
+    "local-timestamp-nanos": ("long",),
+    "decimal": ("bytes", "fixed"),
+    "big-decimal": ("bytes",),
+    "uuid": ("string", "fixed"),
+    "duration": ("fixed",),
+}
+"""The types that each logical type can have below it."""
+
+_SIZES: Final = {"uuid": 16, "duration": 12}
+
+
+class AvroReader:
+    """Reads schemas, each of which can use the types of those before it."""
+
+    def __init__(self) -> None:
+        self.types: dict[str, AvroType] = {}
+        """The named types."""
+        self.faults: list[str] = []
+        """What forbids a new schema, with its place."""
+        # Where types stand that were named before their definition.
+        self._open: list[tuple[list[AvroType], int, str]] = []
+        self._defaults: list[tuple[AvroType, int, str]] = []
+
+    def read(self, document: Json) -> AvroType:
+        """Return the type that a document defines.
+
+        Raises:
+            InvalidSchema: It defines none; the text names the place.
+        """
+        self.faults, self._open, self._defaults = [], [], []
+        (found,) = top = self._parts([("#", document)], "")
+        self._check_defaults()
+        if self._open:
+            for parts, place, where in self._open:
+                name = parts[place].name
+                if name not in self.types:
+                    raise InvalidSchema(f"{where}: the type {name!r} is not known")
+                parts[place] = self.types[name]
+            (found,) = top
+            self._check_defaults()
+        return found
+
+    def _parts(self, documents: list[tuple[str, Json]], space: str) -> list[AvroType]:
+        found = [self._type(document, space, where) for where, document in documents]
+        for place, part in enumerate(found):
+            if part.kind == _UNKNOWN:
+                self._open.append((found, place, documents[place][0]))
+        return found
+
+    def _type(self, document: Json, space: str, where: str) -> AvroType:
+        match document:
+            case str():
+                return self._named(document, space)
+            case list():
+                return self._union(document, space, where)
+            case {"type": str(kind)}:
+                pass
+            case dict():
+                raise InvalidSchema(f"{where}: 'type' must be a text here")
+            case _:
+                raise InvalidSchema(f"{where}: {document!r} is not a type")
+        if kind in PRIMITIVES:
+            found = AvroType(kind)
+        elif kind == "array" or kind == "map":  # noqa: PLR1714 -- mypy narrows these
+            below = "items" if kind == "array" else "values"
+            if below not in document:
+                raise InvalidSchema(f"{where}: the {kind} has no {below!r}")
+            found = AvroType(kind, self._parts([(f"{where}/{below}", document[below])], space))
+        elif kind in ("record", "error", "enum", "fixed"):
+            found = self._definition(document, kind, space, where)
+        else:
+            return self._named(kind, space)
+        reserved = _RESERVED | {"default"} if kind == "enum" else _RESERVED
+        found.attributes = {key: each for key, each in document.items() if key not in reserved}
+        if found.kind in NAMED:
+            self._define(found, where)
+        return found
+
+    def _named(self, name: str, space: str) -> AvroType:
+        if name in PRIMITIVES:
+            return AvroType(name)
+        full = f"{space}.{name}" if space and "." not in name else name
+        known = self.types.get(full) or self.types.get(name)
+        return known or AvroType(_UNKNOWN, name=full)
+
+    def _union(self, document: list[Json], space: str, where: str) -> AvroType:
+        places = [(f"{where}/{place}", each) for place, each in enumerate(document)]
+        members = self._parts(places, space)
+        names = set()
+        for (place, _), member in zip(places, members, strict=True):
+            if member.kind == "union":
+                raise InvalidSchema(f"{place}: a union cannot be in a union")
+            if member.kind != _UNKNOWN and branch_name(member) in names:
+                raise InvalidSchema(f"{place}: the union has {branch_name(member)!r} twice")
+            names.add(branch_name(member))
+        return AvroType("union", members)
+
+    # Types with a name --------------------------------------------------------------------------
+
+    def _definition(self, document: dict[str, Json], kind: str, space: str, where: str) -> AvroType:
+        name, told = document.get("name"), document.get("namespace")
+        if not isinstance(name, str):
+            raise InvalidSchema(f"{where}: the {kind} has no name")
+        full = _qualified(name, told if isinstance(told, str) else space)
+        if full in PRIMITIVES:
+            raise InvalidSchema(f"{where}: a type cannot have the name of the type {full!r}")
+        doc = document.get("doc")
+        found = AvroType("record" if kind == "error" else kind, name=full)
+        found.doc = doc if isinstance(doc, str) else None
+        found.is_error = kind == "error"
+        found.aliases = [_qualified(each, found.space) for each in _aliases(document, where)]
+        if kind == "enum":
+            self._fill_enum(found, document, where)
+        elif kind == "fixed":
+            size = document.get("size")
+            if type(size) is not int or not 0 <= size <= _SIZE_MAX:
+                raise InvalidSchema(f"{where}: the size of {full} is not a whole number from 0 on")
+            found.size = size
+        else:
+            self._fill_record(found, document, where)
+        return found
+
+    def _fill_enum(self, found: AvroType, document: dict[str, Json], where: str) -> None:
+        symbols, default = document.get("symbols"), document.get("default")
+        if not isinstance(symbols, list) or not all(isinstance(each, str) for each in symbols):
+            raise InvalidSchema(f"{where}: the enum {found.name} has no list of symbols")
+        if len(set(symbols)) < len(symbols):
+            raise InvalidSchema(f"{where}/symbols: the enum {found.name} has a symbol twice")
+        if isinstance(default, str) and default not in symbols:
+            raise InvalidSchema(f"{where}/default: {default!r} is not a symbol of {found.name}")
+        found.symbols, found.default = symbols, default if isinstance(default, str) else None
+        for each in symbols:
+            self._check_name(each, f"{where}/symbols", "a symbol")
+
+    def _fill_record(self, found: AvroType, document: dict[str, Json], where: str) -> None:
+        fields = document.get("fields")
+        if not isinstance(fields, list):
+            raise InvalidSchema(f"{where}: the record {found.name} has no list of fields")
+        types = []
+        for place, each in enumerate(fields):
+            here = f"{where}/fields/{place}"
+            made = _field(each, here)
+            if made.name in found.by_name:
+                raise InvalidSchema(f"{here}: {found.name} has the field {made.name!r} twice")
+            self._check_name(made.name, here, "a field")
+            found.by_name[made.name] = place
+            found.fields.append(made)
+            types.append((f"{here}/type", each["type"]))
+            if made.default is not MISSING:
+                self._defaults.append((found, place, here))
+        found.parts = self._parts(types, found.space)
+        for made, part in zip(found.fields, found.parts, strict=True):
+            if part.kind in ("float", "double") and isinstance(made.default, str):
+                made.default = _number(made.default, where)
+
+    def _define(self, found: AvroType, where: str) -> None:
+        known = self.types.setdefault(found.name, found)
+        if known is not found and not _is_same(known, found, set()):
+            raise InvalidSchema(f"{where}: the type {found.name} is already another one")
+        for part in found.name.split("."):
+            self._check_name(part, where, "a type or namespace")
+        for alias in found.aliases:
+            self._check_name(alias.rpartition(".")[2], f"{where}/aliases", "a type")
+
+    # Rules for new schemas ----------------------------------------------------------------------
+
+    def _check_name(self, name: str, where: str, what: str) -> None:
+        if _NAME.fullmatch(name) is None:
+            self.faults.append(
+                f"{where}: {name!r} cannot be the name of {what}: Avro allows A-Z, a-z, _ and, "
+                "after the first character, digits"
+            )
+
+    def _check_defaults(self) -> None:
+        known: _Known = {}
+        for record, place, where in self._defaults:
+            if not _default_fits(record, place, known):
+                self.faults.append(
+                    f"{where}/default: the default of {record.fields[place].name!r} is not a value "
+                    "of its type"
+                )
+
+
+def branch_name(member: AvroType) -> str:
+    """Return the name by which Avro tells a member of a union from the others."""
+    return member.name or member.kind
+
+
+def _qualified(name: str, space: str) -> str:
+    """Return a name with its namespace; one that begins with a dot keeps it."""
+    return f"{space}.{name}" if space and "." not in name else name
+
+
+def _aliases(document: dict[str, Json], where: str) -> list[str]:
+    found = document.get("aliases", [])
+    if not isinstance(found, list) or not all(isinstance(each, str) for each in found):
+        raise InvalidSchema(f"{where}/aliases: this is not a list of names")
+    return list(dict.fromkeys(found))
+
+
+def _field(document: Json, where: str) -> AvroField:
+    if not isinstance(document, dict) or not isinstance(document.get("name"), str):
+        raise InvalidSchema(f"{where}: the field has no name")
+    if "type" not in document:
+        raise InvalidSchema(f"{where}: the field {document['name']!r} has no type")
+    doc, order = document.get("doc"), document.get("order", _ORDERS[0])
+    if not isinstance(order, str) or order.lower() not in _ORDERS:
+        raise InvalidSchema(f"{where}/order: {order!r} is not one of {', '.join(_ORDERS)}")
+    return AvroField(
+        document["name"],
+        doc if isinstance(doc, str) else None,
+        document.get("default", MISSING),
+        order.lower(),
+        _aliases(document, where),
+        {key: each for key, each in document.items() if key not in _OF_FIELDS},
+    )
+
+
+def _number(text: str, where: str) -> float:
+    try:
+        return float(text)
+    except ValueError:
+        raise InvalidSchema(f"{where}: the default {text!r} is not a number") from None
+
+
+_Known = dict[tuple[int, int], bool]
+"""Whether defaults fit that were looked at before, by the identity of a record and the field."""
+
+
+def _default_fits(record: AvroType, place: int, known: _Known) -> bool:
+    """Return whether a field has a default, and that is a value of its type."""
+    key = id(record), place
+    if key not in known:
+        known[key] = False  # A default that contains itself has no end.
+        default = record.fields[place].default
+        known[key] = default is not MISSING and _fits(default, record.parts[place], known)
+    return known[key]
+
+
+def _fits(value: Json, kind: AvroType, known: _Known) -> bool:
+    """Return whether a default in JSON is a value of a type."""
+    match kind.kind:
+        case "string" | "bytes" | "enum" | "fixed":
+            return isinstance(value, str)
+        case "int" | "long":
+            bits = 31 if kind.kind == "int" else 63
+            return type(value) is int and -(2**bits) <= value < 2**bits
+        case "float" | "double":
+            return type(value) in (int, float)
+        case "boolean":
+            return type(value) is bool
+        case "null":
+            return value is None
+        case "array":
+            return isinstance(value, list) and all(
+                _fits(each, kind.parts[0], known) for each in value
+            )
+        case "map":
+            return isinstance(value, dict) and all(
+                _fits(each, kind.parts[0], known) for each in value.values()
+            )
+        case "union":
+            return any(_fits(value, member, known) for member in kind.parts)
+        case _:
+            return isinstance(value, dict) and all(
+                _fits(value[each.name], kind.parts[place], known)
+                if each.name in value
+                else _default_fits(kind, place, known)
+                for place, each in enumerate(kind.fields)
+            )
+
+
+def _is_same(one: AvroType, other: AvroType, assumed: set[tuple[int, int]]) -> bool:
+    """Return whether two definitions differ in nothing but what people read."""
+    if one is other or (id(one), id(other)) in assumed:
+        return True
+    assumed.add((id(one), id(other)))
+
+    def own(each: AvroType) -> Iterator[object]:
+        yield from (each.kind, each.name, each.symbols, each.size, each.attributes)
+        yield [(one.name, one.default, one.order, one.attributes) for one in each.fields]
+
+    return (
+        list(own(one)) == list(own(other))
+        and len(one.parts) == len(other.parts)
+        and all(_is_same(*pair, assumed) for pair in zip(one.parts, other.parts, strict=True))
+    )

@@ -1,0 +1,146 @@
+"""The formats of schemas by name. Each is imported for its first schema."""
+
+from collections import OrderedDict
+from collections.abc import Sequence
+from importlib import import_module
+
+from tidings.data.schemas.catalog import Catalog
+from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema, Referenced, Source
+from tidings.data.schemas.topic_records import SchemaVersion
+
+AVRO = "AVRO"
+
+FORMATS = {"JSON": "json_schema", "PROTOBUF": "protobuf", AVRO: "avro"}
+"""The module of each format."""
+
+TEXT_MAX = 8 * 1024 * 1024
+"""How many characters of schemas are kept parsed, which takes some twenty times that."""
+
+IDENTITIES_MAX = 100_000
+"""How many schemas are known by their identity alone, so that most are not parsed again."""
+
+_Key = tuple[str, str, tuple[tuple[str, bytes], ...]]
+"""All that a parsed schema depends on: its format and text, and the identities of references."""
+
+
+_Seen = dict[tuple[str, int], ParsedSchema | InvalidSchema]
+"""Versions that a schema refers to, or why they cannot be used."""
+
+
+class Parser:
+    """Parses the schemas of a catalog, and caches them."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        self._parsed: OrderedDict[_Key, ParsedSchema] = OrderedDict()
+        self._characters = 0
+        self._identities: OrderedDict[_Key, bytes] = OrderedDict()
+
+    def parse(self, schema: SchemaVersion) -> ParsedSchema:
+        """Return a schema in its parsed form.
+
+        Raises:
+            InvalidSchema: It is malformed, or refers to a missing schema.
+        """
+        (found,) = self.parse_all([schema])
+        if isinstance(found, InvalidSchema):
+            raise found
+        return found
+
+    def parse_all(self, schemas: Sequence[SchemaVersion]) -> list[ParsedSchema | InvalidSchema]:
+        """Parse schemas together, which is faster; return each, or its error."""
+        try:
+            return self._parse_all(schemas, {})
+        except RecursionError:
+            return [InvalidSchema("the references lead too far")] * len(schemas)
+
+    def identities(self, schemas: Sequence[SchemaVersion]) -> list[bytes | None]:
+        """Return what is equal for equal schemas; None for one that cannot be parsed."""
+        found: dict[int, bytes | None] = {}
+        unknown = []
+        for place, schema in enumerate(schemas):
+            try:
+                key = _key(schema, self._referenced(schema, {}))
+            except InvalidSchema:
+                found[place] = None
+                continue
+            if key in self._identities:
+                found[place] = self._identities[key]
+            else:
+                unknown.append(place)
+        parsed = self.parse_all([schemas[place] for place in unknown])
+        for place, each in zip(unknown, parsed, strict=True):
+            found[place] = None if isinstance(each, InvalidSchema) else each.identity
+        return [found[place] for place in range(len(schemas))]
+
+    def _parse_all(
+        self, schemas: Sequence[SchemaVersion], seen: _Seen
+    ) -> list[ParsedSchema | InvalidSchema]:
+        found: list[ParsedSchema | InvalidSchema | None] = [None] * len(schemas)
+        sources: dict[str, dict[int, tuple[_Key, Source]]] = {}
+        for place, schema in enumerate(schemas):
+            try:
+                referenced = self._referenced(schema, seen)
+            except InvalidSchema as error:
+                found[place] = error
+                continue
+            key = _key(schema, referenced)
+            known = self._parsed.get(key)
+            if known is None:
+                source = Source(schema.schema, referenced)
+                sources.setdefault(schema.schema_type, {})[place] = key, source
+            else:
+                self._parsed.move_to_end(key)
+                found[place] = known
+        for kind, group in sources.items():
+            parse = import_module(f"tidings.data.schemas.{FORMATS[kind]}").parse_all
+            results = parse([source for _, source in group.values()])
+            for (place, (key, _)), each in zip(group.items(), results, strict=True):
+                found[place] = each
+                if not isinstance(each, InvalidSchema):
+                    self._remember(key, each)
+                    # It is stored with this text, and compared with the next version.
+                    self._remember((key[0], each.text, key[2]), each)
+        return [each for each in found if each is not None]
+
+    def _remember(self, key: _Key, schema: ParsedSchema) -> None:
+        self._identities[key] = schema.identity
+        if len(self._identities) > IDENTITIES_MAX:
+            self._identities.popitem(last=False)
+        if key not in self._parsed:
+            self._characters += len(key[1])
+        self._parsed[key] = schema
+        while self._characters > TEXT_MAX and len(self._parsed) > 1:
+            (_, text, _), _ = self._parsed.popitem(last=False)
+            self._characters -= len(text)
+
+    def _referenced(self, schema: SchemaVersion, seen: _Seen) -> list[Referenced]:
+        """Return the schemas that a schema refers to; `seen` has those that were met before.
+
+        Raises:
+            InvalidSchema: One of them is missing or invalid.
+        """
+        if schema.schema_type not in FORMATS:
+            raise InvalidSchema(f"{schema.schema_type} is not a known schema format")
+        found = []
+        for reference in schema.references:
+            where = f"version {reference.version} of {reference.subject}"
+            referred = self._catalog.referred(schema.subject, reference)
+            if referred is None:
+                raise InvalidSchema(f"the reference {reference.name!r} leads to {where}: not found")
+            if referred.schema_type != schema.schema_type:
+                raise InvalidSchema(f"{where} is a schema of another format")
+            place = referred.subject, referred.version
+            if place not in seen:
+                seen[place] = InvalidSchema("the references lead in a circle")
+                (seen[place],) = self._parse_all([referred], seen)
+            parsed = seen[place]
+            if isinstance(parsed, InvalidSchema):
+                raise InvalidSchema(f"{where} cannot be used: {parsed}")
+            found.append(Referenced(reference.name, parsed))
+        return found
+
+
+def _key(schema: SchemaVersion, referenced: Sequence[Referenced]) -> _Key:
+    names = tuple((name, parsed.identity) for name, parsed in referenced)
+    return schema.schema_type, schema.schema, names

@@ -1,0 +1,391 @@
+"""Checks compatibility: whether every value that fits one JSON schema fits another.
+
+If this cannot be proved, it counts as a problem. So `oneOf` may only gain alternatives that are
+clearly distinct, and conditions must not change. There is one exception, as in other registries: a
+property may become required if it has a default.
+"""
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from referencing.exceptions import Unresolvable
+
+from tidings.data.schemas.json_equality import same, same_keyword
+from tidings.data.schemas.json_limits import limits, number_rules, string_rules
+from tidings.data.schemas.json_node import (
+    EVERY_TYPE,
+    TYPES,
+    Node,
+    additional,
+    conjuncts,
+    item_schemas,
+    prefix_items,
+    property_schemas,
+    types_of,
+    values_of,
+)
+from tidings.data.schemas.json_patterns import matches
+from tidings.types import Json
+
+STEPS_MAX = 20_000
+"""How many pairs of schemas one comparison checks; it takes about a second."""
+
+_NUMBERS = TYPES["number"]
+
+_WHOLE = ("$dynamicRef", "$recursiveRef", "unevaluatedItems", "unevaluatedProperties")
+"""Keywords whose meaning depends on others beside them."""
+
+_SAME_OR_REFUSED = ("contains", "maxContains", "minContains")
+
+
+class _TooComplex(Exception):
+    """The comparison takes too long."""
+
+
+class _Old(NamedTuple):
+    """The values that were written: they fit all of these schemas."""
+
+    parts: tuple[Node, ...]
+    types: frozenset[str]
+    split: frozenset[int] = frozenset()
+    """The alternatives of which one is among `parts`, by their identity."""
+
+    def required(self) -> frozenset[str]:
+        """Return the properties that each object has."""
+        return frozenset(name for each in self.parts for name in each.get("required") or ())
+
+    def also(self, schemas: Iterable[Node]) -> "_Old":
+        """Return the same values, which also fit these schemas."""
+        more = tuple(part for each in schemas for part in conjuncts(each))
+        types = self.types.intersection(*(types_of(each) for each in more))
+        return self._replace(parts=(*self.parts, *more), types=types)
+
+    def property(self, name: str) -> list[Node]:
+        """Return the possible values of a property."""
+        return [schema for each in self.parts for schema in property_schemas(each, name)]
+
+
+class Containment:
+    """One comparison."""
+
+    def __init__(self) -> None:
+        self._steps = 0
+        # Pairs that are assumed to fit during their own check, for recursive schemas; and pairs
+        # that were found to fit.
+        self._assumed: dict[object, None] = {}
+        self._failed: dict[object, list[str]] = {}
+
+    def problems(self, new: Node, old: Node) -> list[str]:
+        """Return why a value that fits `old` may not fit `new`; empty if all do."""
+        try:
+            return list(dict.fromkeys(self._fits(new, [old], "#")))
+        except (_TooComplex, RecursionError):
+            return ["#: the schemas are too complex to be compared"]
+        except Unresolvable as error:
+            return [f"#: a reference leads nowhere: {error}"]
+        except re.error as error:
+            return [f"#: the pattern {error.pattern!r} cannot be compared: {error}"]
+
+    def _step(self) -> None:
+        self._steps += 1
+        if self._steps > STEPS_MAX:
+            raise _TooComplex
+
+    def _fits(self, new: Node, old: Sequence[Node], path: str) -> list[str]:
+        parts = tuple(part for each in old for part in conjuncts(each))
+        types = EVERY_TYPE.intersection(*(types_of(part) for part in parts))
+        return self._compare(new, _Old(parts, types), path)
+
+    def _compare(self, new: Node, old: _Old, path: str) -> list[str]:
+        if not old.types or new.schema is True:
+            return []
+        key = (id(new.schema), frozenset(id(each.schema) for each in old.parts), *old[1:])
+        if key in self._assumed:
+            return []
+        if key in self._failed:
+            return self._failed[key]
+        self._step()
+        known = len(self._assumed)
+        self._assumed[key] = None
+        # Each once: a schema may be in many places, and its problems with it.
+        found = list(dict.fromkeys(self._judge(new, old, path)))
+        if found:
+            # Results since then may depend on this assumption.
+            for each in list(self._assumed)[known:]:
+                del self._assumed[each]
+            self._failed[key] = found
+        return found
+
+    def _judge(self, new: Node, old: _Old, path: str) -> list[str]:
+        if any(same(new, each) for each in old.parts):
+            return []
+        values = _finite(old)
+        if values is not None:
+            refused = [value for value in values if not new.accepts(value)]
+            return [f"{path}: {value!r} is no longer allowed" for value in refused[:3]]
+        rules = conjuncts(new)
+        found = [problem for rule in rules for problem in self._rule(rule, old, path)]
+        if not found:
+            return []
+        for less in _alternatives(old):
+            return [problem for each in less for problem in self._compare(new, each, path)]
+        if len(old.types) > 1 and any(rule.get("anyOf") or rule.get("oneOf") for rule in rules):
+            each_type = [old._replace(types=frozenset({each})) for each in sorted(old.types)]
+            return [problem for each in each_type for problem in self._compare(new, each, path)]
+        return found
+
+    # One conjunct of the new schema -------------------------------------------------------------
+
+    def _rule(self, rule: Node, old: _Old, path: str) -> Iterator[str]:
+        """Yield what one conjunct of the new schema forbids that the old one allowed."""
+        if rule.schema is True:
+            return
+        if rule.schema is False:
+            yield f"{path}: nothing is allowed any more"
+            return
+        lost = old.types - types_of(rule)
+        if lost:
+            written = ", ".join("number" if each == "fraction" else each for each in sorted(lost))
+            yield f"{path}: the type {written} is no longer allowed"
+            return
+        if values_of(rule) is not None:
+            yield f"{path}: only some values are allowed now"
+        for keyword in _WHOLE:
+            if rule.get(keyword) not in (None, True):
+                yield f"{path}: schemas with {keyword} are compatible only if nothing changes"
+        yield from self._choices(rule, old, path)
+        if old.types & _NUMBERS:
+            yield from number_rules(rule, old.parts, path, are_whole="fraction" not in old.types)
+        if "string" in old.types:
+            yield from string_rules(rule, old.parts, path)
+        if "object" in old.types:
+            yield from self._objects(rule, old, path)
+        if "array" in old.types:
+            yield from self._arrays(rule, old, path)
+
+    def _choices(self, rule: Node, old: _Old, path: str) -> Iterator[str]:
+        if rule.get("anyOf") is not None:
+            members = [rule.part(each) for each in rule.get("anyOf")]
+            if not any(self._is_within(each, old) for each in members):
+                yield f"{path}/anyOf: no member allows all that was allowed"
+        if rule.get("oneOf") is not None:
+            members = [rule.part(each) for each in rule.get("oneOf")]
+            homes = [place for place, each in enumerate(members) if self._is_within(each, old)]
+            if not homes:
+                yield f"{path}/oneOf: no member allows all that was allowed"
+            else:
+                for place, each in enumerate(members):
+                    if place != homes[0] and not self._is_apart(each, old):
+                        yield (
+                            f"{path}/oneOf: a value may now fit both member {homes[0]} and "
+                            f"member {place}"
+                        )
+        if rule.get("not") is not None and not self._is_apart(rule.part(rule.get("not")), old):
+            yield f"{path}/not: this may forbid what was allowed"
+        if rule.get("if") is not None:
+            branches = [
+                rule.part(rule.get(each)) for each in ("then", "else") if rule.get(each) is not None
+            ]
+            is_same = any(
+                all(same_keyword(rule, each, name) for name in ("if", "then", "else"))
+                for each in old.parts
+            )
+            if not is_same and not all(self._is_within(each, old) for each in branches):
+                yield f"{path}/if: this may forbid what was allowed"
+
+    def _is_within(self, new: Node, old: _Old) -> bool:
+        return not self._compare(new, old, "")
+
+    def _is_apart(self, other: Node, old: _Old) -> bool:
+        """Return whether certainly no value that fits `old` fits `other`."""
+        self._step()
+        parts = conjuncts(other)
+        types = old.types.intersection(*(types_of(part) for part in parts))
+        if not types:
+            return True
+        values = _finite(old)
+        if values is not None:
+            return not any(other.accepts(value) for value in values)
+        for part in parts:
+            listed = values_of(part)
+            if listed is not None:
+                return not any(all(each.accepts(value) for each in old.parts) for value in listed)
+        for part in old.parts:
+            if part.get("not") is not None and not self._fits(
+                part.part(part.get("not")), parts, ""
+            ):
+                return True
+        for part in parts:
+            for choice in ("anyOf", "oneOf"):
+                members = part.get(choice)
+                if members and all(self._is_apart(part.part(each), old) for each in members):
+                    return True
+        if types != TYPES["object"]:
+            return False
+        # If both require a property, and no value of it fits both, then no object fits both.
+        known = _Old(tuple(parts), types)
+        for name in sorted(old.required() | known.required()):
+            ours = [part for each in old.property(name) for part in conjuncts(each)]
+            theirs = known.property(name)
+            ours_types = EVERY_TYPE.intersection(*(types_of(part) for part in ours))
+            value = _Old(tuple(ours), ours_types)
+            if not ours_types or any(self._is_apart(each, value) for each in theirs):
+                return True
+        return False
+
+    # Objects and arrays -------------------------------------------------------------------------
+
+    def _objects(self, rule: Node, old: _Old, path: str) -> Iterator[str]:
+        required = old.required()
+        properties: Mapping[str, Json] = rule.get("properties") or {}
+        for name in rule.get("required") or ():
+            if name not in required and not _has_default(rule, name):
+                yield f"{path}/required: the property {name!r} is required now, without a default"
+        for name, schema in properties.items():
+            before, where = old.property(name), f"{path}/properties/{name}"
+            problems = self._fits(rule.part(schema), before, where)
+            if problems and not before:
+                yield (
+                    f"{where}: old values may have anything under this name, as the old schema "
+                    "allows additional properties"
+                )
+            else:
+                yield from problems
+        yield from self._other_properties(rule, old, path)
+        yield from limits(rule, old.parts, path, "Properties", least=len(required))
+        if rule.get("propertyNames") is not None:
+            names = [
+                part.part(part.get("propertyNames"))
+                for part in old.parts
+                if part.get("propertyNames") is not None
+            ]
+            strings = _Old(
+                tuple(part for each in names for part in conjuncts(each)), TYPES["string"]
+            )
+            yield from self._compare(
+                rule.part(rule.get("propertyNames")), strings, f"{path}/propertyNames"
+            )
+        yield from self._dependencies(rule, old, path)
+
+    def _other_properties(self, rule: Node, old: _Old, path: str) -> Iterator[str]:
+        """Compare the schemas of properties by pattern, and of all other properties."""
+        patterns: Mapping[str, Json] = rule.get("patternProperties") or {}
+        named = rule.get("properties") or {}
+        old_names = dict.fromkeys(
+            name for part in old.parts for name in part.get("properties") or ()
+        )
+        old_patterns = dict.fromkeys(
+            pattern for part in old.parts for pattern in part.get("patternProperties") or ()
+        )
+        for pattern, schema in patterns.items():
+            where = f"{path}/patternProperties/{pattern}"
+            for name in old_names:
+                if matches(pattern, name):
+                    yield from self._fits(rule.part(schema), old.property(name), where)
+            yield from self._fits(rule.part(schema), _by_pattern(old, pattern), where)
+        for rest in additional(rule):
+            where = f"{path}/additionalProperties"
+            for name in old_names:
+                if name not in named and not any(matches(each, name) for each in patterns):
+                    problems = self._fits(rest, old.property(name), where)
+                    if problems and rest.schema is False:
+                        yield f"{path}/properties/{name}: this property is no longer allowed"
+                    else:
+                        yield from problems
+            for pattern in old_patterns:
+                if pattern not in patterns:
+                    yield from self._fits(rest, _by_pattern(old, pattern), where)
+            yield from self._fits(rest, _by_pattern(old, None), where)
+
+    def _dependencies(self, rule: Node, old: _Old, path: str) -> Iterator[str]:
+        required = old.required()
+        for keyword in ("dependencies", "dependentRequired", "dependentSchemas"):
+            for name, wanted in (rule.get(keyword) or {}).items():
+                before = [
+                    part.part(there[name])
+                    for part in old.parts
+                    for each in ("dependencies", "dependentRequired", "dependentSchemas")
+                    if name in (there := part.get(each) or {})
+                ]
+                if isinstance(wanted, list):
+                    had = required.union(
+                        *(each.schema for each in before if isinstance(each.schema, list))
+                    )
+                    if not had.issuperset(wanted):
+                        yield f"{path}/{keyword}/{name}: more properties are required now"
+                elif not self._is_within(
+                    rule.part(wanted),
+                    old.also(each for each in before if not isinstance(each.schema, list)),
+                ):
+                    yield f"{path}/{keyword}/{name}: this may forbid what was allowed"
+
+    def _arrays(self, rule: Node, old: _Old, path: str) -> Iterator[str]:
+        yield from limits(rule, old.parts, path, "Items")
+        if rule.get("uniqueItems") and not any(part.get("uniqueItems") for part in old.parts):
+            yield f"{path}: items must be unique now"
+        for keyword in _SAME_OR_REFUSED:
+            if rule.get(keyword) is not None and not any(
+                all(same_keyword(rule, part, each) for each in _SAME_OR_REFUSED)
+                for part in old.parts
+            ):
+                yield f"{path}/{keyword}: this may forbid what was allowed"
+        longest = min(
+            (part.get("maxItems") for part in old.parts if part.get("maxItems") is not None),
+            default=None,
+        )
+        places: list[int | None] = list(
+            range(max(len(prefix_items(part)) for part in (rule, *old.parts)))
+        )
+        for place in [*places, None]:
+            if longest is not None and (len(places) if place is None else place) >= longest:
+                break
+            before = [schema for part in old.parts for schema in item_schemas(part, place)]
+            for schema in item_schemas(rule, place):
+                where = f"{path}/items" if place is None else f"{path}/items/{place}"
+                yield from self._fits(schema, before, where)
+
+
+def _by_pattern(old: _Old, pattern: str | None) -> list[Node]:
+    """Return the possible values of a property that no schema names, and that matches `pattern`.
+
+    It may match others as well. None: it matches none that the old schema has.
+    """
+    found = []
+    for part in old.parts:
+        patterns = part.get("patternProperties") or {}
+        if pattern in patterns:
+            found.append(part.part(patterns[pattern]))
+        elif pattern is None or not patterns:
+            found += additional(part)
+    return found
+
+
+def _finite(old: _Old) -> list[Json] | None:
+    """Return all values that fit, if they are listed, or few by their type."""
+    for part in old.parts:
+        values = values_of(part)
+        if values is not None:
+            return [value for value in values if all(each.accepts(value) for each in old.parts)]
+    if old.types <= {"null", "boolean"}:
+        few = [None] * ("null" in old.types) + [True, False] * ("boolean" in old.types)
+        return [value for value in few if all(each.accepts(value) for each in old.parts)]
+    return None
+
+
+def _alternatives(old: _Old) -> Iterator[list[_Old]]:
+    """Yield ways to tell values apart: by the members of an `anyOf` or `oneOf`."""
+    for part in old.parts:
+        for keyword in ("anyOf", "oneOf"):
+            members = part.get(keyword)
+            if members and id(members) not in old.split:
+                rest = old._replace(split=old.split | {id(members)})
+                yield [rest.also([part.part(member)]) for member in members]
+
+
+def _has_default(rule: Node, name: str) -> bool:
+    schema = (rule.get("properties") or {}).get(name)
+    return schema is not None and any(
+        isinstance(each.schema, dict) and "default" in each.schema
+        for each in (rule.part(schema), *conjuncts(rule.part(schema)))
+    )

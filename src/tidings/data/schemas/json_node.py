@@ -1,0 +1,168 @@
+"""Parts of JSON schemas, which can follow their references."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from referencing import Specification
+from referencing.exceptions import Unresolvable
+
+from tidings.data.schemas.json_patterns import matches
+from tidings.types import Json
+
+TYPES: Mapping[str, frozenset[str]] = {
+    "null": frozenset({"null"}),
+    "boolean": frozenset({"boolean"}),
+    "integer": frozenset({"integer"}),
+    "number": frozenset({"integer", "fraction"}),
+    "string": frozenset({"string"}),
+    "array": frozenset({"array"}),
+    "object": frozenset({"object"}),
+}
+"""The types of JSON Schema, each as a set of disjoint types."""
+
+EVERY_TYPE = frozenset[str]().union(*TYPES.values())
+
+
+@dataclass(frozen=True, eq=False, slots=True)
+class Document:
+    """A schema with all schemas that it refers to."""
+
+    validator: Json
+    """One of jsonschema's validators for the whole document."""
+    specification: Specification[Any]
+    refs_are_alone: bool
+    """Whether a `$ref` hides the keywords beside it, as up to draft 7."""
+
+
+class Node(NamedTuple):
+    """A part of a document that is a schema."""
+
+    schema: Json
+    resolver: Any
+    document: Document
+
+    def part(self, schema: Json) -> "Node":
+        """Return a schema inside this one."""
+        if not isinstance(schema, dict) or not isinstance(schema.get("$id", schema.get("id")), str):
+            return Node(schema, self.resolver, self.document)
+        resource = self.document.specification.create_resource(schema)
+        return Node(schema, self.resolver.in_subresource(resource), self.document)
+
+    def referred(self) -> "Node | None":
+        """Return the target of `$ref`.
+
+        Raises:
+            Unresolvable: It does not exist.
+        """
+        if not isinstance(self.schema, dict) or "$ref" not in self.schema:
+            return None
+        found = self.resolver.lookup(self.schema["$ref"])
+        return Node(found.contents, found.resolver, self.document)
+
+    def accepts(self, value: Json) -> bool:
+        """Return whether a value fits this schema."""
+        errors = self.document.validator.descend(value, self.schema, resolver=self.resolver)
+        return next(iter(errors), None) is None
+
+    def get(self, keyword: str) -> Json:
+        """Return the value of a keyword; None if it is missing."""
+        return self.schema.get(keyword) if isinstance(self.schema, dict) else None
+
+
+def conjuncts(node: Node) -> list[Node]:
+    """Return all schemas that apply together with this one, by `$ref` and `allOf`."""
+    found: list[Node] = []
+    waiting = [node]
+    seen: set[int] = set()
+    while waiting:
+        each = waiting.pop()
+        if id(each.schema) in seen:
+            continue
+        seen.add(id(each.schema))
+        referred = each.referred()
+        if referred is not None:
+            waiting.append(referred)
+            if each.document.refs_are_alone:
+                continue
+        found.append(each)
+        waiting += [each.part(member) for member in each.get("allOf") or ()]
+    return found
+
+
+def types_of(node: Node) -> frozenset[str]:
+    """Return the types that one conjunct allows."""
+    if node.schema is False:
+        return frozenset()
+    named = node.get("type")
+    if named is None:
+        return EVERY_TYPE
+    names = [named] if isinstance(named, str) else named
+    return frozenset[str]().union(*(TYPES[name] for name in names))
+
+
+def values_of(node: Node) -> list[Json] | None:
+    """Return the values that one conjunct lists; None if it lists none."""
+    if isinstance(node.schema, dict):
+        if "const" in node.schema:
+            return [node.schema["const"]]
+        if "enum" in node.schema:
+            return list(node.schema["enum"])
+    return None
+
+
+def property_schemas(node: Node, name: str) -> list[Node]:
+    """Return one conjunct's schemas for a property."""
+    own = (node.get("properties") or {}).get(name)
+    found = [] if own is None else [node.part(own)]
+    found += [
+        node.part(schema)
+        for pattern, schema in (node.get("patternProperties") or {}).items()
+        if matches(pattern, name)
+    ]
+    return found or list(additional(node))
+
+
+def additional(node: Node) -> Iterator[Node]:
+    """Yield one conjunct's schemas for properties that it does not name."""
+    schema = node.get("additionalProperties")
+    if schema is not None:
+        yield node.part(schema)
+
+
+def prefix_items(node: Node) -> Sequence[Json]:
+    """Return the schemas of the first items, by position."""
+    first = node.get("prefixItems")
+    if first is None and isinstance(node.get("items"), list):
+        first = node.get("items")
+    return first or ()
+
+
+def item_schemas(node: Node, place: int | None) -> list[Node]:
+    """Return one conjunct's schemas for an item; None means the items after `prefixItems`."""
+    first = prefix_items(node)
+    if place is not None and place < len(first):
+        return [node.part(first[place])]
+    rest = node.get("items")
+    if isinstance(rest, list):
+        rest = node.get("additionalItems")
+    return [] if rest is None else [node.part(rest)]
+
+
+def unresolved(node: Node) -> str | None:
+    """Return a reference without a target; None if there is none."""
+    waiting = [node]
+    seen: set[int] = set()
+    while waiting:
+        each = waiting.pop()
+        if id(each.schema) in seen:
+            continue
+        seen.add(id(each.schema))
+        try:
+            referred = each.referred()
+        except Unresolvable:
+            return str(each.schema["$ref"])
+        waiting += [referred] if referred is not None else []
+        resource = each.document.specification.create_resource(each.schema)
+        waiting += [each.part(inner.contents) for inner in resource.subresources()]
+    return None

@@ -1,0 +1,392 @@
+"""Compares JSON schemas by the rules of other registries.
+
+They go through two schemas side by side and look at what changed. So they refuse some changes after
+which every old value still fits, and allow some after which one may not. `json_containment` asks
+whether all fit.
+
+An object is *open* if it can have properties that its schema does not name, and *closed* if not.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from tidings.data.schemas.json_parts import ALL_OF, ANY, ANY_OF, COMBINED, NOTHING, ONE_OF, Part
+from tidings.data.schemas.json_patterns import matches
+from tidings.data.schemas.json_text import compact
+from tidings.types import Json
+
+STEPS_MAX: Final = 100_000
+"""How many pairs of parts one comparison looks at; it takes about a second."""
+
+_HIGHER_IS_STRICTER: Final = (
+    *("minimum", "exclusiveMinimum", "minLength", "minItems", "minProperties", "minContains"),
+)
+_LOWER_IS_STRICTER: Final = (
+    *("maximum", "exclusiveMaximum", "maxLength", "maxItems", "maxProperties", "maxContains"),
+)
+
+
+class TooComplex(Exception):
+    """The comparison takes too long."""
+
+
+def objections(new: Part, old: Part, *, is_lenient: bool) -> list[str]:
+    """Return what other registries object to if a schema replaces an old one, with the places.
+
+    Leniently, objects have only the properties that their schema names.
+
+    Raises:
+        TooComplex: They take too long to compare.
+    """
+    return list(dict.fromkeys(_Rules(is_lenient=is_lenient).compare(new, old, "#")))
+
+
+class _Rules:
+    def __init__(self, *, is_lenient: bool) -> None:
+        self._is_lenient = is_lenient
+        self._steps = 0
+        # The old parts around the present one: a recursive schema is compared once.
+        self._around: set[int] = set()
+        # Those of them that were met again since a comparison began, and the results that depend on
+        # no part around them.
+        self._met: set[int] = set()
+        self._known: dict[tuple[int, int], list[str]] = {}
+
+    def compare(self, new: Part, old: Part, where: str) -> list[str]:
+        new, old = new.target(), old.target()
+        pair = id(new), id(old)
+        if pair in self._known:
+            return self._known[pair]
+        self._steps += 1
+        if self._steps > STEPS_MAX:
+            raise TooComplex
+        before, self._met = self._met, set()
+        # Each once: a part may be in many places, and its problems with it.
+        found = list(dict.fromkeys(self._compare(new, old, where)))
+        self._met.discard(id(old))
+        if not self._met:
+            self._known[pair] = found
+        self._met |= before
+        return found
+
+    def _compare(self, new: Part, old: Part, where: str) -> list[str]:
+        if self._is_choice(new, old, where):
+            return []
+        if new.kind != old.kind:
+            is_any = old.kind == NOTHING or new.kind == ANY
+            if is_any or new.connect_type == old.connect_type == "bytes":
+                return []
+            return [f"{where}: the type was {_told(old)}, and is {_told(new)}"]
+        if id(old) in self._around:
+            self._met.add(id(old))
+            return []
+        self._around.add(id(old))
+        try:
+            return list(self._same_kind(new, old, where))
+        finally:
+            self._around.discard(id(old))
+
+    def _is_choice(self, new: Part, old: Part, where: str) -> bool:
+        """Return whether one part is a combination with a member that goes with the other."""
+        if new.kind == COMBINED and old.kind != COMBINED:
+            if len(new.parts) == 1 or new.criterion in (ANY_OF, ONE_OF):
+                return any(not self.compare(each, old, where) for each in new.parts)
+        elif (
+            old.kind == COMBINED
+            and new.kind != COMBINED
+            and (len(old.parts) == 1 or old.criterion == ALL_OF)
+        ):
+            return any(not self.compare(new, each, where) for each in old.parts)
+        return False
+
+    def _same_kind(self, new: Part, old: Part, where: str) -> Iterator[str]:
+        yield from _limits(new.rules, old.rules, where)
+        match new.kind:
+            case "string":
+                pattern = new.rules.get("pattern")
+                if pattern is not None and pattern != old.rules.get("pattern"):
+                    yield f"{where}/pattern: it is another one, or was not there"
+            case "number":
+                yield from _numbers(new.rules, old.rules, where)
+            case "const":
+                if not _is_equal(new.rules["value"], old.rules["value"]):
+                    yield f"{where}/const: the value is another one"
+            case "enum":
+                lost = [
+                    each
+                    for each in old.rules["values"]
+                    if not any(_is_equal(each, other) for other in new.rules["values"])
+                ]
+                if lost:
+                    yield f"{where}/enum: {lost[0]!r} is missing now"
+            case "not":
+                if self.compare(old.parts[0], new.parts[0], f"{where}/not"):
+                    yield f"{where}/not: it forbids more now"
+            case "combined":
+                yield from self._combined(new, old, where)
+            case "object":
+                yield from self._object(new.rules, old.rules, where)
+            case "array":
+                yield from self._array(new.rules, old.rules, where)
+            case _:
+                pass  # Nothing else is compared, such as conditions.
+
+    # Combinations -------------------------------------------------------------------------------
+
+    def _combined(self, new: Part, old: Part, where: str) -> Iterator[str]:
+        if not _goes_with(new, old):
+            yield f"{where}: {old.criterion} became {new.criterion}"
+            return
+        ours, theirs = _distinct(new.parts), _distinct(old.parts)
+        if len(theirs) < len(ours) and new.criterion == ALL_OF:
+            yield f"{where}/{new.criterion}: it has more members now"
+        if len(theirs) > len(ours) and old.criterion != ALL_OF:
+            yield f"{where}/{old.criterion}: it has fewer members now"
+        fits = [
+            [
+                place
+                for place, each in enumerate(ours)
+                if not self.compare(each, other, f"{where}/{old.criterion}/{at}")
+            ]
+            for at, other in enumerate(theirs)
+        ]
+        if _matched(fits) < min(len(ours), len(theirs)):
+            yield f"{where}/{new.criterion}: some members read no earlier one"
+
+    # Objects ------------------------------------------------------------------------------------
+
+    def _object(self, new: dict[str, Any], old: dict[str, Any], where: str) -> Iterator[str]:
+        ours, theirs = new.get("properties") or {}, old.get("properties") or {}
+        required, before = new.get("required") or (), old.get("required") or ()
+        for name in theirs:
+            if (
+                name in ours
+                and name in required
+                and name not in before
+                and not ours[name].has_default
+            ):
+                yield f"{where}/required: {name!r} is required now, without a default"
+        for name in dict.fromkeys([*theirs, *ours]):
+            here = f"{where}/properties/{name}"
+            if name not in ours:
+                yield from self._removed(theirs[name], new, name, here)
+            elif name not in theirs:
+                yield from self._added(ours[name], old, name, here, is_required=name in required)
+            else:
+                yield from self.compare(ours[name], theirs[name], here)
+        yield from self._dependencies(new, old, where)
+        yield from self._rest(new, old, f"{where}/additionalProperties")
+        yield from self._unevaluated(new, old, f"{where}/unevaluatedProperties")
+
+    def _removed(self, part: Part, new: dict[str, Any], name: str, where: str) -> Iterator[str]:
+        if _is_open(new):
+            return
+        covered = _covering(new, name)
+        if covered is not None:
+            problems = self.compare(covered, part, where)
+            if problems and not self._is_lenient:
+                yield f"{where}: it was removed, and other properties have another schema"
+            # What the rule forbids counts leniently as well.
+            yield from problems
+        elif part.kind != NOTHING and not self._is_lenient:
+            yield f"{where}: it was removed, and other properties are not allowed"
+
+    def _added(
+        self, part: Part, old: dict[str, Any], name: str, where: str, *, is_required: bool
+    ) -> Iterator[str]:
+        if _is_open(old) and part.kind == ANY:
+            return
+        if is_required and not part.has_default:
+            yield f"{where}: it was added, is required, and has no default"
+        if _is_open(old):
+            if not self._is_lenient:
+                yield (
+                    f"{where}: it was added, and old values may have anything under this name, as "
+                    "the old schema allows additional properties"
+                )
+            return
+        covered = _covering(old, name)
+        if covered is not None:
+            yield from self.compare(part, covered, where)
+
+    def _dependencies(self, new: dict[str, Any], old: dict[str, Any], where: str) -> Iterator[str]:
+        ours, theirs = new.get("needs") or {}, old.get("needs") or {}
+        for name, needed in ours.items():
+            if name not in theirs or not set(needed) <= set(theirs[name]):
+                yield f"{where}/dependencies/{name}: it needs more properties now"
+        before = old.get("implies") or {}
+        for name, part in (new.get("implies") or {}).items():
+            here = f"{where}/dependencies/{name}"
+            if name in before:
+                yield from self.compare(part, before[name], here)
+            else:
+                yield f"{here}: it was added"
+
+    def _rest(self, new: dict[str, Any], old: dict[str, Any], where: str) -> Iterator[str]:
+        """Compare the rules for properties or items that are not named."""
+        ours, theirs = _additional(new), _additional(old)
+        if isinstance(ours, Part) and isinstance(theirs, Part):
+            yield from self.compare(ours, theirs, where)
+        elif self._is_lenient and where.endswith("Properties"):
+            return
+        elif ours is False and theirs is not False:
+            yield f"{where}: they are not allowed any more"
+        elif isinstance(ours, Part) and theirs is True:
+            yield f"{where}: they have a schema now"
+
+    def _unevaluated(self, new: dict[str, Any], old: dict[str, Any], where: str) -> Iterator[str]:
+        ours, theirs = new.get("unevaluated"), old.get("unevaluated")
+        if ours is None or ours.kind == ANY or (theirs is not None and theirs.kind == NOTHING):
+            return
+        if theirs is None or theirs.kind == ANY or ours.kind == NOTHING:
+            if not (self._is_lenient and where.endswith("Properties")):
+                yield f"{where}: they are restricted more now"
+            return
+        yield from self.compare(ours, theirs, where)
+
+    # Arrays -------------------------------------------------------------------------------------
+
+    def _array(self, new: dict[str, Any], old: dict[str, Any], where: str) -> Iterator[str]:
+        if new.get("uniqueItems") and not old.get("uniqueItems"):
+            yield f"{where}/uniqueItems: items must be unique now"
+        if "items" in new:
+            if "items" in old:
+                yield from self.compare(new["items"], old["items"], f"{where}/items")
+            else:
+                yield f"{where}/items: they have a schema now"
+        ours: Sequence[Part] = new.get("first") or ()
+        theirs: Sequence[Part] = old.get("first") or ()
+        for place in range(max(len(ours), len(theirs))):
+            here = f"{where}/items/{place}"
+            if place >= len(ours):
+                yield from self._lost_item(theirs[place], new, here)
+            elif place >= len(theirs):
+                yield from self._new_item(ours[place], old, here)
+            else:
+                yield from self.compare(ours[place], theirs[place], here)
+        yield from self._rest(new, old, f"{where}/additionalItems")
+        yield from self._unevaluated(new, old, f"{where}/unevaluatedItems")
+
+    def _lost_item(self, part: Part, new: dict[str, Any], where: str) -> Iterator[str]:
+        if _is_open(new):
+            return
+        covered = _covering(new, None)
+        if covered is not None:
+            yield from self.compare(covered, part, where)
+        elif part.kind != NOTHING:
+            yield f"{where}: it was removed, and other items are not allowed"
+
+    def _new_item(self, part: Part, old: dict[str, Any], where: str) -> Iterator[str]:
+        if _is_open(old):
+            if part.kind != ANY:
+                yield f"{where}: it was added, and old values may have anything there"
+            return
+        covered = _covering(old, None)
+        if covered is not None:
+            yield from self.compare(part, covered, where)
+
+
+def _limits(new: Mapping[str, Json], old: Mapping[str, Json], where: str) -> Iterator[str]:
+    for names, is_stricter in (_HIGHER_IS_STRICTER, _is_higher), (_LOWER_IS_STRICTER, _is_lower):
+        for name in names:
+            limit, before = new.get(name), old.get(name)
+            if limit is not None and (before is None or is_stricter(limit, before)):
+                yield f"{where}/{name}: the limit is stricter now"
+
+
+def _is_higher(one: float, other: float) -> bool:
+    return one > other
+
+
+def _is_lower(one: float, other: float) -> bool:
+    return one < other
+
+
+def _numbers(new: Mapping[str, Json], old: Mapping[str, Json], where: str) -> Iterator[str]:
+    if new.get("integer") and not old.get("integer"):
+        yield f"{where}: only whole numbers are allowed now"
+    factor, before = new.get("multipleOf"), old.get("multipleOf")
+    if factor is None or factor == before:
+        return
+    # Other registries compare the digits before the point only, and fail if there are none.
+    now, then = int(factor), int(before or 0)
+    if not now or not then or now % then == 0 or then % now:
+        yield f"{where}/multipleOf: numbers are restricted more now"
+
+
+def _goes_with(new: Part, old: Part) -> bool:
+    """Return whether a combination may replace one of another kind."""
+    is_one, was_one = len(new.parts) == 1, len(old.parts) == 1
+    return (
+        new.criterion in (old.criterion, ANY_OF)
+        or (is_one and was_one)
+        or (was_one and new.criterion == ONE_OF)
+        or (is_one and old.criterion == ALL_OF)
+    )
+
+
+def _distinct(parts: Sequence[Part]) -> list[Part]:
+    found: dict[object, Part] = {}
+    for part in parts:
+        found.setdefault(id(part) if part.source is None else part.source, part)
+    return list(found.values())
+
+
+def _matched(fits: Sequence[Sequence[int]]) -> int:
+    """Return how many old members can have a new one each; `fits` has the candidates."""
+    taken: dict[int, int] = {}
+
+    def find(old: int, tried: set[int]) -> bool:
+        for new in fits[old]:
+            if new not in tried:
+                tried.add(new)
+                if new not in taken or find(taken[new], tried):
+                    taken[new] = old
+                    return True
+        return False
+
+    return sum(find(old, set()) for old in range(len(fits)))
+
+
+def _additional(rules: Mapping[str, Any]) -> bool | Part:
+    """Return the rule for what is not named: allowed, forbidden or a schema."""
+    found: bool | Part = rules.get("additional", True)
+    return True if found is False and "items" in rules else found
+
+
+def _is_open(rules: Mapping[str, Any]) -> bool:
+    unevaluated = rules.get("unevaluated")
+    is_unrestricted = unevaluated is None or unevaluated.kind == ANY
+    return _additional(rules) is True and not rules.get("patterns") and is_unrestricted
+
+
+def _covering(rules: Mapping[str, Any], name: str | None) -> Part | None:
+    """Return the schema for a property that is not named, or for an item; None if there is none."""
+    for pattern, part in (rules.get("patterns") or {}).items():
+        if name is not None and _matches(pattern, name):
+            return part  # type: ignore[no-any-return]
+    rest = _additional(rules)
+    if isinstance(rest, Part):
+        return rest
+    unevaluated = rules.get("unevaluated")
+    if rest is True and unevaluated is not None and unevaluated.kind not in (ANY, NOTHING):
+        return unevaluated  # type: ignore[no-any-return]
+    return None
+
+
+def _matches(pattern: str, name: str) -> bool:
+    try:
+        return matches(pattern, name)
+    except re.error:
+        return False  # Python does not support it.
+
+
+def _is_equal(one: Json, other: Json) -> bool:
+    return compact(one, is_sorted=True) == compact(other, is_sorted=True)
+
+
+def _told(part: Part) -> str:
+    if part.kind == COMBINED:
+        return "one of several" if part.criterion != ALL_OF else "a combination"
+    return "integer" if part.rules.get("integer") else part.kind

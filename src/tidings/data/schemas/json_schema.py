@@ -1,0 +1,210 @@
+"""JSON Schema, from draft 4 on. Schemas are never fetched from URLs.
+
+Other registries decide by rules whether a change is compatible (`json_rules`). Where these refuse
+one, `json_containment` may still prove that every old value fits the new schema.
+"""
+
+import json
+import re
+from collections.abc import Sequence
+from functools import cached_property
+from typing import Any, Final, NoReturn
+from urllib.parse import urljoin
+
+from jsonschema import (
+    Draft4Validator,
+    Draft6Validator,
+    Draft7Validator,
+    Draft201909Validator,
+    Draft202012Validator,
+)
+from jsonschema.exceptions import best_match
+from referencing import Registry, Resource, Specification
+from referencing.exceptions import NoSuchResource
+from referencing.jsonschema import specification_with
+
+from tidings.data.schemas.json_containment import Containment
+from tidings.data.schemas.json_loading import draft_of, load
+from tidings.data.schemas.json_node import Document, Node
+from tidings.data.schemas.json_parts import Part
+from tidings.data.schemas.json_patterns import with_patterns
+from tidings.data.schemas.json_rules import TooComplex, objections
+from tidings.data.schemas.json_text import compact, first_json
+from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema, Referenced, Source, identity_of
+from tidings.types import Json
+
+PROBLEMS_MAX: Final = 20
+"""How many problems of a schema are told."""
+
+_VALIDATORS: Final[dict[int, Any]] = {
+    4: Draft4Validator,
+    6: Draft6Validator,
+    7: Draft7Validator,
+    2019: Draft201909Validator,
+    2020: Draft202012Validator,
+}
+
+
+class JsonSchema:
+    """A JSON schema, with the schemas that it refers to."""
+
+    def __init__(self, source: Source) -> None:
+        """Parse a schema.
+
+        Raises:
+            InvalidSchema: It is none.
+        """
+        self.document, self.text = first_json(source.text)
+        if not isinstance(self.document, dict | bool):
+            raise InvalidSchema("this is not a JSON schema: it is neither an object nor a boolean")
+        self.references = source.references
+        content = json.dumps(self.document, sort_keys=True)
+        self.identity = identity_of(content.encode(), source.references)
+
+    def faults(self) -> Sequence[str]:
+        """See `ParsedSchema`: keywords with wrong values, and references without a target."""
+        try:
+            self._parts  # noqa: B018 -- it is read here
+        except InvalidSchema as error:
+            return [f"this is not a JSON schema: {error}"]
+        return ()
+
+    def misreads(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
+        """See `ParsedSchema`: why a value that fits the other schema may not fit this one."""
+        assert isinstance(writer, JsonSchema), "schemas of one format are compared"
+        try:
+            found = objections(self._parts, writer._parts, is_lenient=is_lenient)  # noqa: SLF001 -- of the same class
+        except InvalidSchema as error:
+            return [f"a schema cannot be compared: {error}"]
+        except (TooComplex, RecursionError):
+            return ["#: the schemas are too complex to be compared"]
+        return found[:PROBLEMS_MAX] if found and not self._takes_all_of(writer) else []
+
+    def objections(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
+        """See `ParsedSchema`: other registries compare rule by rule."""
+        assert isinstance(writer, JsonSchema), "schemas of one format are compared"
+        found = objections(self._parts, writer._parts, is_lenient=is_lenient)  # noqa: SLF001 -- see above
+        return found[:PROBLEMS_MAX]
+
+    def rendered(self, form: str) -> str:
+        """See `ParsedSchema`."""
+        return compact(self.document, is_sorted=True) if form == "normalized" else self.text
+
+    def decode(self, payload: bytes) -> Json | object:
+        """See `ParsedSchema`. The value is not validated."""
+        return json.loads(payload)
+
+    def told(self, payload: bytes) -> str:
+        """See `ParsedSchema`: the text itself."""
+        return payload.decode()
+
+    def encode(self, text: str, like: bytes | None = None) -> bytes:
+        """See `ParsedSchema`."""
+        del like
+        try:
+            error = best_match(self._node.document.validator.iter_errors(json.loads(text)))
+        except re.error as failure:
+            raise ValueError(
+                f"the pattern {failure.pattern!r} cannot be used: {failure}"
+            ) from failure
+        if error is not None:
+            raise ValueError(f"the value does not fit the schema: {error.message}")
+        return text.encode()
+
+    @cached_property
+    def _parts(self) -> Part:
+        return load(self.document, {name: each.document for name, each in self._referred.items()})
+
+    @cached_property
+    def _referred(self) -> dict[str, "JsonSchema"]:
+        """The schemas that this one refers to, directly or not, by their names."""
+        found: dict[str, JsonSchema] = {}
+        waiting = list(self.references)
+        while waiting:
+            name, schema = waiting.pop(0)
+            assert isinstance(schema, JsonSchema), "schemas refer to those of their own format"
+            if name not in found:
+                found[name] = schema
+                waiting += schema.references
+        return found
+
+    def _takes_all_of(self, writer: "JsonSchema") -> bool:
+        """Return whether every value that fits another schema certainly fits this one."""
+        try:
+            return not Containment().problems(self._node, writer._node)  # noqa: SLF001 -- see above
+        except (AttributeError, KeyError, TypeError, ValueError, RecursionError):
+            return False  # Registries also accept keywords with values that mean nothing.
+
+    @cached_property
+    def _node(self) -> Node:
+        draft = draft_of(self.document)
+        self._check_patterns(draft)
+        kind = with_patterns(_VALIDATORS[draft])
+        specification: Specification[Any] = specification_with(kind.META_SCHEMA["$schema"])
+        plain = _without_draft(self.document)
+        root = specification.create_resource(plain)
+        base = root.id() or ""
+        registry = _registry(base, self.references, draft).with_resource(base, root)
+        document = Document(kind(plain, registry=registry), specification, draft <= 7)
+        return Node(plain, registry.resolver(base), document)
+
+    def _check_patterns(self, draft: int) -> None:
+        """Refuse patterns where the library would match them itself, which may take for ever.
+
+        Raises:
+            ValueError: There are some.
+        """
+        schemas = [self, *self._referred.values()]
+        if any('"pattern' in each.text for each in schemas) and any(
+            '"unevaluatedProperties"' in each.text
+            or each.text.count('"$schema"') > 1
+            or draft_of(each.document) != draft
+            for each in schemas
+        ):
+            raise ValueError(
+                "patterns are not checked with several drafts or unevaluatedProperties"
+            )
+
+
+def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
+    """Parse schemas; return each, or its error."""
+    found: list[ParsedSchema | InvalidSchema] = []
+    for source in sources:
+        try:
+            found.append(JsonSchema(source))
+        except InvalidSchema as error:
+            found.append(error)
+    return found
+
+
+def _without_draft(document: Json) -> Json:
+    """Return a schema that does not name its draft, for which the library has its own validator."""
+    if not isinstance(document, dict):
+        return document
+    return {key: value for key, value in document.items() if key != "$schema"}
+
+
+def _registry(base: str, references: Sequence[Referenced], draft: int) -> "Registry[Json]":
+    """Return the targets of references, by their names and by their URLs relative to `base`."""
+    found: dict[str, Resource[Json]] = {}
+    waiting = [(base, each) for each in references]
+    while waiting:
+        place, (name, schema) = waiting.pop(0)
+        assert isinstance(schema, JsonSchema), "schemas refer to those of their own format"
+        own = draft_of(schema.document)
+        specification: Specification[Any] = specification_with(
+            _VALIDATORS[own].META_SCHEMA["$schema"]
+        )
+        document = _without_draft(schema.document) if own == draft else schema.document
+        resource = specification.create_resource(document)
+        for uri in (name, urljoin(place, name), resource.id()):
+            if uri:
+                found.setdefault(uri.removesuffix("#"), resource)
+        waiting += [(resource.id() or urljoin(place, name), each) for each in schema.references]
+    empty: Registry[Json] = Registry(retrieve=_refuse)  # type: ignore[call-arg] # attrs made it
+    return empty.with_resources(found.items())
+
+
+def _refuse(uri: str) -> NoReturn:
+    """Fetch nothing: a schema must not make the broker connect somewhere."""
+    raise NoSuchResource(ref=uri)  # type: ignore[call-arg] # attrs made it

@@ -1,0 +1,264 @@
+"""Protobuf schemas: .proto text, or the descriptor that some serializers register instead."""
+
+import base64
+import binascii
+import json
+import re
+from collections.abc import Iterable, Sequence
+from functools import cache
+from typing import Any, TypeAlias
+
+from google.protobuf.descriptor_pb2 import DESCRIPTOR as DESCRIPTOR_FILE
+from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto, FileDescriptorSet
+from google.protobuf.descriptor_pool import DescriptorPool
+from google.protobuf.message import DecodeError, Message
+from google.protobuf.message_factory import GetMessageClass
+
+from tidings.data.schemas.json_text import compact
+from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema, Source, identity_of
+from tidings.data.schemas.proto_built_in import CONFLUENT, google_file
+from tidings.data.schemas.proto_compatibility import incompatibilities
+from tidings.data.schemas.proto_compiler import FILE_NAME, Job, compile_all
+from tidings.data.schemas.proto_json import fill, value_of
+from tidings.data.schemas.proto_order import in_order
+from tidings.data.schemas.proto_text import json_name, proto_text
+from tidings.data.schemas.varints import read_indexes
+from tidings.types import Json
+
+_IMPORT = re.compile(r"""\bimport\s+(?:public\s+|weak\s+)?["']([^"']+)["']""")
+
+MessageType: TypeAlias = Any
+"""The descriptor of a message: Protobuf has one class for it in Python and another in C."""
+
+_FIRST = b"\0"
+"""The indexes of the first message."""
+
+
+class ProtobufSchema:
+    """A .proto file, with those that it imports."""
+
+    def __init__(self, source: Source, text: str, file: FileDescriptorProto) -> None:
+        """Take a file that was compiled; its name does not matter."""
+        self.text = text
+        self.references = source.references
+        self.file = _plain(file)
+        # All direct and indirect imports, in the order in which they can be loaded.
+        self.imports = _imports(source, file.dependency)
+        ordered = in_order(self.file).SerializeToString(deterministic=True)
+        self.identity = identity_of(ordered, source.references)
+        # Of messages that were read, by their indexes.
+        self._classes: dict[tuple[int, ...], type[Message]] = {}
+
+    def faults(self) -> Sequence[str]:
+        """See `ParsedSchema`: none that protoc does not find in any schema."""
+        return ()
+
+    def misreads(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
+        """See `ParsedSchema`. Fields match by number, not by name."""
+        del is_lenient
+        assert isinstance(writer, ProtobufSchema), "schemas of one format are compared"
+        return incompatibilities(
+            self.file, writer.file, [*self.imports.values()], [*writer.imports.values()]
+        )
+
+    def objections(self, writer: ParsedSchema, *, is_lenient: bool = False) -> Sequence[str]:
+        """See `ParsedSchema`: there are none."""
+        del writer, is_lenient
+        return ()
+
+    def rendered(self, form: str) -> str:
+        """See `ParsedSchema`. `serialized` is the descriptor, in base64."""
+        match form:
+            case "" | "default" | "ignore_extensions":
+                return self.text
+            case "normalized":
+                return self._normalized()
+            case "serialized":
+                return base64.b64encode(self.file.SerializeToString()).decode()
+            case _:
+                raise InvalidSchema(f"Protobuf schemas have no format {form!r}, only 'serialized'")
+
+    def decode(self, payload: bytes) -> Json | object:
+        """See `ParsedSchema`. Before the message are the indexes of its type."""
+        return value_of(self._message(payload))
+
+    def told(self, payload: bytes) -> str:
+        """See `ParsedSchema`."""
+        return compact(value_of(self._message(payload), for_change=True))
+
+    def encode(self, text: str, like: bytes | None = None) -> bytes:
+        """See `ParsedSchema`."""
+        indexes, start = ([0], 1) if like is None else read_indexes(like)
+        message = self._class_of(indexes)()
+        fill(message, json.loads(text))
+        return (like or _FIRST)[:start] + message.SerializeToString(deterministic=True)
+
+    def message_type(self, payload: bytes) -> MessageType:
+        """Return the type of the message in a payload.
+
+        Raises:
+            ValueError: The schema has no such message.
+        """
+        return self._class_of(read_indexes(payload)[0]).DESCRIPTOR
+
+    def _message(self, payload: bytes) -> Message:
+        indexes, start = read_indexes(payload)
+        kind = self._class_of(indexes)
+        try:
+            return kind.FromString(payload[start:])
+        except DecodeError as error:
+            name = kind.DESCRIPTOR.full_name
+            raise ValueError(f"this is not a message {name}: {error}") from error
+
+    def _class_of(self, indexes: Sequence[int]) -> type[Message]:
+        kind = self._classes.get(tuple(indexes))
+        if kind is None:
+            pool = _pool_of([*self.imports.values(), self.file])
+            kind = GetMessageClass(pool.FindMessageTypeByName(self._message_name(indexes)))
+            self._classes[tuple(indexes)] = kind
+        return kind
+
+    def _normalized(self) -> str:
+        text = proto_text(self.file, _pool_of([*self.imports.values(), self.file]))
+        (again,) = parse_all([Source(text, self.references)])
+        is_same = not isinstance(again, InvalidSchema) and again.identity == self.identity
+        return text if is_same else self.text
+
+    def _message_name(self, indexes: Sequence[int]) -> str:
+        """Return the full name of a message; raise ValueError if there is none."""
+        names = [self.file.package] if self.file.package else []
+        inner: Sequence[DescriptorProto] = self.file.message_type
+        for index in indexes:
+            if not 0 <= index < len(inner):
+                raise ValueError(f"the schema has no message {list(indexes)}")
+            names.append(inner[index].name)
+            inner = inner[index].nested_type
+        return ".".join(names)
+
+
+def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
+    """Parse schemas; return each, or its error. One run of protoc compiles them all."""
+    texts = [_readable(source) for source in sources]
+    jobs = [
+        Job(text, _set(_imports(source, _IMPORT.findall(text)).values()))
+        for source, text in zip(sources, texts, strict=True)
+        if isinstance(text, str)
+    ]
+    compiled = iter(compile_all(jobs))
+    found: list[ParsedSchema | InvalidSchema] = []
+    for source, text in zip(sources, texts, strict=True):
+        if isinstance(text, InvalidSchema):
+            found.append(text)
+            continue
+        result = next(compiled)
+        told = _descriptor(source.text)
+        if isinstance(result, bytes):
+            file = FileDescriptorSet.FromString(result).file[0]
+            # Text with another meaning must not replace the descriptor.
+            kept = text if told is None or _plain(told) == _plain(file) else source.text
+            found.append(ProtobufSchema(source, kept, told or file))
+        elif told is not None:
+            found.append(ProtobufSchema(source, source.text, told))
+        else:
+            found.append(InvalidSchema(f"this is not a Protobuf schema: {_errors(result)}"))
+    return found
+
+
+def _readable(source: Source) -> str | InvalidSchema:
+    """Return the .proto text of a schema, also of one that is given as a descriptor."""
+    told = _descriptor(source.text)
+    if told is None:
+        return source.text
+    try:
+        imports = _imports(source, told.dependency)
+        told.name = FILE_NAME
+        return proto_text(told, _pool_of([*imports.values(), told]))
+    except (TypeError, KeyError, ValueError) as error:
+        return InvalidSchema(f"the descriptor cannot be used: {error}")
+
+
+def _descriptor(text: str) -> FileDescriptorProto | None:
+    """Return the descriptor that a text has in base64; None if it is something else."""
+    try:
+        found = FileDescriptorProto.FromString(base64.b64decode(text, validate=True))
+    except (binascii.Error, DecodeError, ValueError):
+        return None
+    return found if found.ByteSize() else None
+
+
+def _plain(file: FileDescriptorProto) -> FileDescriptorProto:
+    """Remove what has no meaning: the file's name, and names that follow from others."""
+    plain = FileDescriptorProto()
+    plain.CopyFrom(file)
+    plain.name = FILE_NAME
+    plain.ClearField("source_code_info")
+    if plain.syntax == "proto2":
+        plain.ClearField("syntax")
+    waiting = list(plain.message_type)
+    fields = list(plain.extension)
+    while waiting:
+        message = waiting.pop()
+        waiting += message.nested_type
+        fields += [*message.field, *message.extension]
+    for field in fields:
+        if field.json_name == json_name(field.name):
+            field.ClearField("json_name")
+    return plain
+
+
+def _imports(source: Source, names: Iterable[str]) -> dict[str, FileDescriptorProto]:
+    """Return the files that are imported by these names, after those that they import."""
+    found: dict[str, FileDescriptorProto] = {}
+    known = {}
+    for name, schema in source.references:
+        assert isinstance(schema, ProtobufSchema), "schemas refer to those of their own format"
+        known[name] = schema
+    for name in names:
+        if name in known:
+            found |= known[name].imports
+            file = FileDescriptorProto()
+            file.CopyFrom(known[name].file)
+            file.name = name
+            found[name] = file
+        else:
+            _add_built_in(name, found)
+    return found
+
+
+def _add_built_in(name: str, found: dict[str, FileDescriptorProto]) -> None:
+    """Add a file that every registry has; protoc tells of a missing one."""
+    file = None if name in found else google_file(name) or _confluent_file(name)
+    if file is not None:
+        for dependency in file.dependency:
+            _add_built_in(dependency, found)
+        found[name] = file
+
+
+@cache
+def _confluent_file(name: str) -> FileDescriptorProto | None:
+    if name not in CONFLUENT:
+        return None
+    (parsed,) = parse_all([Source(CONFLUENT[name])])
+    assert isinstance(parsed, ProtobufSchema), f"{name} is ours, and sound: {parsed}"
+    file = FileDescriptorProto()
+    file.CopyFrom(parsed.file)
+    file.name = name
+    return file
+
+
+def _set(files: Iterable[FileDescriptorProto]) -> bytes:
+    return FileDescriptorSet(file=files).SerializeToString()
+
+
+def _pool_of(files: Iterable[FileDescriptorProto]) -> DescriptorPool:
+    pool = DescriptorPool()
+    pool.AddSerializedFile(DESCRIPTOR_FILE.serialized_pb)
+    for file in files:
+        if file.name != DESCRIPTOR_FILE.name:
+            pool.AddSerializedFile(file.SerializeToString())
+    return pool
+
+
+def _errors(told: str) -> str:
+    """Return the errors of protoc, without the path of the folder."""
+    return re.sub(rf"\S*{re.escape(FILE_NAME)}:", "line ", told).replace("\n", "; ")

@@ -1,0 +1,119 @@
+"""What part of a topic a filter leaves over.
+
+DuckDB hands over a filter as an expression of Arrow. Arrow can tell whether it may hold for some
+record whose partition, offset or time lies in a given range. So the limits are found by halving,
+whatever the form of the filter.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.dataset as ds
+from pyarrow import fs
+
+from tidings.data.columns.batches import RAW, TIME_MS_MAX
+
+LATE_MS = 3_600_000
+"""Records of a partition are nearly in the order of their times. One that came more than an hour
+too late may be missed by a query for the time before it."""
+
+_FORMAT, _FILES = ds.ParquetFileFormat(), fs.LocalFileSystem()
+_PLACES = pa.schema([RAW.field(name) for name in ("partition", "offset", "time")])
+_partition, _offset, _time = (pc.field(name) for name in _PLACES.names)
+
+
+class Bounds:
+    """The limits that a filter sets to partitions, offsets and times."""
+
+    def __init__(self, condition: pc.Expression, schema: pa.Schema) -> None:
+        """Take a filter on a table with this schema."""
+        self._condition = condition
+        self._schema = schema
+        self._text = str(condition)
+
+    def mentions(self, column: str) -> bool:
+        """Whether the filter may look at a column."""
+        return column in self._text
+
+    def narrow(self, spans: Mapping[int, range]) -> dict[int, range]:
+        """Return the offsets of each partition that may match, and no others."""
+        left = {number: span for number, span in spans.items() if span}
+        if self.mentions("partition"):
+            allowed = self._may([_partition == number for number in left])
+            left = {number: left[number] for number, may in zip(left, allowed, strict=True) if may}
+        if not self.mentions("offset"):
+            return left
+        numbers = list(left)
+
+        def before(offsets: Sequence[int]) -> list[bool]:
+            return self._may(
+                [(_partition == n) & (_offset < at) for n, at in zip(numbers, offsets, strict=True)]
+            )
+
+        def after(offsets: Sequence[int]) -> list[bool]:
+            return self._may(
+                [
+                    (_partition == n) & (_offset >= at)
+                    for n, at in zip(numbers, offsets, strict=True)
+                ]
+            )
+
+        starts, stops = [left[n].start for n in numbers], [left[n].stop for n in numbers]
+        firsts = _last_where(starts, stops, lambda at: [not may for may in before(at)])
+        lasts = _last_where([start - 1 for start in starts], [stop - 1 for stop in stops], after)
+        found = {
+            number: range(first, last + 1)
+            for number, first, last in zip(numbers, firsts, lasts, strict=True)
+        }
+        return {number: span for number, span in found.items() if span}
+
+    def times(self) -> tuple[int, int]:
+        """Return the first and last time that may match, in milliseconds."""
+        if not self.mentions("time") or any(self._may([_time.is_null()])):
+            return 0, TIME_MS_MAX
+
+        def is_before(times: Sequence[int]) -> list[bool]:
+            return [not may for may in self._may([_time < _moment(times[0])])]
+
+        def is_within(times: Sequence[int]) -> list[bool]:
+            return self._may([_time >= _moment(times[0])])
+
+        (first,) = _last_where([0], [TIME_MS_MAX], is_before)
+        (last,) = _last_where([0], [TIME_MS_MAX], is_within)
+        return first, last
+
+    def _may(self, places: Sequence[pc.Expression]) -> list[bool]:
+        """Return for each description of records whether some of them may match."""
+        # The files do not exist. Arrow only looks at what is known of their records.
+        files = [
+            _FORMAT.make_fragment(str(number), _FILES, partition_expression=place)
+            for number, place in enumerate(places)
+        ]
+        if not files:
+            return []
+        found = ds.FileSystemDataset(files, self._schema, _FORMAT, _FILES)
+        kept = {int(file.path) for file in found.get_fragments(filter=self._condition)}
+        return [number in kept for number in range(len(files))]
+
+
+def _moment(time_ms: int) -> pa.Scalar:
+    return pa.scalar(time_ms, _PLACES.field("time").type)
+
+
+def _last_where(
+    firsts: Sequence[int], lasts: Sequence[int], holds: Callable[[Sequence[int]], Sequence[bool]]
+) -> list[int]:
+    """Return the last number of several spans for which something holds.
+
+    It holds for the first of each, and if it does for a number, also for all before.
+    """
+    lows, highs = list(firsts), list(lasts)
+    while any(low < high for low, high in zip(lows, highs, strict=True)):
+        middles = [(low + high + 1) // 2 for low, high in zip(lows, highs, strict=True)]
+        for place, does in enumerate(holds(middles)):
+            if does:
+                lows[place] = middles[place]
+            elif lows[place] < highs[place]:
+                highs[place] = middles[place] - 1
+    return lows

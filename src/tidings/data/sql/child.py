@@ -1,0 +1,237 @@
+"""A process that runs one query for another process, whose id it gets, and ends with it.
+
+It reads topics through its parent. DuckDB can neither open files nor change its settings, and the
+limits of the process end what takes too much memory; the parent ends what takes too long.
+"""
+
+import os
+import sys
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from decimal import Decimal
+from typing import Any, BinaryIO, TypeVar
+
+import msgspec
+import pyarrow as pa
+
+from tidings.data.columns.kinds import EXACT_MAX
+from tidings.data.sql.answers import as_json, rows_of
+from tidings.data.sql.messages import (
+    LENGTH,
+    NOTHING,
+    TOO_LARGE,
+    Answered,
+    Done,
+    File,
+    OffsetsAt,
+    Progress,
+    Question,
+    Read,
+    Spans,
+    Table,
+    TopicId,
+    Topics,
+    pack,
+)
+from tidings.data.sql.names import type_name
+from tidings.data.sql.session import Session
+from tidings.data.sql.source import Part, TableFiles
+from tidings.errors import InvalidRequest, TidingsError
+
+ROWS_MAX = 1000
+"""The most rows of an answer."""
+
+ANSWER_BYTES_MAX = 8 * 1024 * 1024
+"""An answer has no more rows once it is so large."""
+
+TEXT_CHARACTERS_MAX = 10_000
+"""The most characters of a text in an answer."""
+
+MEMORY_BYTES_MAX = 4 * 1024**3
+"""The most address space. Nearly half of it is taken before a query begins."""
+
+CPU_S_MAX = 120
+"""The most CPU time. The parent ends queries sooner, but may have been killed itself."""
+
+WATCH_PAUSE_S = 0.5
+"""How often to look whether the parent is still there."""
+
+NICENESS = 10
+"""Brokers on this machine come first."""
+
+CONFIG = {
+    "autoload_known_extensions": "false",
+    "allow_community_extensions": "false",
+    "memory_limit": "512MB",
+    "temp_directory": "",  # a largest size of 0 still lets it write gigabytes
+    "threads": "1",
+}
+
+T = TypeVar("T")
+
+
+class ParentReader:
+    """Reads topics through the parent; see `Reader`."""
+
+    def __init__(self, receiving: BinaryIO, sending: BinaryIO) -> None:
+        self._receiving = receiving
+        self._sending = sending
+        self.progress: Callable[[], Progress] | None = None
+        """Returns what to tell before each read."""
+
+    def receive(self, kind: type[T]) -> T:
+        """Return the next message. Without a parent, this process ends."""
+        size = self._receiving.read(LENGTH.size)
+        if len(size) < LENGTH.size:
+            os._exit(0)
+        return msgspec.msgpack.decode(self._receiving.read(LENGTH.unpack(size)[0]), type=kind)
+
+    def send(self, message: msgspec.Struct) -> None:
+        """Send a message."""
+        self._sending.write(pack(message))
+        self._sending.flush()
+
+    def _find(self, method: msgspec.Struct, kind: type[T]) -> T | None:
+        self.send(method)
+        answered = self.receive(Answered)
+        if answered.reason:
+            raise InvalidRequest(answered.reason)
+        if answered.value == NOTHING:
+            return None
+        return msgspec.msgpack.decode(answered.value, type=kind)
+
+    def _call(self, method: msgspec.Struct, kind: type[T]) -> T:
+        found = self._find(method, kind)
+        assert found is not None, "only tables and files may be missing"
+        return found
+
+    def topics(self) -> Sequence[str]:
+        """See `Source`."""
+        return self._call(Topics(), list[str])
+
+    def topic_id(self, topic: str) -> str:
+        """See `Source`."""
+        return self._call(TopicId(topic), str)
+
+    def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
+        """See `Source`."""
+        return self._call(Spans(topic), dict[int, tuple[int, int]])
+
+    def offsets_at(self, topic: str, time_ms: int) -> Mapping[int, int]:
+        """See `Source`."""
+        return self._call(OffsetsAt(topic, time_ms), dict[int, int])
+
+    def read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
+        """See `Source`."""
+        if self.progress is not None:
+            self.send(self.progress())
+        return self._call(Read(topic, dict(positions), size), list[Part])
+
+    def table(self, topic: str) -> TableFiles | None:
+        """See `Source`."""
+        return self._find(Table(topic), TableFiles)
+
+    def file(self, topic: str, name: str, position: int) -> bytes | None:
+        """See `Source`."""
+        return self._find(File(topic, name, position), bytes)
+
+
+def main() -> None:
+    """Run the query that the parent sends."""
+    reader = ParentReader(os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb"))
+    # Whatever a library prints is no message.
+    os.dup2(2, 1)
+    _limit()
+    if sys.platform != "win32":
+        # Windows keeps the id of a parent that has ended, and in a virtual environment the parent
+        # is a launcher. There the end of the pipe must do.
+        threading.Thread(target=_end_with, args=[int(sys.argv[1])], daemon=True).start()
+    question = reader.receive(Question)
+    try:
+        done = Done(_answer(reader, question))
+    except TidingsError as error:
+        done = Done(reason=str(error))
+    except MemoryError:
+        done = Done(reason=TOO_LARGE)
+    except Exception as error:  # noqa: BLE001 -- nobody reads what this process prints
+        done = Done(reason=f"the query failed: {type(error).__name__}: {error}")
+    reader.send(done)
+    # What is left of the query needs no tidying.
+    os._exit(0)
+
+
+def _end_with(parent: int) -> None:
+    """End this process when its parent was killed, also in the middle of a query."""
+    while os.getppid() == parent:
+        time.sleep(WATCH_PAUSE_S)
+    os._exit(0)
+
+
+def _limit() -> None:
+    if sys.platform != "win32":
+        import resource  # noqa: PLC0415 -- Windows has none
+
+        os.nice(NICENESS)
+        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+        # DuckDB opens no files. If it did, it could write nothing.
+        resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
+        resource.setrlimit(resource.RLIMIT_CPU, (CPU_S_MAX, CPU_S_MAX))
+        if sys.platform == "linux":
+            resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
+
+
+def _answer(reader: ParentReader, question: Question) -> bytes:
+    session = Session(reader, CONFIG, time_zone=question.time_zone, is_locked=True)
+    if question.fields_of:
+        return msgspec.json.encode(session.fields(question.fields_of))
+
+    def progress() -> Progress:
+        tables = session.tables.values()
+        return Progress(
+            sum(table.records_read for table in tables), sum(table.offset_count for table in tables)
+        )
+
+    reader.progress = progress
+    found = session.ask(question.query, _first_rows, batch_rows=ROWS_MAX)
+    tables = session.tables.items()
+    found["read"] = {name: table.records_read for name, table in tables}
+    found["in_tables"] = [name for name, table in tables if table.is_after_table]
+    found["misfits"] = {name: table.misfits for name, table in tables if table.misfits}
+    return msgspec.json.encode(found)
+
+
+def _first_rows(rows: pa.RecordBatchReader) -> dict[str, Any]:
+    """Return rows up to the limits."""
+    encoded: list[msgspec.Raw] = []
+    size = 0
+    is_cut = False
+    for row in rows_of(rows):
+        is_cut = len(encoded) == ROWS_MAX or size > ANSWER_BYTES_MAX
+        if is_cut:
+            break
+        encoded.append(msgspec.Raw(msgspec.json.encode([_short(as_json(each)) for each in row])))
+        size += len(bytes(encoded[-1]))
+    columns = [{"name": field.name, "type": type_name(field.type)} for field in rows.schema]
+    return {"columns": columns, "rows": encoded, "is_cut": is_cut}
+
+
+def _short(value: Any) -> Any:  # noqa: ANN401 -- any value in JSON
+    """Return a value as a page can show it."""
+    match value:
+        case str() if len(value) > TEXT_CHARACTERS_MAX:
+            return value[:TEXT_CHARACTERS_MAX] + "…"
+        case int() if abs(value) > EXACT_MAX:
+            return str(value)  # JavaScript would round it.
+        case Decimal():
+            return _short(int(value)) if value == value.to_integral_value() else str(value)
+        case dict():
+            return {name: _short(each) for name, each in value.items()}
+        case list():
+            return [_short(each) for each in value]
+        case _:
+            return value
+
+
+if __name__ == "__main__":
+    main()

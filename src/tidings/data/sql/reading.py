@@ -1,0 +1,72 @@
+"""Reads a topic from a source, many records at once."""
+
+import asyncio
+from collections.abc import Iterable, Iterator, Mapping
+
+import pyarrow as pa
+
+from tidings.data.columns.batches import TIME_MS_MAX, Stored, record_batches
+from tidings.data.columns.builder import TableBuilder
+from tidings.data.sql.bounds import LATE_MS
+from tidings.data.sql.source import LoopReader, Part, Reader, Source
+from tidings.protocol.batches.fetched import batches_of, end_of
+from tidings.protocol.batches.record_batch import read_header
+
+FIRST_BYTES, MOST_BYTES = 64 * 1024, 1024 * 1024
+"""Record bytes of each partition in the first response, so that the first rows come soon, and in
+later ones."""
+
+
+def read_batches(
+    reader: Reader, topic: str, spans: Mapping[int, range], last_ms: int = TIME_MS_MAX
+) -> Iterator[pa.RecordBatch]:
+    """Yield the records in these offsets of each partition, with the columns of `RAW`.
+
+    A partition ends early when all of its records are later than `last_ms`, by more than `LATE_MS`.
+    """
+    positions = {number: span.start for number, span in spans.items() if span}
+    size = FIRST_BYTES
+    while positions:
+        parts = reader.read(topic, positions, size)
+        size = min(4 * size, MOST_BYTES)
+        ends = {part.partition: end_of(part.data) for part in parts}
+        if not any(ends.values()):
+            return  # What was left was deleted.
+        yield from record_batches(stored_in(parts), spans)
+        for part in parts:
+            number, end = part.partition, ends[part.partition]
+            positions[number] = max(positions[number], end)
+            is_over = positions[number] >= spans[number].stop
+            if is_over or (end and _oldest_ms(part) > last_ms + LATE_MS):
+                del positions[number]
+
+
+async def gather_from(
+    source: Source, topic: str, spans: Mapping[int, range], builder: TableBuilder
+) -> int:
+    """Add the records in these offsets to a builder; return how many there were."""
+    loop = asyncio.get_running_loop()
+    reader = LoopReader(source, loop)
+
+    def add_all() -> int:
+        count = 0
+        for raw in read_batches(reader, topic, spans):
+            builder.add_batch(raw)
+            count += len(raw)
+        return count
+
+    return await loop.run_in_executor(None, add_all)
+
+
+def stored_in(parts: Iterable[Part]) -> Iterator[Stored]:
+    """Yield the batches without those of aborted transactions."""
+    for part in parts:
+        for base_offset, data in batches_of(part.data):
+            if base_offset not in part.aborted:
+                yield Stored(part.partition, base_offset, data)
+
+
+def _oldest_ms(part: Part) -> int:
+    """Return the oldest time with which a batch begins. Wrong clocks tell nothing."""
+    times = [read_header(data).base_timestamp_ms for _, data in batches_of(part.data)]
+    return min((time for time in times if time < TIME_MS_MAX), default=0)

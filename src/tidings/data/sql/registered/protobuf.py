@@ -1,0 +1,238 @@
+"""Reads many Protobuf messages of one type at once.
+
+Libraries write the fields of a message in the order of their numbers. What comes in another order,
+and fields that the schema lacks, make it `Unclear`. The columns have the types that
+`tidings.data.columns.shapes` finds for what `tidings.data.schemas.proto_json` reads.
+"""
+
+from collections.abc import Iterator
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+
+from tidings.data.columns.kinds import DEPTH_MAX, FLOAT, TEXT, WHOLE
+from tidings.data.schemas.parsed import ParsedSchema
+from tidings.data.schemas.protobuf import ProtobufSchema
+from tidings.data.schemas.varints import read_indexes
+from tidings.data.sql.registered.cursors import (
+    ITEMS_MAX,
+    Cursors,
+    Read,
+    Unclear,
+    are_few_and_known,
+    joined,
+    spread,
+    unfolded,
+)
+
+Field = FieldDescriptor
+
+_VARINTS = (Field.TYPE_INT32, Field.TYPE_INT64, Field.TYPE_UINT32, Field.TYPE_UINT64)
+
+_FIXED = {
+    Field.TYPE_FIXED32: pa.uint32(),
+    Field.TYPE_FIXED64: pa.uint64(),
+    Field.TYPE_SFIXED32: pa.int32(),
+    Field.TYPE_SFIXED64: pa.int64(),
+    Field.TYPE_FLOAT: pa.float32(),
+    Field.TYPE_DOUBLE: pa.float64(),
+}
+
+_TIMESTAMP = "google.protobuf.Timestamp"
+_TIME = pa.timestamp("us", "UTC")
+_SECONDS = (-62_135_596_800, 253_402_300_799)
+"""The first and last second of a time that Python has."""
+
+_VARINT, _FIXED64, _BYTES, _FIXED32 = 0, 1, 2, 5
+"""How a field is written; the lowest three bits of its tag say so."""
+
+
+def reader(schema: ParsedSchema, payload: bytes) -> Read | None:
+    """Return how to read messages of the same type as this one; None if one by one."""
+    assert isinstance(schema, ProtobufSchema), "its format is Protobuf"
+    indexes = payload[: read_indexes(payload)[1]]
+    kind = schema.message_type(payload)
+    if not is_known(kind):
+        return None
+
+    def read(values: Cursors) -> pa.Array:
+        if pc.any(pc.not_equal(values.bytes_of(len(indexes)), indexes)).as_py():
+            raise Unclear  # It is a message of another type.
+        return column(values, kind)
+
+    return read
+
+
+def is_known(kind: Descriptor) -> bool:
+    """Whether `column` reads messages of a type."""
+    return are_few_and_known(_parts(kind, 0))
+
+
+def _parts(kind: Descriptor, depth: int) -> Iterator[bool]:
+    """Yield for each part of a type whether `column` reads it."""
+    if kind.full_name == _TIMESTAMP and depth:
+        yield True
+        return
+    is_plain = bool(kind.fields) and not kind.full_name.startswith("google.protobuf.")
+    yield is_plain and depth <= DEPTH_MAX and not kind.is_extendable
+    for field in kind.fields:
+        inner = field.message_type
+        is_map = inner is not None and bool(inner.GetOptions().map_entry)
+        yield field.type != Field.TYPE_GROUP and not is_map
+        if inner is not None:
+            yield from _parts(inner, depth + 1)
+
+
+def column(values: Cursors, kind: Descriptor) -> pa.Array:
+    """Read messages to their ends.
+
+    Raises:
+        Unclear, ArrowException: Some message must be read alone.
+    """
+    reading = _Messages(values)
+    found = {
+        field.name: reading.field(field)
+        for field in sorted(kind.fields, key=lambda each: int(each.number))
+    }
+    if not reading.are_done:
+        raise Unclear
+    if kind.full_name == _TIMESTAMP:
+        return _times(found["seconds"], found["nanos"])
+    names = [field.name for field in kind.fields]
+    return pa.StructArray.from_arrays([found[name] for name in names], names)
+
+
+class _Messages:
+    """Many messages, and the tag of the next field of each; 0 at the end."""
+
+    def __init__(self, values: Cursors) -> None:
+        self._values = values
+        self._tags = _next_tags(values)
+
+    @property
+    def are_done(self) -> bool:
+        return self._values.are_done and not pc.any(pc.not_equal(self._tags, 0)).as_py()
+
+    def field(self, field: Field) -> pa.Array:
+        if field.is_repeated:
+            return self._items(field)
+        mask = pc.equal(self._tags, _tag_of(field))
+        found = self._read(field, mask, _tag_of(field))
+        if pc.all(mask).as_py():
+            return found
+        found = spread(found, mask)
+        return found if field.has_presence else found.fill_null(_default_of(field))
+
+    def _read(self, field: Field, mask: pa.BooleanArray, tag: int) -> pa.Array:
+        """Read a field of the messages that have it next, or several of one if they are packed."""
+        some = self._values.some(mask)
+        is_packed = field.is_repeated and tag != _tag_of(field)
+        found = _packed(some, field) if is_packed else _one(some, field)
+        tags = _next_tags(some)
+        self._values.follow(some, mask)
+        self._tags = pc.replace_with_mask(self._tags, mask, tags)
+        return found
+
+    def _items(self, field: Field) -> pa.Array:
+        packed = field.number << 3 | _BYTES
+        numbers = pa.array(range(len(self._values)), WHOLE)
+        if _tag_of(field) != packed:
+            mask = pc.equal(self._tags, packed)
+            if pc.any(mask).as_py():
+                lists = self._read(field, mask, packed)
+                return spread(lists, mask).fill_null(pa.scalar([], lists.type))
+        rows, items = [numbers[:0]], [_one(self._values.some(pc.less(numbers, 0)), field)]
+        while pc.any(mask := pc.equal(self._tags, _tag_of(field))).as_py():
+            if len(rows) > ITEMS_MAX:
+                raise Unclear
+            rows.append(numbers.filter(mask))
+            items.append(self._read(field, mask, _tag_of(field)))
+        return joined(rows, items, len(numbers))
+
+
+def _next_tags(values: Cursors) -> pa.Int64Array:
+    mask = values.have_more
+    if pc.all(mask).as_py():
+        return values.numbers()
+    some = values.some(mask)
+    tags = some.numbers()
+    values.follow(some, mask)
+    return spread(tags, mask).fill_null(0)
+
+
+def _tag_of(field: Field) -> int:
+    if field.type in _FIXED:
+        how = _FIXED32 if _FIXED[field.type].bit_width == 32 else _FIXED64
+    else:
+        is_long = field.type in (Field.TYPE_STRING, Field.TYPE_BYTES, Field.TYPE_MESSAGE)
+        how = _BYTES if is_long else _VARINT
+    return int(field.number) << 3 | how
+
+
+def _packed(values: Cursors, field: Field) -> pa.ListArray:
+    """Read numbers that stand behind each other without tags."""
+    inner = values.within(values.numbers())
+    numbers = pa.array(range(len(values)), WHOLE)
+    rows, items = [numbers[:0]], [_one(inner.some(pc.less(numbers, 0)), field)]
+    while pc.any(mask := inner.have_more).as_py():
+        if len(rows) > ITEMS_MAX:
+            raise Unclear
+        some = inner.some(mask)
+        rows.append(numbers.filter(mask))
+        items.append(_one(some, field))
+        inner.follow(some, mask)
+    return joined(rows, items, len(numbers))
+
+
+def _one(values: Cursors, field: Field) -> pa.Array:
+    match field.type:
+        case kind if kind in _FIXED:
+            found = values.fixed(_FIXED[kind])
+            return found.cast(FLOAT if pa.types.is_floating(found.type) else WHOLE)
+        case kind if kind in _VARINTS:
+            found = values.numbers()
+            if kind == Field.TYPE_UINT64 and pc.any(pc.less(found, 0)).as_py():
+                raise Unclear  # It is larger than any number of this column.
+            return found
+        case Field.TYPE_SINT32 | Field.TYPE_SINT64:
+            return unfolded(values.numbers())
+        case Field.TYPE_BOOL:
+            return pc.not_equal(values.numbers(), 0)
+        case Field.TYPE_STRING:
+            return values.bytes_of(values.numbers()).cast(TEXT)
+        case Field.TYPE_BYTES:
+            return values.bytes_of(values.numbers())
+        case Field.TYPE_ENUM:
+            return _names(values.numbers(), field)
+        case Field.TYPE_MESSAGE:
+            assert field.message_type is not None, "it is a message"
+            return column(values.within(values.numbers()), field.message_type)
+        case _:
+            raise Unclear
+
+
+def _names(numbers: pa.Int64Array, field: Field) -> pa.StringArray:
+    assert field.enum_type is not None, "it is an enum"
+    known = field.enum_type.values_by_number
+    places = pc.index_in(numbers, pa.array(list(known), WHOLE))
+    if places.null_count:
+        raise Unclear
+    return pa.array([each.name for each in known.values()], TEXT).take(places)
+
+
+def _default_of(field: Field) -> pa.Scalar:
+    if field.enum_type is not None:
+        return pa.scalar(field.enum_type.values_by_number[field.default_value].name, TEXT)
+    return pa.scalar(field.default_value)
+
+
+def _times(seconds: pa.Int64Array, nanos: pa.Int64Array) -> pa.Array:
+    first, last = _SECONDS
+    ends, parts = pc.min_max(seconds).as_py(), pc.min_max(nanos).as_py()
+    if len(seconds) and not (
+        first <= ends["min"] <= ends["max"] <= last and 0 <= parts["min"] <= parts["max"] < 10**9
+    ):
+        raise Unclear
+    micros = pc.add(pc.multiply(seconds, 10**6), pc.divide(nanos, 1000))
+    return micros.cast(_TIME)

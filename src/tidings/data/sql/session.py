@@ -1,0 +1,383 @@
+"""Runs queries: finds the topics that they name, and gives DuckDB a table for each."""
+
+import asyncio
+import json
+import re
+import tempfile
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from difflib import get_close_matches
+from functools import partial
+from typing import NamedTuple, TypeVar
+
+import duckdb
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.dataset as ds
+
+from tidings.data.schemas.catalog import Catalog
+from tidings.data.schemas.topic_records import TOPIC as SCHEMAS
+from tidings.data.sql import duck
+from tidings.data.sql.names import fields_of, identifier, is_asked, quoted, with_numbered
+from tidings.data.sql.registered.columns import Registered
+from tidings.data.sql.source import Reader
+from tidings.data.sql.table import TopicTable, read_records
+from tidings.data.sql.table_files import FRACTION, PROTOCOL, TableFileSystem, rest_of, view_of
+from tidings.errors import (
+    InvalidRequest,
+    TidingsError,
+    Unavailable,
+    UnknownTopicOrPartition,
+)
+
+BATCH_ROWS = 10_000
+"""Rows of a batch of the answer. DuckDB reads on until one is full."""
+
+STOP_PAUSE_S = 0.1
+"""How often a query is told to stop until it does."""
+
+ATTEMPTS_MAX = 1000
+"""How often a query begins: again for each topic that it names, and when one needs more columns."""
+
+_FRACTION = re.compile(rf"Invalid Input Error: {FRACTION}(\[.*\])$")
+_SHOW = re.compile(r"\s*show\s+(all\s+)?(tables|topics)\s*;?\s*", re.IGNORECASE)
+
+_CHANGES = (
+    duckdb.StatementType.CREATE,
+    duckdb.StatementType.INSERT,
+    duckdb.StatementType.UPDATE,
+    duckdb.StatementType.DELETE,
+)
+
+_TRANSACTION = duckdb.StatementType.TRANSACTION
+
+T = TypeVar("T")
+
+
+class Session:
+    """Asks the topics of a source. Use it in one thread, but for `stop`."""
+
+    def __init__(
+        self,
+        reader: Reader,
+        config: Mapping[str, str] | None = None,
+        *,
+        time_zone: str | None = None,
+        is_locked: bool = False,
+    ) -> None:
+        """Open DuckDB with these settings besides our own.
+
+        The time zone is that of the system if there is none. With `is_locked`, queries can neither
+        change settings nor reach anything outside: no files, no network.
+
+        Raises:
+            InvalidRequest: There is no such time zone.
+        """
+        self.tables: dict[str, TopicTable] = {}
+        """The tables of the last query, by the names it has for them."""
+        self._reader = reader
+        settings = dict(config or {})
+        self._spill: tempfile.TemporaryDirectory[str] | None = None
+        if "temp_directory" not in settings:
+            # DuckDB writes there what does not fit into memory. Nobody else may read it.
+            self._spill = tempfile.TemporaryDirectory(prefix="tidings-sql-")
+            settings["temp_directory"] = self._spill.name
+        self._connection = duck.connect(settings)
+        self._files = TableFileSystem(reader)
+        self._connection.register_filesystem(self._files)
+        if time_zone is not None:
+            self._set_time_zone(time_zone)
+        if is_locked:
+            self._connection.execute(f"SET allowed_directories = ['{PROTOCOL}://']")
+            # As an option of `connect`, this would allow a file named `:memory:`.
+            self._connection.execute("SET enable_external_access = false")
+            self._connection.execute("SET lock_configuration = true")
+        self._registered: Registered | None = None
+        self._topics: Sequence[str] | None = None
+        self._query = ""
+
+    def _set_time_zone(self, name: str) -> None:
+        text = name.replace("'", "''")
+        try:
+            self._connection.execute(f"SET TimeZone = '{text}'")
+        except duckdb.Error as error:
+            raise InvalidRequest(f"there is no time zone {name}") from error
+
+    def topics(self) -> Sequence[str]:
+        """Return the names of all topics, as they were when the last query began."""
+        if self._topics is None:
+            self._topics = self._reader.topics()
+        return self._topics
+
+    def fields(self, topic: str) -> dict[str, str]:
+        """Return the columns of a topic and the fields inside them, as SQL names them, with types.
+
+        Any thread may call this.
+        """
+        return fields_of(TopicTable(topic, self._reader, self._schemas).schema)
+
+    def ask(
+        self, query: str, take: Callable[[pa.RecordBatchReader], T], batch_rows: int = BATCH_ROWS
+    ) -> T:
+        """Return what `take` makes of the rows.
+
+        If a record needs other columns than those before it, `take` is called again, with rows from
+        the first on.
+
+        Raises:
+            InvalidRequest: The query is wrong; the text says why.
+            UnknownTopicOrPartition: There is no such topic.
+            Exception: What the source raised.
+        """
+        for name in self.tables:
+            self._unregister(name)
+        self.tables.clear()
+        self._topics = self._registered = None
+        self._files.is_off = False
+        query = self._query = quoted(query, self.topics)
+        looked_for: list[str] = []
+        for _ in range(ATTEMPTS_MAX):
+            try:
+                found = self._run(with_numbered(query, self._numbered()), take, batch_rows)
+            except duckdb.Error as error:
+                if self._add_missing(query, error):
+                    continue
+                if not self._changes_by(error, looked_for):
+                    raise InvalidRequest(self._reason(error)) from error
+            else:
+                again = [table.was_made_again() for table in self.tables.values()]
+                if not any(again) and not any(each.has_grown for each in self.tables.values()):
+                    return found
+            self._begin_again()
+        raise Unavailable("the topics change too often: ask again later")
+
+    def _changes_by(self, error: duckdb.Error, looked_for: list[str]) -> bool:
+        """Return whether another attempt may end without this error.
+
+        Raises:
+            Exception: Why a topic cannot be read.
+        """
+        tables = self.tables.values()
+        if self._files.is_off and any(table.is_after_table for table in tables):
+            return True
+        if any(table.was_made_again() for table in tables):
+            return True
+        for table in self.tables.values():
+            if table.failure is not None:
+                raise table.failure from error
+        fraction = _FRACTION.match(str(error))
+        if fraction is not None:
+            name, *path = json.loads(fraction[1])
+            if name in self.tables and self.tables[name].take_fraction(path):
+                return True
+            # The topic has large whole numbers there, which no float has: read it alone.
+            was_off, self._files.is_off = self._files.is_off, True
+            return not was_off
+        if duck.needs_object(error):
+            return any(table.take_any_field() for table in tables)
+        return self._find_field(error, looked_for)
+
+    def _reason(self, error: duckdb.Error) -> str:
+        """Return what is wrong with a query."""
+        column = duck.missing_column(error)
+        if column is not None:
+            fields = [field for table in self.tables.values() for field in fields_of(table.schema)]
+            meant = [name for name in fields if name.endswith(f".{identifier(column)}")]
+            if meant:
+                return f"there is no column {column}. Did you mean {' or '.join(meant[:3])}?"
+        return duck.plain(error)
+
+    def _numbered(self) -> dict[str, str]:
+        """Return the fields that have other names in all tables of the query, with these names."""
+        names = [pair for table in self.tables.values() for pair in table.names]
+        plain = {name for name, other in names if name == other}
+        return {name: other for name, other in names if name != other and name not in plain}
+
+    def _begin_again(self) -> None:
+        """Get ready for another attempt, with what is known by now."""
+        for name, table in self.tables.items():
+            if table.was_made_again():
+                self.tables[name] = self._table(table.topic)
+            table.reset()
+            self._register(name)
+
+    async def ask_soon(
+        self, query: str, take: Callable[[pa.RecordBatchReader], T], batch_rows: int = BATCH_ROWS
+    ) -> T:
+        """Do the same in a thread; the query ends if this is cancelled."""
+        loop = asyncio.get_running_loop()
+        asking = loop.run_in_executor(None, partial(self.ask, query, take, batch_rows))
+        try:
+            return await asyncio.shield(asking)
+        except asyncio.CancelledError:
+            # The connection must not be closed before. A query that DuckDB has not begun yet does
+            # not notice that it is stopped.
+            while not asking.done():
+                self.stop()
+                with suppress(Exception):
+                    async with asyncio.timeout(STOP_PAUSE_S):
+                        await asyncio.shield(asking)
+            raise
+
+    def stop(self) -> None:
+        """End the running query; any thread may call this."""
+        for table in list(self.tables.values()):
+            table.is_stopped = True
+        self._connection.interrupt()
+
+    def close(self) -> None:
+        """Release everything."""
+        self._connection.close()
+        if self._spill is not None:
+            self._spill.cleanup()
+
+    def _run(self, query: str, take: Callable[[pa.RecordBatchReader], T], batch_rows: int) -> T:
+        """Run all statements, and return what `take` makes of the rows of the last one."""
+        if _SHOW.fullmatch(query):
+            return take(pa.table({"topic": list(self.topics())}).to_reader())
+        statements = self._connection.extract_statements(query)
+        if not statements:
+            return take(pa.table({}).to_reader())
+        if any(statement.type == _TRANSACTION for statement in statements):
+            raise InvalidRequest("leave out BEGIN, COMMIT and ROLLBACK: a query is one transaction")
+        if not any(statement.type in _CHANGES for statement in statements):
+            return self._rows(query, take, batch_rows)
+        # What a query writes into tables of the session is gone if it has to begin again.
+        self._connection.begin()
+        try:
+            found = self._rows(query, take, batch_rows)
+        except BaseException:
+            self._connection.rollback()
+            raise
+        if any(table.has_grown for table in self.tables.values()):
+            self._connection.rollback()
+        else:
+            self._connection.commit()
+        return found
+
+    def _rows(self, query: str, take: Callable[[pa.RecordBatchReader], T], batch_rows: int) -> T:
+        with duck.read(self._connection, query, batch_rows) as rows:
+            return take(duck.with_unique_names(rows))
+
+    def _add_missing(self, query: str, error: duckdb.Error) -> bool:
+        """Add a table if an error says that there is none; return False if it says something else.
+
+        Raises:
+            UnknownTopicOrPartition: There is no such topic.
+        """
+        name = duck.missing_table(error)
+        if name is None or name in self.tables:
+            return False
+        topics = self.topics()
+        alike = [topic for topic in topics if topic.casefold() == name.casefold()]
+        if not alike:
+            if duck.is_file(error):
+                return False
+            raise UnknownTopicOrPartition(f"there is no topic {name}{_hint(name, topics)}")
+        topic = name if name in alike else alike[0]
+        named = [each for each in alike if is_asked(query, each)]
+        if len(named) > 1 or (topic != name and len(alike) > 1):
+            raise InvalidRequest(
+                f"SQL cannot tell {' and '.join(alike)} apart: ask each in a query of its own"
+            )
+        self.tables[name] = self._table(topic)
+        self._register(name)
+        return True
+
+    def _table(self, topic: str) -> TopicTable:
+        try:
+            return TopicTable(topic, self._reader, self._schemas)
+        except TidingsError:
+            # It may just have been made again. If not, this tells what is wrong.
+            return TopicTable(topic, self._reader, self._schemas)
+
+    def _register(self, name: str) -> None:
+        """Give DuckDB a table, or give it again after its columns have changed."""
+        table = self.tables[name]
+        self._unregister(name)
+        part = table.read_after(self._files, self._query)
+        if part is not None:
+            self._connection.register(rest_of(name), _Dataset(table))
+            try:
+                self._connection.execute(
+                    view_of(name, part, table.all_spans, table.schema, self._query)
+                )
+            except duckdb.Error:
+                # The records say the same, only slower.
+                self._files.is_off = True
+                self._unregister(name)
+                part = table.read_after(self._files, self._query)
+        if part is None:
+            self._connection.register(name, _Dataset(table))
+        elif "value" in self._query:
+            table.misfits += len(part.misfits)
+
+    def _unregister(self, name: str) -> None:
+        """Drop our views of a topic. A query may have made a table of the same name."""
+        view = f"DROP VIEW IF EXISTS temp.main.{identifier(name)}"
+        with suppress(duckdb.CatalogException):
+            self._connection.execute(view)
+        for registered in (name, rest_of(name)):
+            self._connection.unregister(registered)
+
+    def _find_field(self, error: duckdb.Error, looked_for: list[str]) -> bool:
+        """If an error says that there is no such field, look for it in all records, once.
+
+        A field of few records may be the reason for the query.
+        """
+        missing = duck.missing_field(error)
+        if missing is None or missing in looked_for:
+            return False
+        looked_for.append(missing)
+        found = [table.look_for(missing) for table in self.tables.values()]
+        return any(found)
+
+    def _schemas(self) -> Registered:
+        """Return the schemas that the user may read, as they were when they were first needed."""
+        if self._registered is None:
+            catalog = Catalog()
+            # Who may not read them gets bytes.
+            with suppress(InvalidRequest):
+                if SCHEMAS in self.topics():
+                    for record in read_records(SCHEMAS, self._reader):
+                        catalog.apply(*record)
+            self._registered = Registered(catalog)
+        return self._registered
+
+
+class _Dataset(ds.Dataset):  # type: ignore[misc] # pyarrow declares no types
+    """A topic as DuckDB takes it: it asks for a scanner with the columns and filters of a query.
+
+    DuckDB trusts that the columns keep the types that they had at first.
+    """
+
+    def __init__(self, table: TopicTable) -> None:
+        self._table = table
+        self._schema = table.schema
+
+    @property
+    def schema(self) -> pa.Schema:
+        return self._schema
+
+    def scanner(
+        self,
+        columns: Sequence[str] | None = None,
+        filter: pc.Expression | None = None,  # noqa: A002 -- pyarrow's own name
+        **_others: object,
+    ) -> "_Scanner":
+        wanted = self._schema.names if columns is None else columns
+        schema = pa.schema([self._schema.field(name) for name in wanted])
+        return _Scanner(schema, self._table.scan(schema, filter))
+
+
+class _Scanner(NamedTuple):
+    schema: pa.Schema
+    batches: Iterator[pa.RecordBatch]
+
+    def to_reader(self) -> pa.RecordBatchReader:
+        return pa.RecordBatchReader.from_batches(self.schema, self.batches)
+
+
+def _hint(name: str, topics: Sequence[str]) -> str:
+    near = get_close_matches(name, topics)
+    return f". Did you mean {' or '.join(map(identifier, near))}?" if near else ""

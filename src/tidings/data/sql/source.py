@@ -1,0 +1,124 @@
+"""Where a query gets its records from: a cluster, a log in this process, or another process."""
+
+import asyncio
+from collections.abc import Coroutine, Mapping, Sequence
+from typing import Any, NamedTuple, Protocol, TypeVar
+
+T = TypeVar("T")
+
+
+class Part(NamedTuple):
+    """What was read of a partition."""
+
+    partition: int
+    data: bytes
+    """Record batches as in a Fetch response; the last one may be cut off."""
+    aborted: Sequence[int] = ()
+    """The base offsets of those whose transactions were aborted."""
+
+
+class TableFiles(NamedTuple):
+    """The Iceberg table of a topic."""
+
+    topic_id: str
+    """Of the topic that it was made of; see `Source.topic_id`."""
+    ends: Mapping[int, int]
+    """Of each partition the offset after the last record that the table has."""
+    names: Sequence[str]
+    """The names of its Parquet files."""
+
+
+class Tables(Protocol):
+    """The Iceberg tables that a user may read. Each method raises TidingsError if it fails."""
+
+    async def table(self, topic: str) -> TableFiles | None:
+        """Return the table of a topic; None if it has none that can be read from here."""
+
+    async def file(self, topic: str, name: str, position: int) -> bytes | None:
+        """Return the next part of a file of its table, which is empty at the end.
+
+        None if there is no such file: it was merged with others more than an hour ago.
+        """
+
+
+class Source(Tables, Protocol):
+    """The topics that a user may read. Each method raises TidingsError if it fails."""
+
+    async def topics(self) -> Sequence[str]:
+        """Return the names of all topics."""
+
+    async def topic_id(self, topic: str) -> str:
+        """Return what a topic made again under the same name has not; empty if nobody knows."""
+
+    async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
+        """Return where each partition begins, and its end or first open transaction."""
+
+    async def offsets_at(self, topic: str, time_ms: int) -> Mapping[int, int]:
+        """Return the offset of the first record that is not older; none for other partitions."""
+
+    async def read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
+        """Return some batches from `positions` on, about `size` bytes of each partition."""
+
+
+class Reader(Protocol):
+    """The same for a thread, which waits for the answers."""
+
+    def topics(self) -> Sequence[str]:
+        """See `Source`."""
+
+    def topic_id(self, topic: str) -> str:
+        """See `Source`."""
+
+    def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
+        """See `Source`."""
+
+    def offsets_at(self, topic: str, time_ms: int) -> Mapping[int, int]:
+        """See `Source`."""
+
+    def read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
+        """See `Source`."""
+
+    def table(self, topic: str) -> TableFiles | None:
+        """See `Source`."""
+
+    def file(self, topic: str, name: str, position: int) -> bytes | None:
+        """See `Source`."""
+
+
+class LoopReader:
+    """Reads a source that lives on an event loop, from another thread."""
+
+    def __init__(self, source: Source, loop: asyncio.AbstractEventLoop) -> None:
+        self._source = source
+        self._loop = loop
+
+    def _wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
+
+    def topics(self) -> Sequence[str]:
+        """See `Source`."""
+        return self._wait(self._source.topics())
+
+    def topic_id(self, topic: str) -> str:
+        """See `Source`."""
+        return self._wait(self._source.topic_id(topic))
+
+    def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
+        """See `Source`."""
+        return self._wait(self._source.spans(topic))
+
+    def offsets_at(self, topic: str, time_ms: int) -> Mapping[int, int]:
+        """See `Source`."""
+        return self._wait(self._source.offsets_at(topic, time_ms))
+
+    def read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
+        """See `Source`."""
+        return self._wait(self._source.read(topic, positions, size))
+
+    def table(self, topic: str) -> TableFiles | None:
+        """See `Source`."""
+        return self._wait(self._source.table(topic))
+
+    def file(self, topic: str, name: str, position: int) -> bytes | None:
+        """See `Source`."""
+        return self._wait(self._source.file(topic, name, position))

@@ -1,0 +1,59 @@
+"""Switches an authenticated connection between two nodes to TLS.
+
+The handshake with the cluster's secret comes first, and its hello announces the certificate of each
+node. So an attacker in between cannot use another one, and the issuer and names of the certificate
+do not matter.
+"""
+
+import hashlib
+import ssl
+from asyncio import StreamWriter
+from typing import NamedTuple
+
+from tidings.kafka.cluster.peers.handshake import Refused, Role
+
+
+class Encryption(NamedTuple):
+    """A node's certificate for TLS."""
+
+    context: ssl.SSLContext
+    """The context for incoming connections."""
+    certificate: bytes
+    """The certificate in DER."""
+
+    @property
+    def fingerprint(self) -> bytes:
+        """The fingerprint in the hello."""
+        return fingerprint(self.certificate)
+
+
+def fingerprint(certificate: bytes) -> bytes:
+    """Return the fingerprint of a certificate."""
+    return hashlib.sha256(certificate).digest()
+
+
+async def encrypt(
+    writer: StreamWriter, role: Role, own: Encryption, expected: bytes, timeout_s: float
+) -> None:
+    """Continue in TLS. The acceptor must have the certificate that it announced.
+
+    The caller must not await anything between the last byte of the handshake and this call.
+
+    Raises:
+        Refused: It has another certificate.
+        OSError: The two do not agree, or the connection broke.
+    """
+    if role is Role.ACCEPTOR:
+        await writer.start_tls(own.context, ssl_handshake_timeout=timeout_s)
+        return
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    # Its fingerprint is checked below.
+    context.verify_mode = ssl.CERT_NONE
+    await writer.start_tls(context, ssl_handshake_timeout=timeout_s)
+    connection = writer.get_extra_info("ssl_object")
+    shown = None if connection is None else connection.getpeercert(binary_form=True)
+    if shown is None or fingerprint(shown) != expected:
+        raise Refused(
+            "it has another certificate than it announced: the connection may be intercepted"
+        )

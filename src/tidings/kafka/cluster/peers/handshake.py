@@ -1,0 +1,225 @@
+"""The handshake in which two nodes prove to each other that they know the secret.
+
+The node that connects is the *dialer*, the other one the *acceptor*. Four frames, each a length in
+four bytes (big-endian, this field not counted) and that many bytes:
+
+    dialer    → hello     MessagePack array: version, cluster, node id, nonce (32 random bytes),
+                          SHA-256 of its certificate (empty if it has none)
+    acceptor  → hello     its own
+    dialer    → proof     HMAC-SHA-256(secret, "tidings dialer proof" + both frames of hello)
+    acceptor  → proof     HMAC-SHA-256(secret, "tidings acceptor proof" + both frames of hello)
+
+The dialer proves first, so that a stranger who connects gets nothing with which to test secrets.
+Each side chooses a nonce, so no proof can be used twice, and each proof names its role, so none can
+be sent back. The hello names the cluster, because nodes fold each other's entries: if another
+cluster took over an address, its nodes must be refused, even with the same secret.
+
+Afterwards each direction has a key of its own (`Keys`); `channel.py` goes on. Two nodes with
+certificates use TLS from here on (`encryption.py`). A node with a certificate refuses one without,
+because its messages must not be readable on the network.
+"""
+
+import hmac
+import struct
+from asyncio import IncompleteReadError, StreamReader, StreamWriter
+from dataclasses import dataclass
+from enum import StrEnum
+from random import Random
+
+import msgspec
+
+from tidings.kafka.cluster.peers.settings import HANDSHAKE_FRAME_BYTES_MAX, NODE_ID_CHARACTERS_MAX
+
+VERSION = 1
+"""Nodes of different versions refuse each other, and learn everything from the stores."""
+
+NONCE_BYTES = 32
+
+_SIZE = struct.Struct(">I")
+
+
+class Refused(Exception):
+    """The other side violates the protocol, or is not of this cluster; the message says why."""
+
+
+class Knocked(Exception):
+    """The client closed the connection without sending anything, as health checks do."""
+
+
+class Role(StrEnum):
+    """The sides of a connection."""
+
+    DIALER = "dialer"
+    ACCEPTOR = "acceptor"
+
+
+class Hello(msgspec.Struct, frozen=True, array_like=True):
+    """The first frame of each side. Later versions may add fields at the end."""
+
+    version: int
+    cluster: str
+    node_id: str
+    nonce: bytes
+    certificate: bytes = b""
+    """The fingerprint of its TLS certificate; empty without one."""
+
+
+@dataclass(frozen=True, slots=True)
+class Identity:
+    """The identity of a node."""
+
+    cluster: str
+    """Only nodes of the same cluster talk to each other."""
+
+    node_id: str
+
+    secret: bytes
+
+    certificate: bytes = b""
+    """See `Hello`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Keys:
+    """The keys that seal the frames of one connection."""
+
+    outgoing: bytes
+    incoming: bytes
+    certificate: bytes = b""
+    """The fingerprint of the other side's TLS certificate; empty without encryption."""
+
+
+async def dial(
+    reader: StreamReader, writer: StreamWriter, identity: Identity, target: str, rng: Random
+) -> Keys:
+    """Do the handshake as the dialer, with the node `target`.
+
+    `rng` must be as hard to guess as a secret: `random.SystemRandom`.
+
+    Raises:
+        Refused: It is another node, or not a node.
+        EOFError: It closed the connection, as a node does that refuses this one.
+        OSError: The connection broke.
+    """
+    own = _hello_frame(identity, rng)
+    _write(writer, own)
+    theirs = await _read_frame(reader)
+    hello = _check_hello(theirs, identity)
+    if hello.node_id != target:
+        raise Refused(f"this is {hello.node_id}, not {target}")
+    transcript = own + theirs
+    _write(writer, _frame(_proof(identity.secret, Role.DIALER, transcript)))
+    await _check_proof(reader, identity.secret, Role.ACCEPTOR, transcript)
+    return _keys(identity.secret, Role.DIALER, transcript, hello.certificate)
+
+
+async def accept(
+    reader: StreamReader, writer: StreamWriter, identity: Identity, rng: Random
+) -> tuple[str, Keys]:
+    """Do the handshake as the acceptor; return the other node.
+
+    Raises:
+        Knocked: It sent nothing.
+        Refused: It is not a node of this cluster, or one to which this node should connect itself.
+        EOFError: It closed the connection.
+        OSError: The connection broke.
+    """
+    try:
+        theirs = await _read_frame(reader)
+    except IncompleteReadError as error:
+        if error.partial:
+            raise
+        raise Knocked from None
+    except ConnectionResetError:
+        # A load balancer's check ends in this way.
+        raise Knocked from None
+    hello = _check_hello(theirs, identity)
+    if not dials(hello.node_id, identity.node_id):
+        raise Refused(f"{identity.node_id} waits for no connection from {hello.node_id}")
+    own = _hello_frame(identity, rng)
+    _write(writer, own)
+    transcript = theirs + own
+    await _check_proof(reader, identity.secret, Role.DIALER, transcript)
+    _write(writer, _frame(_proof(identity.secret, Role.ACCEPTOR, transcript)))
+    keys = _keys(identity.secret, Role.ACCEPTOR, transcript, hello.certificate)
+    return hello.node_id, keys
+
+
+def dials(one: str, other: str) -> bool:
+    """Return whether the first of two nodes is the dialer: the one with the smaller name."""
+    return one < other
+
+
+def _hello_frame(identity: Identity, rng: Random) -> bytes:
+    nonce = rng.randbytes(NONCE_BYTES)
+    hello = Hello(VERSION, identity.cluster, identity.node_id, nonce, identity.certificate)
+    return _frame(msgspec.msgpack.encode(hello))
+
+
+def _frame(body: bytes) -> bytes:
+    return _SIZE.pack(len(body)) + body
+
+
+def refuse_closed(writer: StreamWriter) -> None:
+    """Check that the connection can be written to.
+
+    After they were closed, asyncio's transports ignore writes, and those of uvloop raise
+    RuntimeError, although the program may not know yet that the connection has ended.
+
+    Raises:
+        OSError: The connection is closed.
+    """
+    if writer.is_closing():
+        raise ConnectionResetError("the connection is closed")
+
+
+def _write(writer: StreamWriter, frame: bytes) -> None:
+    refuse_closed(writer)
+    writer.write(frame)
+
+
+async def _read_frame(reader: StreamReader) -> bytes:
+    """Return a frame with its length."""
+    head = await reader.readexactly(_SIZE.size)
+    (size_bytes,) = _SIZE.unpack(head)
+    if size_bytes > HANDSHAKE_FRAME_BYTES_MAX:
+        raise Refused("this is not a node: its first bytes are of another protocol")
+    return head + await reader.readexactly(size_bytes)
+
+
+def _check_hello(frame: bytes, identity: Identity) -> Hello:
+    try:
+        hello = msgspec.msgpack.decode(frame[_SIZE.size :], type=Hello)
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+        raise Refused("this is not a node: it does not say hello") from error
+    if hello.version != VERSION:
+        raise Refused(f"it speaks version {hello.version} and this node {VERSION}")
+    if hello.cluster != identity.cluster:
+        raise Refused("it is of another cluster")
+    if len(hello.nonce) != NONCE_BYTES or not 0 < len(hello.node_id) <= NODE_ID_CHARACTERS_MAX:
+        raise Refused("its hello is invalid")
+    if bool(hello.certificate) != bool(identity.certificate):
+        raise Refused(
+            "it has no certificate to encrypt with, and this node has one"
+            if identity.certificate
+            else "it encrypts, and this node has no certificate"
+        )
+    return hello
+
+
+async def _check_proof(reader: StreamReader, secret: bytes, role: Role, transcript: bytes) -> None:
+    frame = await _read_frame(reader)
+    if not hmac.compare_digest(frame[_SIZE.size :], _proof(secret, role, transcript)):
+        raise Refused("it does not know the secret of this cluster")
+
+
+def _proof(secret: bytes, role: Role, transcript: bytes) -> bytes:
+    return hmac.digest(secret, f"tidings {role} proof".encode() + transcript, "sha256")
+
+
+def _keys(secret: bytes, role: Role, transcript: bytes, certificate: bytes) -> Keys:
+    def key(sender: Role) -> bytes:
+        return hmac.digest(secret, f"tidings {sender} key".encode() + transcript, "sha256")
+
+    other = Role.ACCEPTOR if role is Role.DIALER else Role.DIALER
+    return Keys(outgoing=key(role), incoming=key(other), certificate=certificate)

@@ -1,0 +1,359 @@
+"""`Peers` over TCP: one connection for each pair of nodes.
+
+The node with the smaller name connects (`handshake.dials`), so that there is only one connection.
+If a node connects again, the new connection replaces the old one, which may belong to a process
+that died.
+
+Correctness does not depend on this: nodes read lost messages' contents from the stores.
+"""
+
+import asyncio
+import logging
+import socket
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from random import Random
+
+from tidings.errors import InvalidRequest
+from tidings.kafka.cluster.peers.channel import Channel
+from tidings.kafka.cluster.peers.encryption import Encryption, encrypt
+from tidings.kafka.cluster.peers.handshake import (
+    Identity,
+    Keys,
+    Knocked,
+    Refused,
+    Role,
+    accept,
+    dial,
+    dials,
+)
+from tidings.kafka.cluster.peers.link import Link
+from tidings.kafka.cluster.peers.outbox import Outbox
+from tidings.kafka.cluster.peers.settings import (
+    HANDSHAKES_MAX,
+    NODE_ID_CHARACTERS_MAX,
+    SECRET_BYTES_MIN,
+    PeerAddress,
+    PeerSettings,
+)
+from tidings.ports import MESSAGE_BYTES_MAX, Peers
+
+logger = logging.getLogger(__name__)
+
+Receive = Callable[[str, bytes], None]
+"""A callback for a message and its sender; must not raise."""
+
+_BROKEN = (Refused, EOFError, OSError)
+"""Errors that end a connection; a timeout is an OSError."""
+
+_NO_ADDRESS = (ValueError, OverflowError)
+"""Further errors of connecting, for an invalid name or port."""
+
+
+class TcpPeers:
+    """This node and its connections to others."""
+
+    def __init__(
+        self,
+        node_id: str,
+        *,
+        cluster: str,
+        secret: bytes,
+        rng: Random,
+        settings: PeerSettings | None = None,
+        encryption: Callable[[], Encryption] | None = None,
+    ) -> None:
+        """Create the node, which is alone until `tell` is called.
+
+        Args:
+            node_id: Its name, which no other node has.
+            cluster: The name of the cluster; not secret.
+            secret: The secret of the cluster.
+            rng: As hard to guess as the secret: `random.SystemRandom`.
+            settings: Intervals.
+            encryption: Returns the certificate for TLS, which may change; None: no TLS.
+
+        Raises:
+            InvalidRequest: The secret is too short, or the name too long or empty.
+        """
+        if len(secret) < SECRET_BYTES_MIN:
+            raise InvalidRequest(
+                f"The cluster secret has {len(secret)} bytes; take {SECRET_BYTES_MIN} or more, "
+                "made by chance: openssl rand -hex 32."
+            )
+        if not 0 < len(node_id) <= NODE_ID_CHARACTERS_MAX:
+            raise InvalidRequest(f"A node id has 1 to {NODE_ID_CHARACTERS_MAX} characters.")
+        self.node_id = node_id
+        # The same list for good; its contents change.
+        self.node_ids = [node_id]
+        self._identity = Identity(cluster, node_id, secret)
+        self._rng = rng
+        self._encryption = encryption
+        self._settings = settings or PeerSettings()
+        self._addresses: dict[str, PeerAddress] = {}
+        # Waiting messages for each known or connected node.
+        self._outboxes: dict[str, Outbox] = {}
+        # Open connections.
+        self._links: dict[str, Link] = {}
+        # Incoming connections before their handshake, the oldest first.
+        self._guests: dict[asyncio.StreamWriter, None] = {}
+        # The tasks that keep up outgoing connections.
+        self._dialers: dict[str, asyncio.Task[None]] = {}
+        self.refused = 0  # incoming connections that were not from a node, since the start
+        # Called with a node whose connection broke and whose port is closed; once for each
+        # connection.
+        self.end_observers: list[Callable[[str], None]] = []
+        # When a refused connection may be logged again, in loop time.
+        self._complain_at = 0.0
+        self._tasks: asyncio.TaskGroup | None = None
+        self._receive: Receive = _lose
+        self._is_closed = False
+
+    def tell(self, addresses: Mapping[str, PeerAddress]) -> None:
+        """Set all nodes and their addresses; may be called at any time, also before `run`.
+
+        Nodes that are left out are dropped. This node may be included or not. If a node has moved,
+        its open connection is kept until it breaks.
+        """
+        former = self._addresses
+        self._addresses = {
+            name: addresses[name] for name in sorted(addresses) if name != self.node_id
+        }
+        self.node_ids[:] = sorted([self.node_id, *self._addresses])
+        for name in former:
+            if name not in self._addresses:
+                self._forget(name)
+        for name in self._addresses:
+            self._outboxes.setdefault(name, Outbox())
+        self._dial_all()
+
+    def connected(self) -> list[str]:
+        """Return the nodes to which there is a connection now."""
+        return sorted(self._links)
+
+    def dropped(self, node_id: str) -> int:
+        """Return how many messages to known nodes were dropped unsent."""
+        outbox = self._outboxes.get(node_id)
+        return outbox.dropped if outbox is not None else 0
+
+    @property
+    def guests(self) -> int:
+        """The number of incoming connections before their handshake."""
+        return len(self._guests)
+
+    def send(self, node_id: str, message: bytes) -> None:
+        """See `Peers`; what is too long is lost, and so is the oldest if too much waits."""
+        if node_id in self._addresses and len(message) <= MESSAGE_BYTES_MAX:
+            self._outboxes[node_id].put(message)
+
+    async def run(self, listening: socket.socket, receive: Receive) -> None:
+        """Connect and serve until cancelled; then close the socket.
+
+        No connection can make this fail.
+        """
+        self._receive = receive
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                self._tasks = tasks
+                server = await asyncio.start_server(self._accepted, sock=listening)
+                try:
+                    self._dial_all()
+                    await asyncio.get_running_loop().create_future()
+                finally:
+                    server.close()
+                    # A node that was accepted at the last moment is refused.
+                    self._tasks = None
+        finally:
+            self.close()
+
+    def close(self) -> None:
+        """Close all connections at once; nothing is sent or received any more."""
+        self._is_closed = True
+        for link in self._links.values():
+            link.close()
+        for writer in self._guests:
+            writer.transport.abort()
+
+    def _forget(self, name: str) -> None:
+        self._outboxes.pop(name, None)
+        dialer = self._dialers.pop(name, None)
+        if dialer is not None:
+            dialer.cancel()
+        link = self._links.get(name)
+        if link is not None:
+            link.close()
+
+    def _dial_all(self) -> None:
+        """Start a task for each node to which this one connects."""
+        if self._tasks is None or self._is_closed:
+            return
+        for name in self._addresses:
+            if dials(self.node_id, name) and name not in self._dialers:
+                self._dialers[name] = self._tasks.create_task(self._keep_up(name))
+
+    async def _keep_up(self, name: str) -> None:
+        """Keep a connection to a node, and open it again when it breaks."""
+        loop = asyncio.get_running_loop()
+        pause_s = self._settings.retry_min_s
+        while True:
+            began = loop.time()
+            await self._connect(name)
+            if loop.time() - began > self._settings.retry_max_s:
+                pause_s = self._settings.retry_min_s
+            # Random, so that many nodes do not connect to a restarted one at once.
+            await asyncio.sleep(pause_s * (0.5 + self._rng.random() / 2))
+            pause_s = min(2 * pause_s, self._settings.retry_max_s)
+
+    async def _connect(self, name: str) -> None:
+        """Connect to a node, and return when the connection ends."""
+        address = self._addresses[name]
+        try:
+            async with asyncio.timeout(self._settings.handshake_s):
+                reader, writer = await asyncio.open_connection(*address)
+            with _aborting(writer):
+                async with asyncio.timeout(self._settings.handshake_s):
+                    own, identity = self._presented()
+                    keys = await dial(reader, writer, identity, name, self._rng)
+                    await self._encrypt(writer, Role.DIALER, own, keys)
+                await self._talk(name, Channel(reader, writer, keys))
+        except (*_BROKEN, *_NO_ADDRESS) as error:
+            logger.info("no connection to %s at %s:%s: %s", name, *address, _reason(error))
+
+    def _presented(self) -> tuple[Encryption | None, Identity]:
+        """Return this node's identity for a new connection."""
+        if self._encryption is None:
+            return None, self._identity
+        own = self._encryption()
+        return own, replace(self._identity, certificate=own.fingerprint)
+
+    async def _encrypt(
+        self, writer: asyncio.StreamWriter, role: Role, own: Encryption | None, keys: Keys
+    ) -> None:
+        if own is not None:
+            await encrypt(writer, role, own, keys.certificate, self._settings.handshake_s)
+
+    def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if self._tasks is None or self._is_closed:
+            writer.transport.abort()
+            return
+        if len(self._guests) >= HANDSHAKES_MAX:
+            # A node is done within milliseconds: silent strangers must not keep it out.
+            oldest = next(iter(self._guests))
+            del self._guests[oldest]
+            oldest.transport.abort()
+        self._guests[writer] = None
+        self._tasks.create_task(self._welcome(reader, writer))
+
+    async def _welcome(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Serve an incoming connection, if it is from a node."""
+        with _aborting(writer):
+            try:
+                async with asyncio.timeout(self._settings.handshake_s):
+                    own, identity = self._presented()
+                    name, keys = await accept(reader, writer, identity, self._rng)
+                    await self._encrypt(writer, Role.ACCEPTOR, own, keys)
+            except Knocked:
+                return
+            except _BROKEN as error:
+                self._complain(writer, error)
+                return
+            finally:
+                self._guests.pop(writer, None)
+            await self._talk(name, Channel(reader, writer, keys))
+
+    async def _talk(self, name: str, channel: Channel) -> None:
+        """Carry messages until the connection ends.
+
+        An unknown node may send messages, but gets none.
+        """
+        if self._is_closed:
+            return
+        link = Link(channel, self._outboxes.setdefault(name, Outbox()), self._settings)
+        former = self._links.pop(name, None)
+        if former is not None:
+            former.close()
+        self._links[name] = link
+        logger.info("connected with %s", name)
+        try:
+            await link.run(partial(self._deliver, name))
+        except* _BROKEN as errors:
+            logger.info("lost the connection with %s: %s", name, _reason(errors.exceptions[0]))
+        finally:
+            if self._links.get(name) is link:
+                del self._links[name]
+                if name not in self._addresses:
+                    self._outboxes.pop(name, None)
+        task = asyncio.current_task()
+        if task is not None and task.cancelling():
+            # A task group of Python 3.11 and 3.12 forgets it when an error comes at the same time.
+            raise asyncio.CancelledError
+        if self._tasks is not None and not self._is_closed and self._is_lost(name):
+            self._tasks.create_task(self._knock(name, self._addresses[name]))
+
+    def _is_lost(self, name: str) -> bool:
+        """Whether a connection should exist and does not."""
+        return name in self._addresses and name not in self._links
+
+    async def _knock(self, name: str, address: PeerAddress) -> None:
+        """Check whether a node whose connection broke still listens, and report if not.
+
+        This happens only after a connection, because a firewall may refuse connections for a node
+        that is alive.
+        """
+        for pause_s in (0.0, self._settings.retry_min_s):
+            # A process that ends may close its connections before it stops to listen.
+            await asyncio.sleep(pause_s)
+            try:
+                async with asyncio.timeout(self._settings.handshake_s):
+                    _, writer = await asyncio.open_connection(*address)
+                writer.transport.abort()
+            except ConnectionRefusedError:
+                # It may have restarted at another address meanwhile.
+                if self._is_lost(name) and self._addresses[name] == address:
+                    logger.info("%s has ended: no process listens at %s:%s", name, *address)
+                    for observe in self.end_observers:
+                        observe(name)
+                return
+            except (OSError, *_NO_ADDRESS):
+                return
+
+    def _deliver(self, name: str, message: bytes) -> None:
+        if not self._is_closed:
+            self._receive(name, message)
+
+    def _complain(self, writer: asyncio.StreamWriter, error: Exception) -> None:
+        """Count a refused connection, and log it if the last message is long enough ago."""
+        self.refused += 1
+        now = asyncio.get_running_loop().time()
+        if now >= self._complain_at:
+            self._complain_at = now + self._settings.complaint_interval_s
+            who = writer.get_extra_info("peername") or "a client that has left"
+            logger.warning("refused a connection from %s: %s", who, _reason(error))
+
+
+def _lose(_source: str, _message: bytes) -> None:
+    """Drop a message if no receiver is set."""
+
+
+@contextmanager
+def _aborting(writer: asyncio.StreamWriter) -> Iterator[None]:
+    """Close the connection at the end, whatever happens."""
+    try:
+        yield
+    finally:
+        writer.transport.abort()
+
+
+def _reason(error: Exception) -> str:
+    match error:
+        case TimeoutError():
+            return "no answer in time"
+        case EOFError():
+            return "it was closed by the other side"
+        case _:
+            return str(error)
+
+
+_peers: type[Peers] = TcpPeers

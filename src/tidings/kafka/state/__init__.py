@@ -1,0 +1,10 @@
+"""In-memory state that a `Broker` owns and its handlers share.
+
+- `fetch_sessions` tracks the partitions of incremental Fetch requests.
+- `encoded_topics` caches the encoded topics of Metadata responses.
+- `assignments` holds the partition assignments that an operator chose.
+- `large_responses` bounds the memory of responses that are being built.
+- `deadlines` times out requests.
+- `refusals` limits how often rejected requests are logged.
+- `loop_holds` measures how long requests hold the event loop.
+"""

@@ -1,0 +1,22 @@
+"""Implements `tidings verify`: prints the report and returns an exit status."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+from tidings.errors import Unavailable
+from tidings.maintenance.verify.folder import verify_folder
+from tidings.maintenance.verify.index import FindMalformed
+
+SOUND, DAMAGED, NOT_VERIFIED = 0, 1, 2
+
+
+def run(folder: Path, *, say: Callable[[str], None], find_malformed: FindMalformed) -> int:
+    """Verify a data folder; return 0 if it is sound, 1 if not, 2 if it cannot be read."""
+    try:
+        report = verify_folder(folder, find_malformed)
+    except Unavailable as error:
+        say(f"Not verified: {error}")
+        return NOT_VERIFIED
+    for line in report.lines():
+        say(line)
+    return SOUND if report.is_sound else DAMAGED

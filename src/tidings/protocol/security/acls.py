@@ -1,0 +1,388 @@
+"""ACLs: their meaning and their stored form (KIP-11, KIP-290).
+
+An ACL allows or denies an operation on resources to a principal from a host. If any ACL denies, the
+client is refused; likewise if none allows.
+
+To allow READ, WRITE, DELETE or ALTER also allows DESCRIBE. To allow ALTER_CONFIGS also allows
+DESCRIBE_CONFIGS. To deny an operation denies no other.
+"""
+
+import hashlib
+import ipaddress
+from collections.abc import Callable, Iterable, Iterator
+from enum import IntEnum
+from functools import lru_cache
+from typing import NamedTuple
+
+import msgspec
+
+from tidings.core.limits import DOCUMENT_BYTES_MAX
+from tidings.errors import InvalidRequest
+from tidings.protocol.security.principal import USER, Client
+
+ANYTHING = "*"
+"""The name of all resources of a type, the host of all hosts, and, after `User:`, all users."""
+
+EVERYBODY = f"{USER}:{ANYTHING}"
+
+HOSTS_MAX = 10_000
+"""The most hosts whose parsed addresses are cached."""
+
+CLUSTER_NAME = "kafka-cluster"
+"""The only resource of the type CLUSTER."""
+
+
+class ResourceType(IntEnum):
+    """Types of resources, with Kafka's numbers."""
+
+    ANY = 1
+    """In filters only."""
+    TOPIC = 2
+    GROUP = 3
+    CLUSTER = 4
+    TRANSACTIONAL_ID = 5
+    DELEGATION_TOKEN = 6
+    USER = 7
+
+    __hash__ = int.__hash__  # Enum's hash is slower, and members are looked up for each request.
+
+
+class PatternType(IntEnum):
+    """How an ACL's name matches resources, with Kafka's numbers."""
+
+    ANY = 1
+    """In filters only: literal and prefixed ones."""
+    MATCH = 2
+    """In filters only: all ACLs that apply to the resource with this name."""
+    LITERAL = 3
+    PREFIXED = 4
+
+    __hash__ = int.__hash__
+
+
+class Operation(IntEnum):
+    """Operations, with Kafka's numbers."""
+
+    ANY = 1
+    """In filters only."""
+    ALL = 2
+    READ = 3
+    WRITE = 4
+    CREATE = 5
+    DELETE = 6
+    ALTER = 7
+    DESCRIBE = 8
+    CLUSTER_ACTION = 9
+    DESCRIBE_CONFIGS = 10
+    ALTER_CONFIGS = 11
+    IDEMPOTENT_WRITE = 12
+    CREATE_TOKENS = 13
+    DESCRIBE_TOKENS = 14
+    TWO_PHASE_COMMIT = 15
+
+    __hash__ = int.__hash__
+
+
+class Permission(IntEnum):
+    """Whether an ACL allows or denies, with Kafka's numbers."""
+
+    ANY = 1
+    """In filters only."""
+    DENY = 2
+    ALLOW = 3
+
+    __hash__ = int.__hash__
+
+
+Operations = int
+"""Operations as one number: the sum of `1 << operation`."""
+
+
+def operations(*single: Operation) -> Operations:
+    """Return these operations as one number."""
+    return sum(1 << operation for operation in single)
+
+
+ALL_OPERATIONS = operations(*(each for each in Operation if each > Operation.ALL))
+
+_IMPLIED = {
+    Operation.READ: Operation.DESCRIBE,
+    Operation.WRITE: Operation.DESCRIBE,
+    Operation.DELETE: Operation.DESCRIBE,
+    Operation.ALTER: Operation.DESCRIBE,
+    Operation.ALTER_CONFIGS: Operation.DESCRIBE_CONFIGS,
+}
+"""Operations that are allowed together with others."""
+
+OPERATIONS_OF = {
+    ResourceType.TOPIC: operations(
+        Operation.READ,
+        Operation.WRITE,
+        Operation.CREATE,
+        Operation.DELETE,
+        Operation.ALTER,
+        Operation.DESCRIBE,
+        Operation.DESCRIBE_CONFIGS,
+        Operation.ALTER_CONFIGS,
+    ),
+    ResourceType.GROUP: operations(
+        Operation.READ,
+        Operation.DELETE,
+        Operation.DESCRIBE,
+        Operation.DESCRIBE_CONFIGS,
+        Operation.ALTER_CONFIGS,
+    ),
+    ResourceType.CLUSTER: operations(
+        Operation.CREATE,
+        Operation.ALTER,
+        Operation.DESCRIBE,
+        Operation.CLUSTER_ACTION,
+        Operation.DESCRIBE_CONFIGS,
+        Operation.ALTER_CONFIGS,
+        Operation.IDEMPOTENT_WRITE,
+    ),
+    ResourceType.TRANSACTIONAL_ID: operations(
+        Operation.WRITE,
+        Operation.DESCRIBE,
+        Operation.TWO_PHASE_COMMIT,
+    ),
+}
+"""The operations in responses with authorized operations, by the type of the resource."""
+
+
+class Acl(msgspec.Struct, frozen=True, array_like=True, gc=False, order=True):
+    """One ACL. This is also its stored form."""
+
+    resource_type: ResourceType
+    resource_name: str
+    pattern_type: PatternType
+    principal: str
+    host: str
+    operation: Operation
+    permission: Permission
+
+    def __str__(self) -> str:
+        """Return it for the log."""
+        names = "names from" if self.pattern_type is PatternType.PREFIXED else "the name"
+        return (
+            f"{self.permission.name} {self.operation.name} on {self.resource_type.name}, {names} "
+            f"{self.resource_name!r}, for {self.principal!r} from {self.host!r}"
+        )
+
+
+class AclFilter(NamedTuple):
+    """Matches ACLs with these values; None and ANY match everything."""
+
+    resource_type: ResourceType = ResourceType.ANY
+    resource_name: str | None = None
+    pattern_type: PatternType = PatternType.ANY
+    principal: str | None = None
+    host: str | None = None
+    operation: Operation = Operation.ANY
+    permission: Permission = Permission.ANY
+
+    def matches(self, acl: Acl) -> bool:
+        """Whether an ACL matches."""
+        return (
+            self.resource_type in (ResourceType.ANY, acl.resource_type)
+            and self._matches_pattern(acl)
+            and self.principal in (None, acl.principal)
+            and self.host in (None, acl.host)
+            and self.operation in (Operation.ANY, acl.operation)
+            and self.permission in (Permission.ANY, acl.permission)
+        )
+
+    def _matches_pattern(self, acl: Acl) -> bool:
+        if self.pattern_type is PatternType.MATCH:
+            return self.resource_name is None or _concerns(acl, self.resource_name)
+        return self.pattern_type in (PatternType.ANY, acl.pattern_type) and (
+            self.resource_name in (None, acl.resource_name)
+        )
+
+
+def _concerns(acl: Acl, name: str) -> bool:
+    """Whether an ACL applies to the resource with this name."""
+    if acl.pattern_type is PatternType.PREFIXED:
+        return name.startswith(acl.resource_name)
+    return acl.resource_name in (ANYTHING, name)
+
+
+def check_acl(acl: Acl) -> None:
+    """Check that an ACL can be added.
+
+    Raises:
+        InvalidRequest: It has a value that only filters may have, an empty name, or is too long.
+    """
+    for value in (acl.resource_type, acl.operation, acl.permission):
+        if value.name == "ANY":
+            raise InvalidRequest(f"{type(value).__name__} ANY is for filters; an ACL names one")
+    if acl.pattern_type not in (PatternType.LITERAL, PatternType.PREFIXED):
+        raise InvalidRequest(
+            f"the name of an ACL is LITERAL or PREFIXED; {acl.pattern_type.name} is for filters"
+        )
+    if not acl.resource_name:
+        raise InvalidRequest("an ACL names a resource; * stands for all of a type")
+    if acl.resource_type is ResourceType.CLUSTER and acl.resource_name != CLUSTER_NAME:
+        raise InvalidRequest(f"the name of the cluster is {CLUSTER_NAME}")
+    if ":" not in acl.principal:
+        raise InvalidRequest(f"{acl.principal!r} is not a principal; write {USER}:NAME")
+    if len(_encode(acl)) > DOCUMENT_BYTES_MAX:
+        raise InvalidRequest(f"an ACL has at most {DOCUMENT_BYTES_MAX} bytes")
+
+
+def is_host(text: str) -> bool:
+    """Whether an ACL for this host can match: clients have addresses, not host names."""
+    try:
+        ipaddress.ip_address(text)
+    except ValueError:
+        return text == ANYTHING
+    return True
+
+
+@lru_cache(HOSTS_MAX)
+def _plain(host: str) -> str:
+    """Return the normal form of an IP address; anything else unchanged."""
+    try:
+        found = ipaddress.ip_address(host)
+    except ValueError:
+        return host
+    return str(getattr(found, "ipv4_mapped", None) or found)
+
+
+class Acls:
+    """All ACLs, indexed by resource."""
+
+    def __init__(self, acls: Iterable[Acl] = ()) -> None:
+        self._by_pattern: dict[tuple[ResourceType, PatternType, str], dict[Acl, None]] = {}
+        # The number of prefixed patterns of each length.
+        self._prefix_sizes: dict[int, int] = {}
+        for acl in acls:
+            self.add(acl)
+
+    def add(self, acl: Acl) -> None:
+        """Add an ACL, unless it exists."""
+        key = acl.resource_type, acl.pattern_type, acl.resource_name
+        if key not in self._by_pattern:
+            self._by_pattern[key] = {}
+            self._count_prefix(acl, 1)
+        self._by_pattern[key][acl] = None
+
+    def remove(self, acl: Acl) -> None:
+        """Remove an existing ACL."""
+        key = acl.resource_type, acl.pattern_type, acl.resource_name
+        del self._by_pattern[key][acl]
+        if not self._by_pattern[key]:
+            del self._by_pattern[key]
+            self._count_prefix(acl, -1)
+
+    def _count_prefix(self, acl: Acl, change: int) -> None:
+        if acl.pattern_type is PatternType.PREFIXED:
+            size = len(acl.resource_name)
+            self._prefix_sizes[size] = self._prefix_sizes.get(size, 0) + change
+            if not self._prefix_sizes[size]:
+                del self._prefix_sizes[size]
+
+    def __iter__(self) -> Iterator[Acl]:
+        for acls in self._by_pattern.values():
+            yield from acls
+
+    def operations(
+        self,
+        client: Client,
+        resource_type: ResourceType,
+        name: str,
+        *,
+        without_acl: Operations = 0,
+    ) -> Operations:
+        """Return a client's operations on a resource; `without_acl` if no ACL applies to it."""
+        concerning = [*self._concerning(resource_type, name)]
+        if not concerning:
+            return without_acl
+        is_own = _ownership(client)
+        allowed = denied = 0
+        for acl in filter(is_own, concerning):
+            if acl.permission is Permission.DENY:
+                denied |= _denied_by(acl.operation)
+            else:
+                allowed |= _allowed_by(acl.operation)
+        return allowed & ~denied
+
+    def allows_somewhere(
+        self,
+        client: Client,
+        resource_type: ResourceType,
+        operation: Operation,
+        *,
+        without_acl: Operations = 0,
+    ) -> bool:
+        """Whether a client has a right to at least one resource, existing or not."""
+        is_own = _ownership(client)
+        names = [_UNHEARD_OF]
+        names += [
+            # A resource with the prefix that no other ACL names.
+            acl.resource_name + (_UNHEARD_OF if acl.pattern_type is PatternType.PREFIXED else "")
+            for acl in self
+            if acl.resource_type is resource_type
+            and acl.permission is Permission.ALLOW
+            and _allowed_by(acl.operation) >> operation & 1
+            and is_own(acl)
+        ]
+        return any(
+            self.operations(client, resource_type, name, without_acl=without_acl) >> operation & 1
+            for name in names
+        )
+
+    def _concerning(self, resource_type: ResourceType, name: str) -> Iterator[Acl]:
+        find = self._by_pattern.get
+        yield from find((resource_type, PatternType.LITERAL, name), ())
+        if name != ANYTHING:
+            yield from find((resource_type, PatternType.LITERAL, ANYTHING), ())
+        for size in self._prefix_sizes:
+            if size <= len(name):
+                yield from find((resource_type, PatternType.PREFIXED, name[:size]), ())
+
+
+_UNHEARD_OF = "\0"
+"""A name, or the rest of one, that no ACL has."""
+
+
+def _ownership(client: Client) -> Callable[[Acl], bool]:
+    """Return a function that checks whether an ACL applies to this client."""
+    host = _plain(client.host)
+
+    def is_own(acl: Acl) -> bool:
+        return acl.principal in (client.principal, EVERYBODY) and (
+            acl.host == ANYTHING or _plain(acl.host) == host
+        )
+
+    return is_own
+
+
+def _allowed_by(operation: Operation) -> Operations:
+    if operation is Operation.ALL:
+        return ALL_OPERATIONS
+    return operations(operation) | operations(_IMPLIED.get(operation, operation))
+
+
+def _denied_by(operation: Operation) -> Operations:
+    return ALL_OPERATIONS if operation is Operation.ALL else operations(operation)
+
+
+# Storing ----------------------------------------------------------------------------------------
+
+DOCUMENTS = "acl/"
+"""The prefix of the documents' names. Each holds one ACL."""
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(Acl).decode
+
+
+def document(acl: Acl) -> tuple[str, bytes]:
+    """Return the name and content of an ACL's document, which are equal for equal ACLs."""
+    content = _encode(acl)
+    return DOCUMENTS + hashlib.sha256(content).hexdigest(), content
+
+
+def read_document(content: bytes) -> Acl:
+    """Return the ACL of a document."""
+    return _decode(content)

@@ -1,0 +1,62 @@
+"""Connections to the cluster, kept from one request of the page to the next."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+
+from tidings.client.cluster import Cluster
+from tidings.client.errors import BrokerRefused
+from tidings.services.visitors import Visitor, visitor
+
+IDLE_MAX = 4
+"""The most unused clusters whose connections are kept."""
+
+Reach = Callable[[Visitor], Awaitable[Cluster]]
+"""Connects to the cluster with the rights of a visitor."""
+
+
+class Access:
+    """The way to the cluster."""
+
+    def __init__(self, reach: Reach) -> None:
+        self._reach = reach
+        self._idle: list[tuple[Visitor, Cluster]] = []
+
+    @asynccontextmanager
+    async def cluster(self) -> AsyncIterator[Cluster]:
+        """Lend a cluster to one request, which does not share its connections.
+
+        Raises:
+            Unavailable: No broker can be reached.
+            BrokerRefused, InvalidRequest: It refuses the login.
+        """
+        who = visitor.get()
+        cluster = self._taken(who) or await self._reach(who)
+        is_sound = False
+        try:
+            yield cluster
+            is_sound = True
+        except BrokerRefused:
+            is_sound = True
+            raise
+        finally:
+            if is_sound:
+                self._idle.append((who, cluster))
+            else:
+                # A response may still arrive.
+                cluster.close()
+            if len(self._idle) > IDLE_MAX:
+                self._idle.pop(0)[1].close()
+
+    def close(self) -> None:
+        """Close unused connections."""
+        while self._idle:
+            self._idle.pop()[1].close()
+
+    def _taken(self, who: Visitor) -> Cluster | None:
+        for place, (owner, cluster) in reversed(list(enumerate(self._idle))):
+            if owner == who:
+                del self._idle[place]
+                if cluster.is_open:
+                    return cluster
+                cluster.close()
+        return None

@@ -1,0 +1,172 @@
+"""ACLs: listed, added and removed."""
+
+import itertools
+from collections.abc import Iterable, Iterator, Sequence
+
+import msgspec
+from kio.schema.errors import ErrorCode
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from tidings.client import acls as client
+from tidings.client.acls import operations_on, principal_of, word
+from tidings.client.cluster import Cluster
+from tidings.client.errors import BrokerRefused
+from tidings.errors import InvalidRequest
+from tidings.protocol.security.acls import (
+    ANYTHING,
+    CLUSTER_NAME,
+    OPERATIONS_OF,
+    Acl,
+    AclFilter,
+    Operation,
+    PatternType,
+    Permission,
+    ResourceType,
+    is_host,
+)
+from tidings.services.access import Access
+from tidings.services.console.answers import Json, body_of, number_of
+from tidings.services.console.fresh import Fresh
+from tidings.services.console.words import Words, folded
+from tidings.services.visitors import ForEach
+
+COUNT_MAX = 200
+"""The most rules in a response."""
+
+RESOURCES = {word(kind): kind for kind in OPERATIONS_OF}
+"""The types of resources that a rule can be about."""
+
+_OPERATIONS = {word(each): each for each in Operation if each is not Operation.ANY}
+
+
+class Rule(msgspec.Struct, forbid_unknown_fields=True):
+    """ACLs that differ only in their operation."""
+
+    principal: str
+    """A user without `User:` may be given."""
+    operations: list[str]
+    resource: str
+    name: str = CLUSTER_NAME
+    is_prefix: bool = False
+    """Whether it is about all resources whose names begin with `name`."""
+    host: str = ANYTHING
+    is_denied: bool = False
+
+
+def routes(access: Access) -> list[Route]:
+    """Return the routes of this module."""
+    known = ForEach(Fresh[list[Rule] | None])
+
+    async def listed(request: Request) -> Response:
+        """Return one page of the rules that have all words of a text."""
+        words, begin = Words(request.query_params.get("find", "")), number_of(request, "from") or 0
+        async with access.cluster() as cluster:
+            rules = await known.own().get(lambda: _rules(cluster, AclFilter()))
+        return Json(_told(rules, words, begin))
+
+    async def concerning(request: Request) -> Response:
+        """Return the rules that apply to a topic."""
+        topic = request.path_params["topic"]
+        wanted = AclFilter(ResourceType.TOPIC, topic, PatternType.MATCH)
+        async with access.cluster() as cluster:
+            return Json(_told(await _rules(cluster, wanted)))
+
+    async def add(request: Request) -> Response:
+        rules = await body_of(request, list[Rule])
+        added = [acl for rule in rules for acl in _acls_of(rule)]
+        async with access.cluster() as cluster:
+            await client.add_acls(cluster, added)
+        known.clear()
+        return Json({}, 201)
+
+    async def remove(request: Request) -> Response:
+        """Remove just the ACLs of a rule."""
+        acls = list(_acls_of(await body_of(request, Rule)))
+        async with access.cluster() as cluster:
+            for acl in acls:
+                await client.remove_acls(cluster, AclFilter(*msgspec.structs.astuple(acl)))
+        known.clear()
+        return Json({})
+
+    return [
+        Route("/api/acls", listed),
+        Route("/api/acls", add, methods=["POST"]),
+        Route("/api/acls", remove, methods=["DELETE"]),
+        Route("/api/topics/{topic}/acls", concerning),
+    ]
+
+
+async def _rules(cluster: Cluster, wanted: AclFilter) -> list[Rule] | None:
+    """Return the rules of the ACLs that a filter matches; None if the cluster checks no ACLs."""
+    try:
+        return list(_joined(await client.acls(cluster, wanted)))
+    except BrokerRefused as refused:
+        if refused.code is ErrorCode.security_disabled:
+            return None
+        raise
+
+
+def _joined(acls: Iterable[Acl]) -> Iterator[Rule]:
+    def but_for_the_operation(acl: Acl) -> tuple[object, ...]:
+        found = msgspec.structs.astuple(acl)
+        return acl.principal, *found[:5], acl.permission
+
+    ordered = sorted(acls, key=lambda acl: (but_for_the_operation(acl), acl.operation))
+    for _, some in itertools.groupby(ordered, but_for_the_operation):
+        alike = list(some)
+        yield Rule(
+            alike[0].principal,
+            [word(acl.operation) for acl in alike],
+            word(alike[0].resource_type),
+            alike[0].resource_name,
+            alike[0].pattern_type is PatternType.PREFIXED,
+            alike[0].host,
+            alike[0].permission is Permission.DENY,
+        )
+
+
+def _told(rules: Sequence[Rule] | None, words: Words | None = None, begin: int = 0) -> object:
+    found = [rule for rule in rules or () if words is None or words.are_in(_text_of(rule))]
+    return {
+        "acls": found[begin : begin + COUNT_MAX],
+        "count": len(found),
+        "is_checked": rules is not None,
+        "operations": {
+            name: [word(each) for each in operations_on(kind)] for name, kind in RESOURCES.items()
+        },
+    }
+
+
+def _text_of(rule: Rule) -> str:
+    parts = [rule.principal, *rule.operations, rule.resource, rule.name, rule.host]
+    return folded("\n".join(parts))
+
+
+def _acls_of(rule: Rule) -> Iterator[Acl]:
+    """Yield the ACLs of a rule.
+
+    Raises:
+        InvalidRequest: A value means nothing, so that the ACL would have no effect.
+    """
+    kind = RESOURCES.get(rule.resource)
+    if kind is None:
+        raise InvalidRequest(f"{rule.resource!r} has no ACLs; {', '.join(RESOURCES)} have")
+    if not is_host(rule.host):
+        raise InvalidRequest(f"{rule.host!r} is not an IP address. ACLs do not support host names.")
+    if not rule.principal or not rule.operations:
+        raise InvalidRequest("An ACL names a user and an operation.")
+    for name in rule.operations:
+        operation = _OPERATIONS.get(name)
+        if operation not in operations_on(kind):
+            raise InvalidRequest(f"There is no right to {name} for a {rule.resource}.")
+        yield Acl(
+            kind,
+            rule.name,
+            PatternType.PREFIXED if rule.is_prefix else PatternType.LITERAL,
+            principal_of(rule.principal),
+            rule.host,
+            operation,
+            Permission.DENY if rule.is_denied else Permission.ALLOW,
+        )

@@ -1,0 +1,100 @@
+"""The console as an ASGI application: the page, and the handlers of its requests."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from starlette.applications import Starlette
+from starlette.exceptions import HTTPException
+from starlette.middleware import Middleware
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+from starlette.types import ASGIApp
+
+import tidings
+from tidings.data.sql.apart import Queries
+from tidings.services.access import Access, Reach
+from tidings.services.console import (
+    acls,
+    brokers,
+    files,
+    groups,
+    quotas,
+    records,
+    schemas,
+    tables,
+    topics,
+    transactions,
+    users,
+)
+from tidings.services.console.answers import FAILURES, Json, explain
+from tidings.services.console.lag_history import LagHistory
+from tidings.services.console.safety import Safety
+from tidings.services.console.sql import queries as sql
+from tidings.services.visitors import visitor
+
+
+def console_application(
+    reach: Reach,
+    address: str,
+    *,
+    metrics_url: str | None = None,
+    knows_visitors: bool = False,
+    registry: ASGIApp | None = None,
+    table_of: tables.TableOf | None = None,
+) -> Starlette:
+    """Return the console of the cluster that `reach` connects to; `address` is shown.
+
+    With `knows_visitors` each visitor has own rights; else they share those of `reach`.
+    """
+    access = Access(reach)
+    history = LagHistory(access)
+    queries = Queries()
+
+    async def about(_request: Request) -> Response:
+        history.visited()
+        user = visitor.get().user
+        return Json(
+            {
+                "version": tidings.__version__,
+                "address": address,
+                "user": None if user is None else user.name,
+            }
+        )
+
+    def page(request: Request) -> Response:
+        if request.url.path.startswith("/api/"):
+            raise HTTPException(404, "There is no such address.")
+        return files.index()
+
+    @asynccontextmanager
+    async def lifespan(_application: Starlette) -> AsyncIterator[None]:
+        async with asyncio.TaskGroup() as tasks:
+            following = tasks.create_task(history.run())
+            yield
+            following.cancel()
+        queries.close()
+        access.close()
+
+    return Starlette(
+        routes=[
+            Route("/api/about", about),
+            *topics.routes(access),
+            *records.routes(access),
+            *sql.routes(access, queries),
+            *groups.routes(access, history),
+            *transactions.routes(access),
+            *schemas.routes(registry),
+            *tables.routes(table_of),
+            *brokers.routes(access, metrics_url),
+            *acls.routes(access),
+            *users.routes(access),
+            *quotas.routes(access),
+            files.route(),
+            Route("/{path:path}", page),
+        ],
+        middleware=[Middleware(Safety, knows_visitors=knows_visitors)],
+        exception_handlers=dict.fromkeys(FAILURES, explain),
+        lifespan=lifespan,
+    )

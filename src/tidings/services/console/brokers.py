@@ -1,0 +1,164 @@
+"""Brokers: their configs, and from the metrics of Tidings what they and their stores do."""
+
+import asyncio
+from functools import partial
+from typing import NamedTuple
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from tidings.client import topics
+from tidings.client.brokers import cluster_state
+from tidings.client.cluster import Cluster
+from tidings.client.configs import ALL_BROKERS, Owner, change_configs, describe_configs
+from tidings.client.errors import BrokerRefused
+from tidings.client.overview import Overview, overview
+from tidings.client.rights import may_describe_cluster
+from tidings.client.scraping import Page, read_page
+from tidings.errors import InvalidRequest, TidingsError
+from tidings.inputs.addresses import write_address
+from tidings.inputs.urls import without_password
+from tidings.kafka.configs.broker_configs import BROKER_CONFIGS
+from tidings.services.access import Access
+from tidings.services.console.answers import Json, body_of
+from tidings.services.console.configs import explained, plain
+from tidings.services.console.fresh import Fresh
+from tidings.services.visitors import ForEach
+
+_APART_S = 1.0
+"""The least time between two readings of the metrics that are compared."""
+
+
+class _Reading(NamedTuple):
+    page: Page
+    at_s: float
+
+
+class _Size(NamedTuple):
+    """The size of all records."""
+
+    all_bytes: int | None
+    """None if the visitor may not see it."""
+
+
+class Activity:
+    """The activity of a Tidings broker, from its metrics."""
+
+    def __init__(self, url: str | None) -> None:
+        self.url = url
+        self._before: _Reading | None = None
+        self._told: object = None
+
+    async def told(self) -> object:
+        """Return what happened between this look and the one before; None at the first look.
+
+        Raises:
+            Unavailable: The metrics cannot be read.
+        """
+        if self.url is None:
+            return None
+        loop = asyncio.get_running_loop()
+        now_s = loop.time()
+        before = self._before
+        if before is not None and now_s - before.at_s < _APART_S:
+            return self._told
+        page = await loop.run_in_executor(None, read_page, self.url)
+        self._before = _Reading(page, now_s)
+        if before is not None:
+            self._told = _told(overview(before.page, page, now_s - before.at_s))
+        return self._told
+
+
+def routes(access: Access, metrics_url: str | None) -> list[Route]:
+    """Return the routes of this module; the metrics are those of one of the brokers."""
+    activity = Activity(metrics_url)
+    size = ForEach(Fresh[_Size])
+
+    async def listed(_request: Request) -> Response:
+        async with access.cluster() as cluster:
+            found = await _brokers(cluster)
+            found["size_bytes"] = (await size.own().get(lambda: _size(cluster))).all_bytes
+            sees_all = await may_describe_cluster(cluster)
+        # The metrics have the names and lags of all topics and groups.
+        metrics = await _from_metrics(activity) if sees_all else {}
+        return Json({**found, **metrics})
+
+    async def configs(_request: Request) -> Response:
+        """Return the configs of one broker, and what they mean."""
+        async with access.cluster() as cluster:
+            node_id = (await cluster.metadata([])).controller_id
+            asked = await cluster.broker(node_id)
+            found = await describe_configs(cluster, Owner.BROKER, str(node_id), at=asked)
+        return Json(
+            {
+                "broker": node_id,
+                "configs": [each._asdict() for each in found],
+                "known": [explained(each) for each in BROKER_CONFIGS.values()],
+            }
+        )
+
+    async def change(request: Request) -> Response:
+        """Change configs of all brokers; one that is null is reset to its default."""
+        wanted = plain(await body_of(request, dict[str, str | None]))
+        async with access.cluster() as cluster:
+            await change_configs(cluster, Owner.BROKER, ALL_BROKERS, wanted)
+        return Json({})
+
+    return [
+        Route("/api/brokers", listed),
+        Route("/api/brokers/configs", configs),
+        Route("/api/brokers/configs", change, methods=["PATCH"]),
+    ]
+
+
+def _told(seen: Overview) -> object:
+    """Return the activity as JSON."""
+    parts = {
+        "requests": [each._asdict() for each in seen.requests],
+        "store_calls": [each._asdict() for each in seen.store_calls],
+        "lags": [each._asdict() for each in seen.lags],
+    }
+    return {**seen._asdict(), **parts}
+
+
+async def _brokers(cluster: Cluster) -> dict[str, object]:
+    found = await cluster.metadata([])
+    return {
+        "cluster_id": getattr(found, "cluster_id", None),
+        "controller": found.controller_id,
+        "brokers": [
+            {
+                "node_id": each.node_id,
+                "address": write_address(each.host, each.port),
+                "rack": each.rack,
+            }
+            for each in sorted(found.brokers, key=lambda each: int(each.node_id))
+        ],
+    }
+
+
+async def _size(cluster: Cluster) -> _Size:
+    try:
+        sizes = await topics.sizes(cluster)
+    except (BrokerRefused, TidingsError):
+        sizes = None
+    return _Size(None if sizes is None else sum(sizes.values()))
+
+
+async def _from_metrics(activity: Activity) -> dict[str, object]:
+    """Return the data of `tidings top` and `tidings cluster`, or why it is missing."""
+    if activity.url is None:
+        return {"metrics": None}
+    found: dict[str, object] = {"metrics": without_password(activity.url)}
+    try:
+        found["activity"] = await activity.told()
+        look = partial(cluster_state, activity.url)
+        state = await asyncio.get_running_loop().run_in_executor(None, look)
+        found["states"] = [each._asdict() for each in state.brokers]
+    except InvalidRequest:
+        # A single broker has no cluster.
+        found["states"] = []
+    except TidingsError as error:
+        found["trouble"] = str(error)
+    return found

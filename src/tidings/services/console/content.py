@@ -1,0 +1,85 @@
+"""Turns keys and values of records into readable text."""
+
+import re
+from collections.abc import Callable
+from typing import NamedTuple
+
+import msgspec
+
+from tidings.services.console.registered import Registered
+from tidings.services.console.words import readable
+
+PREVIEW_CHARACTERS = 2000
+"""The most characters of a key or value in a list."""
+
+WHOLE_CHARACTERS = 1024 * 1024
+"""The most characters of a single record. All of it can be downloaded."""
+
+_BINARY = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
+"""Characters that do not occur in text."""
+
+
+class Content(NamedTuple):
+    """A key or value that can be shown."""
+
+    kind: str
+    """`json`, `text`, `hex` or `null`."""
+    text: str
+    size: int
+    """In bytes, as it is stored."""
+    is_cut: bool
+    schema: str = ""
+    """The schema that decoded it."""
+    subject: str = ""
+    """Where that schema is registered."""
+    version: int = 0
+
+
+def shown(
+    data: bytes | None,
+    characters: int = PREVIEW_CHARACTERS,
+    decode: Callable[[bytes | None], Registered | None] = lambda _: None,
+) -> Content:
+    """Return a key or value for the page, cut to `characters`."""
+    if data is None:
+        return Content("null", "", 0, is_cut=False)
+    registered = decode(data)
+    if registered is not None and registered.text:
+        text, is_cut = registered.text, len(registered.text) > characters
+        return Content("json", text[:characters], len(data), is_cut, *registered[1:])
+    plain = _text_of(data)
+    if plain is None:
+        digits = data[: characters // 2].hex(" ", 1)
+        schema = registered.schema if registered is not None else ""
+        return Content("hex", digits, len(data), len(data) > characters // 2, schema)
+    kind = "text"
+    if _is_json(data):
+        kind, plain = "json", readable(plain)
+    # A schema that is named here does not fit, or cannot be used.
+    schema = registered.schema if registered is not None else ""
+    return Content(kind, plain[:characters], len(data), len(plain) > characters, schema)
+
+
+def text_of(data: bytes) -> str | None:
+    """Return the text of a key or value as it is shown; None if it is not text."""
+    plain = _text_of(data)
+    return readable(plain) if plain is not None and _is_json(data) else plain
+
+
+def _text_of(data: bytes) -> str | None:
+    try:
+        text = data.decode()
+    except UnicodeDecodeError:
+        return None
+    return None if _BINARY.search(text) else text
+
+
+def _is_json(data: bytes) -> bool:
+    """Whether it is an object, an array or a string; numbers are shown as text."""
+    if not data.lstrip().startswith((b"{", b"[", b'"')):
+        return False
+    try:
+        msgspec.json.decode(data, type=msgspec.Raw)
+    except (ValueError, RecursionError):
+        return False
+    return True

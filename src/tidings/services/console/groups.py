@@ -1,0 +1,207 @@
+"""Consumer groups: their members, lag, and changes of their offsets."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Literal
+
+import msgspec
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from tidings.client import admin, group_details
+from tidings.client.cluster import Cluster
+from tidings.client.errors import BrokerRefused
+from tidings.client.group_details import GroupOffset, ListedGroup
+from tidings.client.topics import Place, summary
+from tidings.services.access import Access
+from tidings.services.console.answers import Json, body_of, number_of
+from tidings.services.console.fresh import Fresh
+from tidings.services.console.lag_history import LagHistory, Pace
+from tidings.services.console.words import Words, folded
+from tidings.services.visitors import ForEach
+
+COUNT_MAX = 50
+"""The most groups in a response, because each needs requests of its own."""
+
+READERS_MAX = 500
+"""The most groups that are checked for reading a topic, or sorted by their lag."""
+
+Row = dict[str, object]
+"""A group in a list."""
+
+
+class Move(msgspec.Struct, forbid_unknown_fields=True):
+    """Where to move the offsets of a group."""
+
+    to: Literal["start", "end", "time", "offset", "by"]
+    value: int = 0
+    """A time in milliseconds since 1970, an offset, or a number of records."""
+    topic: str | None = None
+    """None: all topics with committed offsets."""
+    partition: int | None = None
+    is_try: bool = True
+    """Only return the new offsets."""
+
+
+def routes(access: Access, history: LagHistory) -> list[Route]:
+    """Return the routes of this module. Names of groups may have any characters: see `id`."""
+    figures = ForEach(Fresh[list[Row]])
+
+    async def listed(request: Request) -> Response:
+        """Return one page of the groups whose names have all words of a text."""
+        words, sort = Words(request.query_params.get("find", "")), request.query_params.get("sort")
+        begin = number_of(request, "from") or 0
+        page = slice(begin, begin + COUNT_MAX)
+        async with access.cluster() as cluster:
+            every = await group_details.listed_groups(cluster)
+            found = [each for each in every if words.are_in(folded(each.group))]
+            if sort == "lag":
+                some = partial(_rows, cluster, every[:READERS_MAX])
+                lags = {each["group"]: _lag_of(each) for each in await figures.own().get(some)}
+                # Those that were not looked at come last.
+                found.sort(key=lambda each: -lags.get(each.group, -2))
+            rows = await _rows(cluster, found[page])
+        told = [{**each, "pace": _told(history.pace(str(each["group"])))} for each in rows]
+        return Json({"groups": told, "count": len(found)})
+
+    async def readers(request: Request) -> Response:
+        """Return the groups with committed offsets in a topic."""
+        topic = request.path_params["topic"]
+        async with access.cluster() as cluster:
+            found = await group_details.listed_groups(cluster)
+            rows = [await _reader(cluster, each, topic) for each in found[:READERS_MAX]]
+        return Json({"groups": [row for row in rows if row], "is_cut": len(found) > READERS_MAX})
+
+    async def described(request: Request) -> Response:
+        group = _id_of(request)
+        async with access.cluster() as cluster:
+            details = await group_details.group_details(cluster, group)
+            assigned = [place for member in details.members for place in member.partitions]
+            offsets = await group_details.group_offsets(cluster, group, assigned)
+        recording = history.look(group, offsets)
+        return Json(
+            {
+                "group": group,
+                "state": details.state,
+                "members": [member._asdict() for member in details.members],
+                "offsets": [{**each._asdict(), "lag": each.lag} for each in offsets],
+                "lag": sum(each.lag for each in offsets),
+                "history": list(recording.samples),
+                "pace": _told(recording.pace()),
+            }
+        )
+
+    async def move(request: Request) -> Response:
+        group, wanted = _id_of(request), await body_of(request, Move)
+        async with access.cluster() as cluster:
+            offsets = await _chosen(cluster, group, wanted)
+            moved = await _moved(cluster, offsets, wanted)
+            if not wanted.is_try:
+                await group_details.commit_all(cluster, group, moved)
+                history.moved(group)
+                figures.clear()
+        return Json(
+            {
+                "moves": [
+                    {**each._asdict(), "to": moved[each.topic, each.partition]}
+                    for each in offsets
+                    if (each.topic, each.partition) in moved
+                ]
+            }
+        )
+
+    async def delete(request: Request) -> Response:
+        group, topic = _id_of(request), request.query_params.get("topic")
+        async with access.cluster() as cluster:
+            if topic is None:
+                await admin.delete_group(cluster, group)
+            else:
+                committed = await admin.committed(cluster, group)
+                numbers = [number for name, number in committed if name == topic]
+                await group_details.forget_topic(cluster, group, topic, numbers)
+        return Json({})
+
+    return [
+        Route("/api/groups", listed),
+        Route("/api/topics/{topic}/groups", readers),
+        Route("/api/group", described),
+        Route("/api/group", move, methods=["POST"]),
+        Route("/api/group", delete, methods=["DELETE"]),
+    ]
+
+
+def _told(pace: Pace | None) -> object:
+    return None if pace is None else pace._asdict()
+
+
+def _id_of(request: Request) -> str:
+    found = request.query_params.get("id")
+    if found is None:
+        raise HTTPException(400, "The request does not say which group: add ?id=.")
+    return found
+
+
+async def _rows(cluster: Cluster, groups: Sequence[ListedGroup]) -> list[Row]:
+    """Return groups for a list. One that was deleted meanwhile has only its name."""
+    rows: list[Row] = []
+    for each in groups:
+        rows.append(row := each._asdict())
+        with suppress(BrokerRefused):
+            offsets = await group_details.group_offsets(cluster, each.group)
+            details = await group_details.group_details(cluster, each.group)
+            row["state"], row["members"] = details.state, len(details.members)
+            row["topics"] = list(dict.fromkeys(offset.topic for offset in offsets))
+            row["lag"] = sum(offset.lag for offset in offsets)
+    return rows
+
+
+def _lag_of(row: Row) -> int:
+    lag = row.get("lag", -1)
+    assert isinstance(lag, int)
+    return lag
+
+
+async def _reader(cluster: Cluster, group: ListedGroup, topic: str) -> dict[str, object] | None:
+    """Return the position of a group in a topic; None if it does not read it."""
+    try:
+        offsets = await group_details.group_offsets(cluster, group.group, only=topic)
+    except BrokerRefused:
+        return None
+    if not offsets:
+        return None
+    return {**group._asdict(), "lag": sum(each.lag for each in offsets)}
+
+
+async def _chosen(cluster: Cluster, group: str, wanted: Move) -> Sequence[GroupOffset]:
+    """Return the partitions to move, also those without a committed offset."""
+    also: list[Place] = []
+    if wanted.topic is not None:
+        leaders = (await summary(cluster, wanted.topic)).leaders
+        also = [(wanted.topic, number) for number in leaders]
+    return [
+        each
+        for each in await group_details.group_offsets(cluster, group, also)
+        if wanted.topic in (None, each.topic) and wanted.partition in (None, each.partition)
+    ]
+
+
+async def _moved(
+    cluster: Cluster, offsets: Sequence[GroupOffset], wanted: Move
+) -> dict[Place, int]:
+    """Return the new offset of each partition, within its range."""
+    if wanted.to == "time":
+        return await group_details.offsets_at(cluster, offsets, max(wanted.value, 0))
+    found: dict[Place, int] = {}
+    for each in offsets:
+        now = each.start if each.committed is None else each.committed
+        target = {
+            "start": each.start,
+            "end": each.end,
+            "offset": wanted.value,
+            "by": now + wanted.value,
+        }[wanted.to]
+        found[each.topic, each.partition] = min(max(target, each.start), each.end)
+    return found

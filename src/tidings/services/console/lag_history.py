@@ -1,0 +1,187 @@
+"""Records the lag and the pace of groups over the last minutes, while the console is open."""
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from tidings.client.errors import BrokerRefused
+from tidings.client.group_details import GroupOffset, group_offsets, listed_groups
+from tidings.client.topics import Place
+from tidings.clock import SystemClock
+from tidings.errors import TidingsError
+from tidings.services.access import Access
+from tidings.services.visitors import Visitor, visitor
+
+INTERVAL_S = 5.0
+"""The time between two measurements."""
+
+MINUTES = 15
+"""How long lags are kept, and how long recording continues after the last request."""
+
+GROUPS_MAX = 50
+"""The most recorded groups; the least recently viewed is dropped first."""
+
+SAMPLES_MAX = 2000
+"""The most samples of a group: each view of its page adds one."""
+
+PACE_MS = 60_000
+"""The time over which the pace of a group is measured."""
+
+logger = logging.getLogger(__name__)
+
+
+class Sample(NamedTuple):
+    """A group at some time, in all its partitions together."""
+
+    time_ms: int
+    lag: int
+    read: int
+    """How many records it has read since the first sample."""
+    written: int
+    """How many were written since then, in the partitions that it reads."""
+
+
+class Pace(NamedTuple):
+    """How fast a group reads."""
+
+    per_s: float
+    caught_up_s: float | None
+    """When it will have read everything, if this goes on; None if the end moves away."""
+
+
+class Recording:
+    """The samples of a group."""
+
+    def __init__(self) -> None:
+        self.samples = deque[Sample](maxlen=SAMPLES_MAX)
+        # The committed offset and the end of each partition, in the last sample.
+        self._before: dict[Place, tuple[int, int]] = {}
+        # The first sample after somebody moved the offsets.
+        self._since_ms = 0
+
+    def add(self, now_ms: int, offsets: Sequence[GroupOffset]) -> None:
+        """Add a sample, and drop old ones."""
+        _, _, read, written = self.samples[-1] if self.samples else (0, 0, 0, 0)
+        now = {
+            (each.topic, each.partition): (each.committed, each.end)
+            for each in offsets
+            if each.committed is not None
+        }
+        for place, (committed, end) in now.items():
+            # The first commit in a partition does not tell how much was read.
+            committed_before, end_before = self._before.get(place, (committed, end))
+            if committed < committed_before:
+                self._since_ms = now_ms
+            read += max(committed - committed_before, 0)
+            written += max(end - end_before, 0)
+        self._before = now
+        lag = sum(each.lag for each in offsets)
+        self.samples.append(Sample(now_ms, lag, read, written))
+        while self.samples[0].time_ms < now_ms - MINUTES * 60_000:
+            self.samples.popleft()
+
+    def moved(self, now_ms: int) -> None:
+        """Note that offsets were moved, so that this does not count as reading."""
+        self._before = {}
+        self._since_ms = now_ms + 1
+
+    def pace(self) -> Pace | None:
+        """Return the pace over the last minute; None if it is not known yet."""
+        if not self.samples:
+            return None
+        last = self.samples[-1]
+        since_ms = max(self._since_ms, last.time_ms - PACE_MS)
+        first = next((each for each in self.samples if each.time_ms >= since_ms), last)
+        seconds = (last.time_ms - first.time_ms) / 1000
+        if seconds <= 0:
+            return None
+        read, written = last.read - first.read, last.written - first.written
+        caught_up_s = last.lag * seconds / (read - written) if read > written else None
+        return Pace(read / seconds, caught_up_s if last.lag else 0)
+
+
+_Seen = tuple[Visitor, str]
+"""A group as a visitor sees it: others may see more or fewer of its topics."""
+
+
+class LagHistory:
+    """Records groups while the console is used."""
+
+    def __init__(self, access: Access) -> None:
+        self._access = access
+        self._recordings: dict[_Seen, Recording] = {}
+        # The last view of each group, in loop time; most recent last.
+        self._looked: dict[_Seen, float] = {}
+        # The last visitor of the console, and when that was.
+        self._visit: tuple[float, Visitor] | None = None
+
+    def visited(self) -> None:
+        """Start recording all groups, up to the limit, because one may be viewed next."""
+        self._visit = asyncio.get_running_loop().time(), visitor.get()
+
+    def look(self, group: str, offsets: Sequence[GroupOffset]) -> Recording:
+        """Return the recording of a group whose offsets were just read, and continue it."""
+        seen = visitor.get(), group
+        self._looked.pop(seen, None)
+        self._looked[seen] = asyncio.get_running_loop().time()
+        if len(self._looked) > GROUPS_MAX:
+            self._forget(next(iter(self._looked)))
+        self._add(seen, offsets)
+        return self._recordings[seen]
+
+    def pace(self, group: str) -> Pace | None:
+        """Return how fast a group reads; None if it is not known."""
+        found = self._recordings.get((visitor.get(), group))
+        return None if found is None else found.pace()
+
+    def moved(self, group: str) -> None:
+        """Note that somebody moved the offsets of a group."""
+        for (_, name), recording in self._recordings.items():
+            if name == group:
+                recording.moved(SystemClock().now_ms())
+
+    async def run(self) -> None:
+        """Record until cancelled."""
+        while True:
+            await asyncio.sleep(INTERVAL_S)
+            now_s = asyncio.get_running_loop().time()
+            for seen, looked_s in list(self._looked.items()):
+                if now_s - looked_s > MINUTES * 60:
+                    self._forget(seen)
+            await self._meet_groups(now_s)
+            for seen in list(self._looked):
+                who, group = seen
+                visitor.set(who)
+                try:
+                    async with self._access.cluster() as cluster:
+                        self._add(seen, await group_offsets(cluster, group))
+                except (TidingsError, BrokerRefused, ExceptionGroup) as error:
+                    # The page itself says what is wrong. The samples have a gap.
+                    logger.debug("no lag of %s: %s", group, error)
+
+    async def _meet_groups(self, now_s: float) -> None:
+        """Start recording new groups."""
+        if self._visit is None or now_s - self._visit[0] > MINUTES * 60:
+            return
+        looked_s, who = self._visit
+        visitor.set(who)
+        try:
+            async with self._access.cluster() as cluster:
+                found = await listed_groups(cluster)
+        except (TidingsError, BrokerRefused, ExceptionGroup) as error:
+            logger.debug("no groups: %s", error)
+            return
+        new = [each.group for each in found if (who, each.group) not in self._looked]
+        for group in new[: GROUPS_MAX - len(self._looked)]:
+            self._looked[who, group] = looked_s
+
+    def _add(self, seen: _Seen, offsets: Sequence[GroupOffset]) -> None:
+        if seen in self._looked:
+            recording = self._recordings.setdefault(seen, Recording())
+            recording.add(SystemClock().now_ms(), offsets)
+
+    def _forget(self, seen: _Seen) -> None:
+        del self._looked[seen]
+        self._recordings.pop(seen, None)

@@ -1,0 +1,106 @@
+"""Appends records: new ones, or copies of old ones."""
+
+import asyncio
+import binascii
+from base64 import b64decode
+from functools import partial
+
+import msgspec
+from starlette.exceptions import HTTPException
+
+from tidings.client import admin
+from tidings.client.cluster import Cluster
+from tidings.client.consuming import Consumed, consume
+from tidings.client.producing import Producer
+from tidings.clock import SystemClock
+from tidings.data.schemas.decoding import header_name
+from tidings.protocol.batches.record_batch import Compression
+from tidings.protocol.batches.records import RecordFields
+from tidings.services.console.registered import Schemas
+
+_NOTHING = RecordFields(0, None, None, ())
+
+
+class NewContent(msgspec.Struct, forbid_unknown_fields=True):
+    """A key or value to write: text, or bytes in Base64."""
+
+    text: str | None = None
+    base64: str | None = None
+    subject: str = ""
+    """With a registered schema: the text is JSON, and is written as a serializer does."""
+    version: int = 0
+
+    async def data(self, schemas: Schemas, old: bytes | None = None) -> bytes | None:
+        """Return the bytes; None for null. `old` is what they replace, if anything."""
+        if self.subject and self.text is not None:
+            encode = partial(schemas.encode, self.subject, self.version, self.text, old)
+            return await asyncio.get_running_loop().run_in_executor(None, encode)
+        if self.base64 is not None:
+            try:
+                return b64decode(self.base64, validate=True)
+            except binascii.Error as error:
+                raise HTTPException(400, f"This is not Base64: {error}.") from error
+        return None if self.text is None else self.text.encode()
+
+
+class Copied(msgspec.Struct, forbid_unknown_fields=True):
+    """Refers to the bytes of an existing record."""
+
+    partition: int
+    offset: int
+    copies: tuple[str, ...]
+    """Which of `key` and `value` to copy; all headers are copied as well."""
+
+
+class NewRecord(msgspec.Struct, forbid_unknown_fields=True):
+    """A record to append."""
+
+    key: NewContent = msgspec.field(default_factory=NewContent)
+    value: NewContent = msgspec.field(default_factory=NewContent)
+    headers: list[tuple[str, NewContent]] = []
+    partition: int | None = None
+    copy_of: Copied | None = None
+
+
+async def append(cluster: Cluster, schemas: Schemas, topic: str, wanted: NewRecord) -> None:
+    """Append a record.
+
+    Raises:
+        InvalidRequest: It does not fit its schema.
+        UnknownTopicOrPartition: There is no such partition.
+        HTTPException: There is no record to copy.
+        BrokerRefused: The topic refuses it.
+    """
+    leaders = await cluster.leaders(topic, partition=wanted.partition)
+    old, copies = _NOTHING, wanted.copy_of.copies if wanted.copy_of is not None else ()
+    if wanted.copy_of is not None:
+        place = wanted.copy_of.partition, wanted.copy_of.offset
+        old = (await record_at(cluster, topic, *place)).fields
+    key = old.key if "key" in copies else await wanted.key.data(schemas, old.key)
+    value = old.value if "value" in copies else await wanted.value.data(schemas, old.value)
+    headers = [(name, await content.data(schemas)) for name, content in wanted.headers]
+    if "headers" in copies:
+        headers = list(old.headers)
+    # What is written with a schema has its id in front, so no header may name another one.
+    written = [
+        header_name(part)
+        for part, content in (("key", wanted.key), ("value", wanted.value))
+        if content.subject and part not in copies
+    ]
+    headers = [(name, content) for name, content in headers if name not in written]
+    record = RecordFields(SystemClock().now_ms(), key, value, headers)
+    await Producer(cluster, topic, leaders, Compression.NONE).send([record])
+
+
+async def record_at(cluster: Cluster, topic: str, partition: int, offset: int) -> Consumed:
+    """Return a record.
+
+    Raises:
+        UnknownTopicOrPartition, HTTPException: It does not exist.
+    """
+    leaders = await cluster.leaders(topic, partition=partition)
+    ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
+    stop = {partition: min(offset + 1, ends[partition])}
+    async for record in consume(cluster, topic, leaders, {partition: offset}, stop):
+        return record
+    raise HTTPException(404, f"There is no record {offset} in partition {partition} of {topic}.")

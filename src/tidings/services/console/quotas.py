@@ -1,0 +1,54 @@
+"""Quotas: what some clients may use of the brokers."""
+
+import msgspec
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from tidings.client import quotas as client
+from tidings.errors import InvalidRequest
+from tidings.inputs.quantities import read_size
+from tidings.services.access import Access
+from tidings.services.console.answers import Json, body_of
+
+
+class QuotaChange(msgspec.Struct, forbid_unknown_fields=True):
+    """Limits of some clients; a limit that is null is removed."""
+
+    clients: dict[str, str | None]
+    """See `client.Clients`."""
+    limits: dict[str, str | None]
+    """Numbers; those of bytes may have units, such as `10MiB`."""
+
+
+def routes(access: Access) -> list[Route]:
+    """Return the routes of this module."""
+
+    async def listed(_request: Request) -> Response:
+        async with access.cluster() as cluster:
+            return Json([quota._asdict() for quota in await client.quotas(cluster)])
+
+    async def change(request: Request) -> Response:
+        wanted = await body_of(request, QuotaChange)
+        limits = {
+            name: None if text is None else _number(name, text)
+            for name, text in wanted.limits.items()
+        }
+        async with access.cluster() as cluster:
+            await client.change_quota(cluster, wanted.clients, limits)
+        return Json({})
+
+    return [Route("/api/quotas", listed), Route("/api/quotas", change, methods=["PATCH"])]
+
+
+def _number(name: str, text: str) -> float:
+    """Return the value of a limit.
+
+    Raises:
+        InvalidRequest: It is not a number, or has an unknown unit.
+    """
+    size = read_size(text) if name.endswith("_byte_rate") else None
+    try:
+        return float(text) if size is None else float(size)
+    except ValueError:
+        raise InvalidRequest(f"{text!r} is not a number.") from None

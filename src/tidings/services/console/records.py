@@ -1,0 +1,254 @@
+"""Records of a topic: search, live view, download, details, and produce."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from functools import partial
+from typing import TypeVar
+
+import msgspec
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response, StreamingResponse
+from starlette.routing import Route
+
+from tidings.client import admin
+from tidings.client.browsing import Browsing, Filter, Match, follow
+from tidings.client.cluster import Cluster
+from tidings.client.consuming import Consumed
+from tidings.inputs.conditions import Condition, read_conditions
+from tidings.services.access import Access
+from tidings.services.console.answers import FAILURES, Json, body_of, failure, number_of
+from tidings.services.console.content import WHOLE_CHARACTERS
+from tidings.services.console.finding import RecordFilter, Told, for_file, for_page
+from tidings.services.console.producing import NewRecord, append, record_at
+from tidings.services.console.registered import Schemas
+
+COUNT = 50
+COUNT_MAX = 500
+"""The most records of a response."""
+
+LOOK_S = 5.0
+"""How long a search may take before it reports its progress."""
+
+LIVE_STEP_MAX = 50
+"""The most records that a live view gets at a time. Others are only counted."""
+
+LIVE_PAUSE_S = 0.25
+"""The pause between two updates."""
+
+_NEWEST, _OLDEST, _LIVE = "newest", "oldest", "live"
+
+T = TypeVar("T")
+
+
+def routes(access: Access) -> list[Route]:
+    """Return the routes of this module."""
+    schemas = Schemas()
+
+    async def search(request: Request) -> Response:
+        """Send records as lines of JSON, as they are found."""
+        return StreamingResponse(
+            _lines(access, schemas, request), media_type="application/x-ndjson"
+        )
+
+    async def whole(request: Request) -> Response:
+        """Send all matching records as a file, one on each line."""
+        _conditions(request)  # An error has to be sent before the file begins.
+        async with access.cluster() as cluster:
+            await _leaders(cluster, request)
+        name = f"{request.path_params['topic']}.jsonl"
+        return StreamingResponse(
+            _file(access, schemas, request),
+            media_type="application/x-ndjson",
+            headers={"Content-Disposition": f'attachment; filename="{name}"'},
+        )
+
+    async def one(request: Request) -> Response:
+        """Send a record, or the bytes of its key or value."""
+        topic, partition, offset = (
+            request.path_params[n] for n in ("topic", "partition", "offset")
+        )
+        async with access.cluster() as cluster:
+            record = await record_at(cluster, topic, partition, offset)
+            known = await schemas.visible(cluster)
+        part = request.query_params.get("download")
+        if part in ("key", "value"):
+            data = record.fields.key if part == "key" else record.fields.value
+            name = f"{topic}-{partition}-{offset}-{part}"
+            return Response(
+                data or b"",
+                media_type="application/octet-stream",
+                headers={"Content-Disposition": f'attachment; filename="{name}"'},
+            )
+        loop = asyncio.get_running_loop()
+        tell = partial(for_page, record, known, WHOLE_CHARACTERS)
+        return Json(await loop.run_in_executor(None, tell))
+
+    async def schemas_of(request: Request) -> Response:
+        """Return the schemas with which serializers write the keys and values of a topic."""
+        async with access.cluster() as cluster:
+            known = await schemas.visible(cluster)
+        topic = request.path_params["topic"]
+        return Json({part: known.latest(f"{topic}-{part}") for part in ("key", "value")})
+
+    async def produce(request: Request) -> Response:
+        """Append a record."""
+        wanted = await body_of(request, NewRecord)
+        async with access.cluster() as cluster:
+            known = await schemas.visible(cluster)
+            await append(cluster, known, request.path_params["topic"], wanted)
+        return Json({}, 201)
+
+    path = "/api/topics/{topic}/records"
+    return [
+        Route("/api/topics/{topic}/schemas", schemas_of),
+        Route(path, search),
+        Route(path + ".jsonl", whole),
+        Route(path, produce, methods=["POST"]),
+        Route(path + "/{partition:int}/{offset:int}", one),
+    ]
+
+
+# Searching --------------------------------------------------------------------------------------
+
+
+async def _lines(access: Access, schemas: Schemas, request: Request) -> AsyncIterator[bytes]:
+    encode = msgspec.json.Encoder().encode
+    try:
+        async with access.cluster() as cluster:
+            async for line in _search(cluster, schemas, request):
+                yield encode(line) + b"\n"
+    except FAILURES as error:
+        # The status has been sent.
+        yield _failed(error)
+
+
+def _failed(error: Exception) -> bytes:
+    status, text = failure(error)
+    return msgspec.json.encode({"error": text, "status": status}) + b"\n"
+
+
+async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> AsyncIterator[Told]:
+    topic, query = request.path_params["topic"], request.query_params
+    wanted = _filter(await schemas.visible(cluster), request, for_page)
+    leaders = await _leaders(cluster, request)
+    order = query.get("order", _NEWEST)
+    if order == _LIVE:
+        async for line in _follow(cluster, topic, leaders, wanted):
+            yield line
+        return
+    rest = query.get("rest")
+    spans = _read_spans(rest, leaders) if rest else await _spans(cluster, topic, leaders, request)
+    browsing = Browsing(cluster, topic, leaders, spans, wanted, newest_first=order != _OLDEST)
+    left = min(number_of(request, "count", COUNT) or COUNT, COUNT_MAX)
+    loop = asyncio.get_running_loop()
+    until_s = loop.time() + LOOK_S
+    while left > 0 and not browsing.is_over and loop.time() < until_s:
+        found = await browsing.step(left)
+        left -= len(found)
+        for match in found:
+            yield match.kept
+        yield _progress(browsing)
+    yield _progress(browsing)
+
+
+def _progress(browsing: Browsing[Told]) -> Told:
+    """Return the progress of a search, and where to continue."""
+    return {
+        "looked_at": browsing.looked_at,
+        "reached_ms": browsing.reached_ms,
+        "rest": _told_spans(browsing.rest()),
+    }
+
+
+async def _file(access: Access, schemas: Schemas, request: Request) -> AsyncIterator[bytes]:
+    """Yield all matching records up to the current end."""
+    topic = request.path_params["topic"]
+    try:
+        async with access.cluster() as cluster:
+            known = await schemas.visible(cluster)
+            leaders = await _leaders(cluster, request)
+            spans = await _spans(cluster, topic, leaders, request)
+            starts = {number: span.start for number, span in spans.items()}
+            ends = {number: span.stop for number, span in spans.items()}
+            wanted = _filter(known, request, for_file)
+            async for found in follow(cluster, topic, leaders, starts, wanted, ends=ends):
+                yield b"".join(match.kept for match in found)
+    except FAILURES as error:
+        # The file ends early with a message.
+        yield _failed(error)
+
+
+def _filter(
+    schemas: Schemas, request: Request, tell: Callable[[Consumed, Schemas], T]
+) -> RecordFilter[T]:
+    query = request.query_params
+    return RecordFilter(
+        query.get("find", ""),
+        query.get("where", "anywhere"),
+        schemas,
+        tell,
+        conditions=_conditions(request),
+        only_committed=query.get("committed") == "1",
+    )
+
+
+def _conditions(request: Request) -> Sequence[Condition]:
+    """Return the conditions on fields of a record: those of `tidings consume --where`."""
+    text = request.query_params.get("filter", "")
+    return read_conditions(text) if text.strip() else ()
+
+
+async def _leaders(cluster: Cluster, request: Request) -> Mapping[int, int]:
+    """Return the leaders of the requested partitions: all, or one."""
+    partition = number_of(request, "partition")
+    return await cluster.leaders(request.path_params["topic"], partition=partition)
+
+
+async def _spans(
+    cluster: Cluster, topic: str, leaders: Mapping[int, int], request: Request
+) -> dict[int, range]:
+    """Return the offsets to search, from or up to an offset or a time if one is given."""
+    starts = await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
+    ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
+    offset, time_ms = number_of(request, "offset"), number_of(request, "time")
+    at: Mapping[int, int] = {}
+    if offset is not None:
+        at = dict.fromkeys(leaders, offset)
+    elif time_ms is not None:
+        found = await admin.offsets(cluster, topic, leaders, max(time_ms, 0))
+        at = {number: ends[number] if each < 0 else each for number, each in found.items()}
+    if request.query_params.get("order") == _OLDEST:
+        return {n: range(max(starts[n], at.get(n, 0)), ends[n]) for n in leaders}
+    return {n: range(starts[n], min(ends[n], at.get(n, ends[n]))) for n in leaders}
+
+
+async def _follow(
+    cluster: Cluster, topic: str, leaders: Mapping[int, int], wanted: Filter[Told]
+) -> AsyncIterator[Told]:
+    positions = await admin.offsets(cluster, topic, leaders, admin.LATEST)
+    async for found in follow(cluster, topic, leaders, positions, wanted):
+        newest: list[Match[Told]] = found[-LIVE_STEP_MAX:]
+        for match in newest:
+            yield match.kept
+        # Sent also without records, to notice when the page was closed.
+        yield {"skipped": len(found) - len(newest)}
+        await asyncio.sleep(LIVE_PAUSE_S)
+
+
+def _told_spans(spans: Mapping[int, range]) -> str:
+    return ",".join(f"{number}:{span.start}-{span.stop}" for number, span in spans.items())
+
+
+def _read_spans(text: str, leaders: Mapping[int, int]) -> dict[int, range]:
+    spans: dict[int, range] = {}
+    try:
+        for part in text.split(","):
+            number, _, span = part.partition(":")
+            start, _, stop = span.partition("-")
+            spans[int(number)] = range(int(start), int(stop))
+    except ValueError:
+        spans = {}
+    if not spans or not spans.keys() <= leaders.keys():
+        raise HTTPException(400, f"{text!r} is not where a search stopped.")
+    return spans

@@ -1,0 +1,82 @@
+"""Answers queries on topics, with the rights of who asks."""
+
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
+
+import msgspec
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response, StreamingResponse
+from starlette.routing import Route
+
+from tidings import extras
+from tidings.client.topic_source import ClusterSource
+from tidings.data.sql.apart import Queries
+from tidings.data.sql.messages import Done, Progress, Question
+from tidings.errors import InvalidRequest
+from tidings.services.access import Access
+from tidings.services.console.answers import FAILURES, Json, failure
+from tidings.services.console.safety import HEADER
+
+
+def routes(access: Access, queries: Queries) -> list[Route]:
+    """Return the routes of this module. `queries` has to be closed at the end."""
+
+    async def topics(_request: Request) -> Response:
+        """Return the topics that the visitor may read, and get ready for a query."""
+        extras.SQL.require("SQL")
+        async with access.cluster() as cluster:
+            found = await ClusterSource(cluster).topics()
+        await queries.prepare()
+        return Json({"topics": found})
+
+    async def fields(request: Request) -> Response:
+        """Return the fields of a topic with their types."""
+        extras.SQL.require("SQL")
+        steps = _steps(Question(fields_of=request.path_params["topic"]))
+        async with aclosing(steps):
+            last = [step async for step in steps][-1]
+        assert isinstance(last, Done), "it is the last one"
+        if last.reason:
+            raise InvalidRequest(last.reason)
+        return Response(last.answer, media_type="application/json")
+
+    async def answer(request: Request) -> Response:
+        """Send how far a query is, and its answer, as lines of JSON."""
+        extras.SQL.require("SQL")
+        if HEADER not in request.headers:
+            # A link on another site must not keep this machine busy.
+            raise HTTPException(403, f"A query needs the header {HEADER}.")
+        asked = request.query_params
+        question = Question(asked.get("q", ""), time_zone=asked.get("time_zone", "UTC"))
+        return StreamingResponse(_lines(_steps(question)), media_type="application/x-ndjson")
+
+    async def _steps(question: Question) -> AsyncGenerator[Progress | Done, None]:
+        async with (
+            access.cluster() as cluster,
+            aclosing(queries.ask(ClusterSource(cluster), question)) as steps,
+        ):
+            async for step in steps:
+                yield step
+
+    return [
+        Route("/api/sql", answer),
+        Route("/api/sql/topics", topics),
+        Route("/api/sql/topics/{topic}", fields),
+    ]
+
+
+async def _lines(steps: AsyncGenerator[Progress | Done, None]) -> AsyncIterator[bytes]:
+    async with aclosing(steps):
+        try:
+            async for step in steps:
+                yield _line(step)
+        except FAILURES as error:
+            yield _line(Done(reason=failure(error)[1]))
+
+
+def _line(step: Progress | Done) -> bytes:
+    if isinstance(step, Done) and not step.reason:
+        return step.answer + b"\n"
+    told = {"error": step.reason} if isinstance(step, Done) else step
+    return msgspec.json.encode(told) + b"\n"

@@ -1,0 +1,23 @@
+"""The Iceberg table of a topic, as far as the broker that serves the console knows it."""
+
+from collections.abc import Awaitable, Callable
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from tidings.services.console.answers import Json
+from tidings.services.visitors import Visitor, visitor
+
+TableOf = Callable[[Visitor, str], Awaitable[object]]
+"""Describes the table of a topic to a visitor; None if there is nothing to tell."""
+
+
+def routes(table_of: TableOf | None) -> list[Route]:
+    """Return the routes of this module; without `table_of` nothing is known about tables."""
+
+    async def described(request: Request) -> Response:
+        topic = request.path_params["topic"]
+        return Json(None if table_of is None else await table_of(visitor.get(), topic))
+
+    return [Route("/api/topics/{topic}/table", described)]

@@ -1,0 +1,293 @@
+"""Topics: listed, described, created, changed, emptied and deleted."""
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+from uuid import UUID
+
+import msgspec
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from tidings.client import admin, topics
+from tidings.client.cluster import Cluster
+from tidings.client.configs import Owner, change_configs
+from tidings.client.counting import RecordCounts
+from tidings.client.errors import BrokerRefused
+from tidings.client.topics import Place, TopicSummary
+from tidings.clock import SystemClock
+from tidings.errors import InvalidRequest
+from tidings.services.access import Access
+from tidings.services.console.answers import Json, body_of, number_of
+from tidings.services.console.configs import explained, plain
+from tidings.services.console.fresh import Fresh
+from tidings.services.console.words import Words, folded
+from tidings.services.visitors import ForEach
+from tidings.topics.configs import TOPIC_CONFIGS
+
+COUNT_MAX = 100
+"""The most topics of a response."""
+
+RATE_MS = 60_000
+"""The time over which rates are measured."""
+
+BROKER_DEFAULT = -1
+
+
+class NewTopic(msgspec.Struct, forbid_unknown_fields=True):
+    """A topic to create."""
+
+    name: str
+    partitions: int = BROKER_DEFAULT
+    replicas: int = BROKER_DEFAULT
+    configs: dict[str, str] = {}
+    """Values may have units, such as `7d`."""
+    is_try: bool = False
+    """Only ask whether the topic could be created."""
+
+
+class TopicChange(msgspec.Struct, forbid_unknown_fields=True):
+    """Changes of a topic; a config that is null is reset to its default."""
+
+    partitions: int | None = None
+    configs: dict[str, str | None] = {}
+
+
+class TopicFigures(msgspec.Struct):
+    """A topic in a list."""
+
+    name: str
+    partitions: int
+    records: int
+    per_s: float
+    size_bytes: int | None
+    """None if the visitor may not see it."""
+    is_internal: bool
+
+
+class KnownTopics:
+    """The topics that a visitor may see."""
+
+    def __init__(self) -> None:
+        self.summaries = Fresh[Mapping[str, TopicSummary]]()
+        self.figures = Fresh[list[TopicFigures]]()
+        self.counts = RecordCounts()
+
+
+def routes(access: Access) -> list[Route]:
+    """Return the routes of this module."""
+    known = ForEach(KnownTopics)
+
+    async def listed(request: Request) -> Response:
+        async with access.cluster() as cluster:
+            return Json(await _listed(cluster, known.own(), request))
+
+    async def create(request: Request) -> Response:
+        """Create a topic. With `is_try`, only return why it would be refused, if it were."""
+        wanted = await body_of(request, NewTopic)
+        try:
+            async with access.cluster() as cluster:
+                await admin.create_topic(
+                    cluster,
+                    wanted.name,
+                    wanted.partitions,
+                    wanted.replicas,
+                    plain(wanted.configs),
+                    is_try=wanted.is_try,
+                )
+        except (BrokerRefused, InvalidRequest) as refusal:
+            if wanted.is_try:
+                return Json({"refusal": str(refusal)})
+            raise
+        if wanted.is_try:
+            return Json({"refusal": None})
+        known.clear()
+        return Json({}, 201)
+
+    async def described(request: Request) -> Response:
+        async with access.cluster() as cluster:
+            topic = request.path_params["topic"]
+            return Json(await _described(cluster, known.own().counts, topic))
+
+    async def change(request: Request) -> Response:
+        topic = request.path_params["topic"]
+        wanted = await body_of(request, TopicChange)
+        async with access.cluster() as cluster:
+            await _check_id(cluster, request)
+            if wanted.configs:
+                await change_configs(cluster, Owner.TOPIC, topic, plain(wanted.configs))
+            if wanted.partitions is not None:
+                await topics.add_partitions(cluster, topic, wanted.partitions)
+        known.clear()
+        return Json({})
+
+    async def delete(request: Request) -> Response:
+        async with access.cluster() as cluster:
+            await admin.delete_topic(cluster, request.path_params["topic"], _id_in(request))
+        known.clear()
+        return Json({})
+
+    async def empty(request: Request) -> Response:
+        """Delete all records, or those before the first one of a time or later."""
+        topic, time_ms = request.path_params["topic"], number_of(request, "before")
+        async with access.cluster() as cluster:
+            await _check_id(cluster, request)
+            if time_ms is None:
+                await topics.delete_all_records(cluster, topic)
+            else:
+                await topics.delete_records(cluster, topic, await _places(cluster, topic, time_ms))
+        known.clear()
+        return Json({})
+
+    async def configs(_request: Request) -> Response:
+        """Return the configs that a topic can have, as Apache Kafka defines them."""
+        return Json([explained(each) for each in TOPIC_CONFIGS.values()])
+
+    return [
+        Route("/api/topic-configs", configs),
+        Route("/api/topics", listed),
+        Route("/api/topics", create, methods=["POST"]),
+        Route("/api/topics/{topic}", described),
+        Route("/api/topics/{topic}", change, methods=["PATCH"]),
+        Route("/api/topics/{topic}", delete, methods=["DELETE"]),
+        Route("/api/topics/{topic}/records", empty, methods=["DELETE"]),
+    ]
+
+
+def _id_in(request: Request) -> UUID | None:
+    """Return the id of the topic that the page shows; None if the request names only the topic."""
+    text = request.query_params.get("id")
+    try:
+        return UUID(text) if text else None
+    except ValueError:
+        raise HTTPException(400, f"{text!r} is not the id of a topic.") from None
+
+
+async def _check_id(cluster: Cluster, request: Request) -> None:
+    """Refuse to change a topic that was made again since the page showed it.
+
+    Unlike a deletion, these requests of Kafka name topics only by their names.
+    """
+    topic, wanted = request.path_params["topic"], _id_in(request)
+    if wanted is None:
+        return
+    found = (await topics.summaries(cluster, [topic])).get(topic)
+    if found is not None and found.topic_id != wanted:
+        raise HTTPException(409, f"{topic} was deleted, and made again. Look at it first.")
+
+
+async def _places(cluster: Cluster, topic: str, time_ms: int) -> dict[int, int]:
+    """Return the first offset of each partition at or after a time."""
+    leaders = await cluster.leaders(topic)
+    # In this order: what arrives meanwhile is later than the time.
+    ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
+    found = await admin.offsets(cluster, topic, leaders, max(time_ms, 0))
+    return {number: ends[number] if at < 0 else at for number, at in found.items()}
+
+
+async def _listed(cluster: Cluster, known: KnownTopics, request: Request) -> object:
+    """Return one page of the topics whose names have all words of a text, with figures."""
+    query = request.query_params
+    words, sort = Words(query.get("find", "")), query.get("sort", "name")
+    every = await known.summaries.get(lambda: topics.summaries(cluster))
+    found = [
+        topic
+        for topic in every.values()
+        if words.are_in(folded(topic.name)) and (words.words or not topic.is_internal)
+    ]
+    # Tools use such names for their own topics.
+    found.sort(key=lambda topic: (topic.name.startswith("_"), topic.name))
+    begin = number_of(request, "from") or 0
+    page = range(begin, begin + COUNT_MAX)
+    if sort == "name":
+        rows = await _figures(cluster, known.counts, found[page.start : page.stop])
+    elif sort == "partitions":
+        found.sort(key=lambda topic: -len(topic.leaders))
+        rows = await _figures(cluster, known.counts, found[page.start : page.stop])
+    elif sort in ("records", "per_s", "size_bytes"):
+        figures = await known.figures.get(
+            lambda: _figures(cluster, known.counts, list(every.values()))
+        )
+        names = {topic.name for topic in found}
+        chosen = [each for each in figures if each.name in names]
+        chosen.sort(key=lambda each: -(getattr(each, sort) or 0))
+        rows = chosen[page.start : page.stop]
+    else:
+        raise HTTPException(400, f"Topics cannot be sorted by {sort!r}.")
+    return {"topics": rows, "count": len(found)}
+
+
+class _Measured(NamedTuple):
+    """What is known of the partitions of some topics."""
+
+    starts: Mapping[Place, int]
+    ends: Mapping[Place, int]
+    sizes: Mapping[Place, int] | None
+    """None if the visitor may not see them."""
+    records: Mapping[Place, int]
+
+
+async def _measured(
+    cluster: Cluster, counts: RecordCounts, found: Sequence[TopicSummary]
+) -> _Measured:
+    starts = await topics.offsets_of(cluster, found, admin.EARLIEST)
+    ends = await topics.offsets_of(cluster, found, admin.LATEST)
+    sizes = await topics.sizes(cluster, found)
+    records = await counts.count(cluster, found, starts, ends, sizes or {})
+    return _Measured(starts, ends, sizes, records)
+
+
+async def _figures(
+    cluster: Cluster,
+    counts: RecordCounts,
+    found: Sequence[TopicSummary],
+    measured: _Measured | None = None,
+) -> list[TopicFigures]:
+    if not found:
+        return []
+    _, ends, sizes, records = measured or await _measured(cluster, counts, found)
+    recent = await topics.offsets_of(cluster, found, SystemClock().now_ms() - RATE_MS)
+    figures = []
+    for topic in found:
+        places = [(topic.name, number) for number in topic.leaders if (topic.name, number) in ends]
+        new = sum(ends[each] - recent[each] for each in places if recent.get(each, -1) >= 0)
+        figures.append(
+            TopicFigures(
+                topic.name,
+                len(topic.leaders),
+                sum(records.get(each, 0) for each in places),
+                new * 1000 / RATE_MS,
+                None if sizes is None else sum(sizes.get(each, 0) for each in places),
+                topic.is_internal,
+            )
+        )
+    return figures
+
+
+async def _described(cluster: Cluster, counts: RecordCounts, name: str) -> object:
+    """Return all details of a topic except its records."""
+    await cluster.leaders(name)  # which waits for a new topic's, and says why there are none
+    topic = await topics.summary(cluster, name)
+    measured = await _measured(cluster, counts, [topic])
+    (figures,) = await _figures(cluster, counts, [topic], measured)
+    sizes = measured.sizes or {}
+    partitions = [
+        {
+            "partition": number,
+            "leader": leader,
+            "replicas": topic.replicas[number],
+            "start": measured.starts.get((name, number)),
+            "end": measured.ends.get((name, number)),
+            "records": measured.records.get((name, number)),
+            "size_bytes": sizes.get((name, number)),
+        }
+        for number, leader in sorted(topic.leaders.items())
+    ]
+    configs = await topics.all_configs(cluster, name)
+    return {
+        **msgspec.structs.asdict(figures),
+        "id": topic.topic_id,
+        "partitions": partitions,
+        "configs": None if configs is None else [each._asdict() for each in configs],
+    }

@@ -1,0 +1,42 @@
+"""Open transactions, and aborting them."""
+
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from tidings.client import transactions
+from tidings.services.access import Access
+from tidings.services.console.answers import Json
+
+COUNT_MAX = 200
+"""The most transactions that are described; the others are only counted."""
+
+_OPEN = ("Ongoing", "PrepareCommit", "PrepareAbort")
+
+
+def routes(access: Access) -> list[Route]:
+    """Return the routes of this module."""
+
+    async def listed(_request: Request) -> Response:
+        async with access.cluster() as cluster:
+            ids = [
+                name
+                for name, _, state in await transactions.transactional_ids(cluster)
+                if state in _OPEN
+            ]
+            found = [await transactions.describe(cluster, name) for name in ids[:COUNT_MAX]]
+        return Json({"transactions": [each._asdict() for each in found], "count": len(ids)})
+
+    async def abort(request: Request) -> Response:
+        name = request.query_params.get("id")
+        if name is None:
+            raise HTTPException(400, "The request does not say which transaction: add ?id=.")
+        async with access.cluster() as cluster:
+            await transactions.abort(cluster, name)
+        return Json({})
+
+    return [
+        Route("/api/transactions", listed),
+        Route("/api/transactions", abort, methods=["DELETE"]),
+    ]

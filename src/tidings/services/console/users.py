@@ -1,0 +1,74 @@
+"""Users who log in with a password: listed, added, changed and deleted."""
+
+import msgspec
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from tidings.client import users as client
+from tidings.client.acls import remove_acls
+from tidings.protocol.security.acls import AclFilter
+from tidings.protocol.security.principal import user
+from tidings.services.access import Access
+from tidings.services.console.answers import Json, body_of, number_of
+from tidings.services.console.words import Words, folded
+
+COUNT_MAX = 200
+"""The most users in a response."""
+
+
+class NewPassword(msgspec.Struct, forbid_unknown_fields=True):
+    """A password for a user."""
+
+    name: str
+    password: str
+
+
+def routes(access: Access) -> list[Route]:
+    """Return the routes of this module. Names of users may have any characters: see `name`."""
+
+    async def listed(request: Request) -> Response:
+        """Return one page of the users whose names have all words of a text."""
+        words, begin = Words(request.query_params.get("find", "")), number_of(request, "from") or 0
+        async with access.cluster() as cluster:
+            known = await client.users(cluster)
+        found = [name for name in known if words.are_in(folded(name))]
+        some = [
+            {"name": name, "mechanisms": known[name]} for name in found[begin : begin + COUNT_MAX]
+        ]
+        return Json({"users": some, "count": len(found)})
+
+    async def set_password(request: Request) -> Response:
+        """Add a user, or change the password of one."""
+        wanted = await body_of(request, NewPassword)
+        if not wanted.name or not wanted.password:
+            raise HTTPException(400, "A user has a name and a password.")
+        is_new = request.method == "POST"
+        async with access.cluster() as cluster:
+            if (wanted.name in await client.users(cluster)) == is_new:
+                raise HTTPException(
+                    *(409, f"There is a user {wanted.name} already.")
+                    if is_new
+                    else (404, f"There is no user {wanted.name}.")
+                )
+            await client.set_password(cluster, wanted.name, wanted.password)
+        return Json({}, 201 if is_new else 200)
+
+    async def delete(request: Request) -> Response:
+        """Delete a user, and with `acls` all ACLs that name this user."""
+        name = request.query_params.get("name", "")
+        async with access.cluster() as cluster:
+            known = await client.users(cluster)
+            if name not in known:
+                raise HTTPException(404, f"There is no user {name}.")
+            await client.delete_user(cluster, name, known[name])
+            if request.query_params.get("acls"):
+                await remove_acls(cluster, AclFilter(principal=user(name)))
+        return Json({})
+
+    return [
+        Route("/api/users", listed),
+        Route("/api/users", set_password, methods=["POST", "PUT"]),
+        Route("/api/users", delete, methods=["DELETE"]),
+    ]

@@ -1,0 +1,132 @@
+"""The catalog as an ASGI application."""
+
+import logging
+from collections.abc import Mapping
+
+import msgspec
+from starlette.applications import Starlette
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from tidings.errors import TidingsError
+from tidings.kafka.broker import Broker
+from tidings.services.iceberg.catalog import queries
+from tidings.services.iceberg.catalog.keys import Keys
+from tidings.services.iceberg.catalog.objects import Objects
+from tidings.services.iceberg.catalog.tables import NAMESPACE, Refused, Tables, config, no_table
+from tidings.services.iceberg.catalog.visitors import NoUser, Visitors
+
+_ALL = ["GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OPTIONS"]
+
+logger = logging.getLogger(__name__)
+
+
+def catalog_application(
+    broker: Broker, prefix: str, suffix: str, *, direct: Mapping[str, str] | None = None
+) -> Starlette:
+    """Return the catalog of a broker; `prefix` and `suffix` make an address of a file's name.
+
+    With `direct`, readers get files from that address with credentials of their own, and these
+    properties.
+    """
+    keys = Keys(broker.log, broker.clock, broker.rng)
+    visitors = Visitors(keys)
+    tables = Tables(broker, keys, (prefix, suffix), is_direct=direct is not None)
+
+    async def about(request: Request) -> Response:
+        await visitors.client_of(request)
+        return _json(config(direct))
+
+    async def log_in(request: Request) -> Response:
+        try:
+            return _json(await visitors.log_in(request))
+        except NoUser as error:
+            # OAuth has a form for errors, and clients read no other.
+            told = {"error": "invalid_client", "error_description": str(error)}
+            return Response(msgspec.json.encode(told), 401, media_type="application/json")
+
+    async def namespaces(request: Request) -> Response:
+        await visitors.client_of(request)
+        # None is inside another.
+        found = [] if request.query_params.get("parent") else [[NAMESPACE]]
+        return _json({"namespaces": found})
+
+    async def namespace(request: Request) -> Response:
+        await visitors.client_of(request)
+        _check_namespace(request)
+        return _json({"namespace": [NAMESPACE], "properties": {}})
+
+    async def listed(request: Request) -> Response:
+        client = await visitors.client_of(request)
+        _check_namespace(request)
+        names = await tables.names(client)
+        return _json({"identifiers": [{"namespace": [NAMESPACE], "name": each} for each in names]})
+
+    async def loaded(request: Request) -> Response:
+        client = await visitors.client_of(request)
+        name = request.path_params["table"]
+        if request.path_params["namespace"] != NAMESPACE:
+            # Such as `orders.files`, which some readers first take for a table.
+            raise no_table(name)
+        endpoint = str(request.base_url).rstrip("/")
+        return _json(await tables.load(client, name, endpoint))
+
+    async def reported(request: Request) -> Response:
+        await visitors.client_of(request)
+        return Response(status_code=204)
+
+    async def other(request: Request) -> Response:
+        await visitors.client_of(request)
+        if request.method in ("GET", "HEAD"):
+            raise Refused(404, "NotFoundException", "The catalog has nothing at this address.")
+        text = "Only the brokers write tables: each has the records of its topic. Produce to that."
+        raise Refused(403, "ForbiddenException", text)
+
+    inside = "/v1/namespaces/{namespace}"
+    return Starlette(
+        routes=[
+            Route("/v1/config", about),
+            Route("/v1/oauth/tokens", log_in, methods=["POST"]),
+            Route("/v1/namespaces", namespaces),
+            Route(inside, namespace),
+            Route(f"{inside}/tables", listed),
+            Route(f"{inside}/tables/{{table}}", loaded),
+            Route(f"{inside}/tables/{{table}}/metrics", reported, methods=["POST"]),
+            *queries.routes(broker, visitors),
+            Route("/v1/{path:path}", other, methods=_ALL),
+            Route("/{path:path}", Objects(broker, keys).answer, methods=_ALL),
+        ],
+        exception_handlers=dict.fromkeys((Refused, NoUser, TidingsError, HTTPException), _explain),
+    )
+
+
+def _check_namespace(request: Request) -> None:
+    name = request.path_params["namespace"]
+    if name != NAMESPACE:
+        text = f"There is no namespace {name!r}. All tables are in {NAMESPACE!r}."
+        raise Refused(404, "NoSuchNamespaceException", text)
+
+
+async def _explain(_request: Request, error: Exception) -> Response:
+    headers = None
+    match error:
+        case Refused():
+            status, kind = error.status, error.kind
+        case NoUser():
+            status, kind = 401, "NotAuthorizedException"
+            headers = {"WWW-Authenticate": 'Basic realm="Tidings", charset="UTF-8"'}
+        case HTTPException():
+            status, kind = error.status_code, "BadRequestException"
+        case _:
+            logger.warning("the catalog could not answer: %s", error)
+            status, kind = 503, "ServiceUnavailableException"
+    told = {"message": str(error), "type": kind, "code": status}
+    return Response(
+        msgspec.json.encode({"error": told}), status, headers, media_type="application/json"
+    )
+
+
+def _json(body: object) -> Response:
+    return Response(msgspec.json.encode(body), media_type="application/json")

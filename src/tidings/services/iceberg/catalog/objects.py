@@ -1,0 +1,165 @@
+"""Hands out the files of tables as S3 does: GET and HEAD, with ranges.
+
+The last two parts of a path name the file, whatever bucket and folder stand before them. So an
+address stays valid when the files move to another store.
+"""
+
+import asyncio
+import re
+from collections import OrderedDict
+from xml.sax.saxutils import escape
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from tidings.core.shared_documents import SharedDocument
+from tidings.core.table_documents import file_name, reserved_name
+from tidings.errors import Unavailable
+from tidings.kafka.broker import Broker
+from tidings.kafka.security.rights import READ_TOPIC
+from tidings.protocol.security.principal import Client
+from tidings.services.iceberg.catalog.keys import Keys, TableKey
+from tidings.services.iceberg.catalog.signatures import Signed, is_right, signature_of
+
+CACHE_BYTES_MAX = 64 * 1024 * 1024
+"""Readers ask for a file in many parts. So whole files are kept, up to this size."""
+
+READS_MAX = 4
+"""Files that are read at the same time. Readers ask for all of a table's at once."""
+
+_FILE = re.compile(r".*/([0-9a-f]+)/(\d{1,9})(\.avro)?")
+
+_RANGE = re.compile(r"bytes=(\d{0,18})-(\d{0,18})")
+
+_MODIFIED = "Thu, 01 Jan 2026 00:00:00 GMT"
+"""Files never change, and some readers want a time."""
+
+
+class _Refused(Exception):
+    """A request is refused; with the status and the code that S3 has for it."""
+
+    def __init__(self, status: int, code: str, text: str) -> None:
+        super().__init__(text)
+        self.status = status
+        self.code = code
+
+
+class Objects:
+    """The files of all tables."""
+
+    def __init__(self, broker: Broker, keys: Keys) -> None:
+        self._broker = broker
+        self._keys = keys
+        self._cache: OrderedDict[str, bytes] = OrderedDict()
+        self._cached_bytes = 0
+        self._reads = asyncio.Semaphore(READS_MAX)
+
+    async def answer(self, request: Request) -> Response:
+        """Answer a request for a file."""
+        try:
+            return await self._answer(request)
+        except _Refused as error:
+            text = f"<Code>{error.code}</Code><Message>{escape(str(error))}</Message>"
+            return Response(
+                f'<?xml version="1.0" encoding="UTF-8"?>\n<Error>{text}</Error>',
+                error.status,
+                media_type="application/xml",
+            )
+
+    async def _answer(self, request: Request) -> Response:
+        if request.method not in ("GET", "HEAD"):
+            raise _Refused(
+                403, "AccessDenied", "Only the brokers write tables. Produce to the topic instead."
+            )
+        key = await self._key_of(request)
+        found = _FILE.fullmatch(request.url.path)
+        if found is None:
+            raise _Refused(403, "AccessDenied", "This key opens the files of a table, by name.")
+        if await self._document(key.topic_id, found[1]) is None:
+            raise _no_file()
+        try:
+            data = await self._read(file_name(found[1], int(found[2])))
+        except Unavailable as error:
+            raise _Refused(503, "ServiceUnavailable", str(error)) from error
+        return _part(data, request)
+
+    async def _key_of(self, request: Request) -> TableKey:
+        """Return the key with which a request is signed, if it still has the right to read."""
+        signature = signature_of(request.headers.get("authorization", ""))
+        if signature is None:
+            raise _Refused(403, "AccessDenied", "Sign requests with the keys of the catalog.")
+        opened = await self._keys.open(signature.key_id, TableKey)
+        signed = Signed(
+            request.method,
+            request.scope["raw_path"].partition(b"?")[0].decode("latin-1"),
+            request.scope["query_string"].decode("latin-1"),
+            {name.lower(): value for name, value in request.headers.items()},
+        )
+        if opened is None or not is_right(
+            signature, signed, opened[1], self._broker.clock.now_ms()
+        ):
+            raise _Refused(
+                403, "SignatureDoesNotMatch", "The key is none of this cluster, or it has expired."
+            )
+        key = opened[0]
+        host = request.client.host if request.client else ""
+        client = Client(host, key.principal)
+        topic = self._broker.log.state.topic_ids.get(key.topic_id)
+        if topic is None or not self._broker.authorizer.allows(client, READ_TOPIC, topic):
+            raise _Refused(
+                403, "AccessDenied", "The topic is gone, or you may not read it any more."
+            )
+        return key
+
+    async def _document(self, topic_id: bytes, origin: str) -> SharedDocument | None:
+        """Return the document that says which topic a file belongs to."""
+        name, shared = reserved_name(topic_id, origin), self._broker.log.state.shared
+        if name not in shared.by_name:
+            await self._broker.catch_up()
+        return self._broker.log.state.shared.by_name.get(name)
+
+    async def _read(self, name: str) -> bytes:
+        if name not in self._cache:
+            async with self._reads:
+                # Another request may have read it meanwhile.
+                if name not in self._cache:
+                    data = await self._broker.blobs.get(name)
+                    if data is None:
+                        raise _no_file()
+                    self._keep(name, data)
+                    return data
+        self._cache.move_to_end(name)
+        return self._cache[name]
+
+    def _keep(self, name: str, data: bytes) -> None:
+        if name not in self._cache:
+            self._cache[name] = data
+            self._cached_bytes += len(data)
+        while self._cached_bytes > CACHE_BYTES_MAX and len(self._cache) > 1:
+            self._cached_bytes -= len(self._cache.popitem(last=False)[1])
+
+
+def _no_file() -> _Refused:
+    return _Refused(404, "NoSuchKey", "There is no such file. It may have been merged: ask again.")
+
+
+def _part(data: bytes, request: Request) -> Response:
+    """Return the part of a file that a request wants."""
+    headers = {
+        "Accept-Ranges": "bytes",
+        "Last-Modified": _MODIFIED,
+        "ETag": f'"{request.url.path.rpartition("/")[2]}"',
+    }
+    status, part = 200, slice(0, len(data))
+    wanted = _RANGE.fullmatch(request.headers.get("range", ""))
+    if wanted is not None and wanted[0] != "bytes=-":
+        first, last = wanted.groups()
+        start = int(first) if first else max(len(data) - int(last), 0)
+        end = min(int(last) + 1, len(data)) if first and last else len(data)
+        if start >= end:
+            raise _Refused(416, "InvalidRange", f"The file has {len(data)} bytes.")
+        status, part = 206, slice(start, end)
+        headers["Content-Range"] = f"bytes {start}-{end - 1}/{len(data)}"
+    headers["Content-Length"] = str(part.stop - part.start)
+    body = b"" if request.method == "HEAD" else data[part]
+    return Response(body, status, headers, "application/octet-stream")

@@ -1,0 +1,97 @@
+"""The catalog as a part of a broker, which also writes the tables.
+
+A broker without tables imports nothing else of this package.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from functools import partial
+from typing import TYPE_CHECKING
+
+from tidings.kafka.broker import Broker
+from tidings.kafka.web.guard import WebAddress
+from tidings.kafka.web.parts import WebPart
+from tidings.topics.configs import TABLE_ENABLE
+
+if TYPE_CHECKING:
+    from starlette.types import ASGIApp
+
+NAME = "Iceberg catalog"
+
+LOOK_S = 1.0
+"""How often a broker without tables looks for one."""
+
+DOCUMENTS = "table"
+"""How the names of all documents about tables begin."""
+
+
+def catalog_part(
+    host: str,
+    port: int,
+    *,
+    option: str,
+    takes_any_port: bool,
+    around: tuple[str, str],
+    direct: Mapping[str, str] | None,
+) -> WebPart:
+    """Return the catalog, to be served by a broker.
+
+    `around` is what stands around the name of a file in its address. With `direct`, readers
+    get files there with credentials of their own, and these properties.
+    """
+
+    def application(broker: Broker) -> "ASGIApp":
+        # Imported when the first reader connects.
+        from tidings.services.iceberg.catalog.application import catalog_application  # noqa: PLC0415
+
+        return catalog_application(broker, *around, direct=direct)
+
+    return WebPart(
+        NAME,
+        host,
+        port,
+        option,
+        lambda broker, _listeners: partial(application, broker),
+        takes_any_port=takes_any_port,
+        beside=partial(_write, around),
+        knows_logins=True,
+    )
+
+
+async def _write(around: tuple[str, str], broker: Broker, address: WebAddress) -> None:
+    """Write the tables of a broker until cancelled."""
+    host = f"[{address.host}]" if ":" in address.host else address.host
+    broker.catalog = f"http{'s' if address.is_encrypted else ''}://{host}:{address.port}"
+    await _first_table(broker)
+    # Imported for the first table.
+    from tidings.services.iceberg.metrics import families  # noqa: PLC0415
+    from tidings.services.iceberg.worker.client import WorkerProcess  # noqa: PLC0415
+    from tidings.services.iceberg.writer import Writer  # noqa: PLC0415
+
+    log, clock = broker.log, broker.clock
+    process = WorkerProcess(log, broker.blobs.get, clock, around)
+    is_preferred = partial(_is_preferred, broker)
+    writer = Writer(log, broker.blobs, clock, process, is_preferred, rng=broker.rng)
+    broker.more_metrics.append(partial(families, log, clock, writer))
+    await writer.run()
+
+
+async def _first_table(broker: Broker) -> None:
+    """Return once there are tables."""
+    await broker.log.wait_until_recovered()
+    while True:
+        if _has_tables(broker):
+            return
+        await asyncio.sleep(LOOK_S)
+
+
+def _has_tables(broker: Broker) -> bool:
+    """Whether there are tables to write, or files of earlier ones to delete."""
+    state = broker.log.state
+    return any(topic.configs.get(TABLE_ENABLE) == "true" for topic in state.topics.values()) or any(
+        name.startswith(DOCUMENTS) for name in state.shared.by_name
+    )
+
+
+def _is_preferred(broker: Broker, topic: str) -> bool:
+    return broker.brokers.preferred(f"table/{topic}") == broker.settings.node_id

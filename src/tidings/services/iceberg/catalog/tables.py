@@ -1,0 +1,129 @@
+"""Iceberg's REST catalog, to read only.
+
+It has the one namespace `topics`, with the tables of topics.
+"""
+
+from collections.abc import Mapping
+
+import msgspec
+
+from tidings.core.table_documents import TABLES
+from tidings.kafka.broker import Broker
+from tidings.kafka.security.rights import READ_TOPIC
+from tidings.protocol.security.principal import Client
+from tidings.services.iceberg.catalog.keys import Keys, TableKey
+from tidings.services.iceberg.table import known_table, read_newest
+from tidings.types import Json
+
+NAMESPACE = "topics"
+
+ENDPOINTS = (
+    "GET /v1/{prefix}/namespaces",
+    "GET /v1/{prefix}/namespaces/{namespace}",
+    "HEAD /v1/{prefix}/namespaces/{namespace}",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+    "HEAD /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+    "POST /v1/{prefix}/namespaces/{namespace}/tables/{table}/metrics",
+)
+"""What readers may ask for. Those that heed it ask for nothing else."""
+
+REGION = "us-east-1"
+"""Readers want one; nothing depends on it."""
+
+
+class Refused(Exception):
+    """A request is refused, with the status and Iceberg's name for the error."""
+
+    def __init__(self, status: int, kind: str, text: str) -> None:
+        super().__init__(text)
+        self.status = status
+        self.kind = kind
+
+
+class LoadedTable(msgspec.Struct, rename="kebab"):
+    """A table, as readers load it."""
+
+    metadata_location: str
+    metadata: msgspec.Raw
+    config: Mapping[str, str]
+
+
+class Tables:
+    """The tables that a client may read."""
+
+    def __init__(
+        self, broker: Broker, keys: Keys, around: tuple[str, str], *, is_direct: bool
+    ) -> None:
+        """Take what is around the name of a file in its address; see `catalog_application`."""
+        self._broker = broker
+        self._keys = keys
+        self._around = around
+        self._is_direct = is_direct
+
+    async def names(self, client: Client) -> list[str]:
+        """Return the names of all tables, in order."""
+        await self._broker.catch_up()
+        state = self._broker.log.state
+        return [
+            name
+            for each in sorted(state.shared.by_name)
+            if each.startswith(TABLES)
+            and self._topic_id(name := each.removeprefix(TABLES)) is not None
+            and self._broker.authorizer.shows(client, READ_TOPIC, name)
+        ]
+
+    def _topic_id(self, name: str) -> bytes | None:
+        """Return the id of a topic that has a table."""
+        topic = self._broker.log.state.topics.get(name)
+        if topic is None:
+            return None
+        known = known_table(self._broker.log, name, topic.topic_id)
+        return None if known.document is None else topic.topic_id
+
+    async def load(self, client: Client, name: str, endpoint: str) -> LoadedTable:
+        """Return a table, and how to read its files from this broker.
+
+        Raises:
+            Refused: There is no such table, or the client may not read it.
+            Unavailable, Indeterminate, Corrupt: See `read_newest`.
+        """
+        if not self._broker.authorizer.allows(client, READ_TOPIC, name):
+            raise Refused(403, "ForbiddenException", f"You may not read the topic {name}.")
+        await self._broker.catch_up()
+        topic_id = self._topic_id(name)
+        if topic_id is None:
+            raise no_table(name)
+        table = await read_newest(self._broker.log, self._broker.blobs, name, topic_id)
+        if table.document is None or table.base is None:
+            raise no_table(name)
+        prefix, suffix = self._around
+        place = f"{prefix}{table.document.metadata}{suffix}"
+        config = {} if self._is_direct else await self._access(client, topic_id, endpoint)
+        return LoadedTable(place, msgspec.Raw(table.base), config)
+
+    async def _access(self, client: Client, topic_id: bytes, endpoint: str) -> dict[str, str]:
+        """Return how a client gets the files of a table from this broker."""
+        key = await self._keys.make(TableKey, topic_id, client.principal)
+        return {
+            "s3.endpoint": endpoint,
+            "s3.path-style-access": "true",
+            "s3.access-key-id": key.key_id,
+            "s3.secret-access-key": key.secret,
+            # Nobody checks it; Trino takes no keys without one.
+            "s3.session-token": "none",
+            "s3.region": REGION,
+            "client.region": REGION,
+        }
+
+
+def no_table(name: str) -> Refused:
+    """Return the error for a table that is not there."""
+    hint = f"tidings topics alter {name} --config table.enable=true"
+    text = f"There is no table {name} yet. A topic gets one soon after this: {hint}"
+    return Refused(404, "NoSuchTableException", text)
+
+
+def config(direct: Mapping[str, str] | None) -> Json:
+    """Return what readers learn first; they may know better than `direct` says."""
+    return {"defaults": direct or {}, "overrides": {}, "endpoints": list(ENDPOINTS)}

@@ -1,0 +1,78 @@
+"""Who asks the catalog: by password, or with a token that was given for one."""
+
+from hmac import compare_digest
+from urllib.parse import parse_qsl
+
+import msgspec
+from starlette.requests import Request
+
+from tidings.protocol.security.principal import Client, user
+from tidings.services.iceberg.catalog.keys import KEY_MS, Keys, UserKey
+from tidings.web.guard import check_of, credentials_of
+from tidings.web.users import User
+
+BEARER = "bearer "
+
+
+class NoUser(Exception):
+    """A request is of no user; the text says what to do."""
+
+
+class Token(msgspec.Struct):
+    """A token, as OAuth 2 has it."""
+
+    access_token: str
+    token_type: str = "bearer"  # noqa: S105 -- a word of OAuth
+    expires_in: int = KEY_MS // 1000
+    issued_token_type: str = "urn:ietf:params:oauth:token-type:access_token"  # noqa: S105 -- and this
+
+
+class Visitors:
+    """Knows the clients behind requests."""
+
+    def __init__(self, keys: Keys) -> None:
+        self._keys = keys
+
+    async def client_of(self, request: Request) -> Client:
+        """Return who asks, as ACLs name it.
+
+        Raises:
+            NoUser: The broker's clients have to log in, and this one did not.
+        """
+        host = _host(request)
+        if check_of(request.scope) is None:
+            return Client(host)
+        authorization = request.headers.get("authorization", "")
+        if authorization.lower().startswith(BEARER):
+            key_id, _, secret = authorization[len(BEARER) :].strip().partition(".")
+            opened = await self._keys.open(key_id, UserKey)
+            if opened is not None and compare_digest(opened[1].encode(), secret.encode()):
+                return Client(host, user(opened[0].user))
+            raise NoUser("The token is none of this cluster, or it has expired. Log in again.")
+        return Client(host, user((await self._logged_in(request, None)).name))
+
+    async def log_in(self, request: Request) -> Token:
+        """Return a token for the user whose name and password a form has, or a header.
+
+        Raises:
+            NoUser: They are wrong.
+        """
+        name = "anybody"
+        if check_of(request.scope) is not None:
+            form = dict(parse_qsl((await request.body()).decode(errors="replace")))
+            given = User(form.get("client_id", ""), form.get("client_secret", ""))
+            name = (await self._logged_in(request, given if given.name else None)).name
+        key = await self._keys.make(UserKey, name)
+        return Token(f"{key.key_id}.{key.secret}")
+
+    @staticmethod
+    async def _logged_in(request: Request, given: User | None) -> User:
+        given = given or credentials_of(request.headers.get("authorization", ""))
+        is_user = check_of(request.scope)
+        if given is None or is_user is None or not await is_user(given, _host(request)):
+            raise NoUser("Log in with the name and password of a user of the broker.")
+        return given
+
+
+def _host(request: Request) -> str:
+    return request.client.host if request.client else ""

@@ -1,0 +1,185 @@
+"""Deletes files of tables that no snapshot names any more, or ever did.
+
+    reserved ──► closed: no commit may add them ──► unneeded: no snapshot names them
+                                                              └──► deleted, an hour later
+
+A reader may still work with a snapshot that has just expired, so its files stay for that hour. Any
+broker may do any step at any time.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from itertools import islice
+
+import msgspec
+from msgspec.structs import replace
+
+from tidings.core.table_documents import (
+    RESERVED,
+    TABLES,
+    ReservedFiles,
+    decode_reserved,
+    file_name,
+    newest_table,
+)
+from tidings.engine.log import Log
+from tidings.engine.upkeep.deleting import delete_all
+from tidings.errors import Conflict, TidingsError
+from tidings.ports import BlobStore, Clock
+from tidings.services.iceberg.format import TableFormat
+from tidings.services.iceberg.table import read_newest
+
+LOOK_INTERVAL_S = 600.0
+"""How often files are looked for."""
+
+STEP_MS = 60 * 60 * 1000
+"""The time from one step to the next."""
+
+DOCUMENTS_MAX = 500
+"""Documents that are changed at once."""
+
+DELETED_MAX = 10_000
+"""Files of a table that are deleted in one round. Tables get no records meanwhile."""
+
+STAND_IN_ROUNDS = 6
+"""In one of so many rounds a broker also cleans up after others: they may write no tables."""
+
+logger = logging.getLogger(__name__)
+
+
+class Cleaner:
+    """Deletes files of tables."""
+
+    def __init__(self, log: Log, blobs: BlobStore, clock: Clock, format_: TableFormat) -> None:
+        self._log = log
+        self._blobs = blobs
+        self._clock = clock
+        self._format = format_
+        self._next_s = 0.0
+        self._rounds = 0
+
+    async def look(self, is_preferred: Callable[[str], bool]) -> bool:
+        """Take the next step with all files, if it is time; return whether there were tables."""
+        now_s = asyncio.get_running_loop().time()
+        if now_s < self._next_s or not self._log.state.shared.size_of(RESERVED):
+            return False
+        self._next_s = now_s + LOOK_INTERVAL_S
+        self._rounds += 1
+        is_for_all = self._rounds % STAND_IN_ROUNDS == 0
+        for topic_id, reserved in self._reserved().items():
+            topic = self._log.state.topic_ids.get(topic_id, "")
+            if is_for_all or is_preferred(topic):
+                try:
+                    await self.clean(topic, topic_id, reserved)
+                except Conflict:
+                    logger.debug("another broker cleans up the table of %s", topic)
+                except TidingsError as error:
+                    logger.warning("unneeded files of tables will be deleted later: %s", error)
+        await self._forget_tables()
+        return True
+
+    async def _forget_tables(self) -> None:
+        """Remove what was known of the tables of deleted topics."""
+        state = self._log.state
+        lost = {
+            name: document.version
+            for name, document in state.shared.by_name.items()
+            if name.startswith(TABLES) and newest_table(state, name.removeprefix(TABLES)) is None
+        }
+        if lost:
+            with suppress(TidingsError):
+                await self._log.save_documents(dict.fromkeys(lost), versions=lost)
+
+    def _reserved(self) -> "Mapping[bytes, _Reserved]":
+        """Return the documents that reserve names, by the id of their topic."""
+        found: dict[bytes, dict[str, tuple[int, ReservedFiles]]] = {}
+        for name, document in self._log.state.shared.by_name.items():
+            if name.startswith(RESERVED):
+                topic_id = bytes.fromhex(name.removeprefix(RESERVED).partition("/")[0])
+                files = decode_reserved(document.content)
+                found.setdefault(topic_id, {})[name] = document.version, files
+        return found
+
+    async def clean(self, topic: str, topic_id: bytes, reserved: "_Reserved") -> None:
+        """Take the next step with the files of one table; `topic` is empty if it was deleted.
+
+        Raises:
+            Conflict: Another broker takes it.
+            Unavailable, Indeterminate, Corrupt: See `read_newest`.
+        """
+        due = dict(filter(self._is_due, reserved.items()))
+        versions = {name: version for name, (version, _) in due.items()}
+        opened = {name: files for name, (_, files) in due.items() if not files.is_closed}
+        closed = {name: files for name, (_, files) in due.items() if files.is_closed}
+        changes = {name: replace(files, is_closed=True) for name, files in opened.items()}
+        await self._save(changes, versions)
+        if not closed:
+            return
+        # From now on no broker can need what is not needed in this state, as all names are closed.
+        await self._log.barrier()
+        needed = dict.fromkeys(await self._needed(topic, topic_id))
+        deleted: list[str] = []
+        steps: dict[str, ReservedFiles | None] = {}
+        for place, (name, files) in enumerate(closed.items()):
+            if len(deleted) >= DELETED_MAX:
+                break
+            after = self._stepped(_origin(name), files, needed)
+            if after != files:
+                steps[name] = after
+                deleted += [file_name(_origin(name), number) for number in files.unneeded]
+            if place % DOCUMENTS_MAX == 0:
+                # There may be many, and nothing to do for most.
+                await asyncio.sleep(0)
+        await delete_all(self._blobs, deleted)
+        await self._save(steps, versions)
+
+    def _is_due(self, item: tuple[str, tuple[int, ReservedFiles]]) -> bool:
+        _, (_, files) = item
+        since_ms = files.unneeded_ms or files.reserved_ms
+        return abs(self._clock.now_ms() - since_ms) >= STEP_MS
+
+    async def _needed(self, topic: str, topic_id: bytes) -> list[str]:
+        """Return the names of all files that a table needs; none if its topic was deleted."""
+        if not topic:
+            return []
+        table = await read_newest(self._log, self._blobs, topic, topic_id)
+        if table.document is None or table.base is None:
+            return []
+        return [table.document.metadata, *await self._format.files_of(table.base)]
+
+    def _stepped(
+        self, origin: str, files: ReservedFiles, needed: Mapping[str, None]
+    ) -> ReservedFiles | None:
+        """Return what is left once the unneeded files are deleted, and what is not needed now."""
+        left = [number for number in files.numbers if number not in files.unneeded]
+        unneeded = [number for number in left if file_name(origin, number) not in needed]
+        if not left:
+            return None
+        if not unneeded and not files.unneeded:
+            return files
+        return replace(files, numbers=left, unneeded=unneeded, unneeded_ms=self._clock.now_ms())
+
+    async def _save(
+        self, changes: Mapping[str, ReservedFiles | None], versions: Mapping[str, int]
+    ) -> None:
+        """Save documents, unless they have changed since they were read."""
+        left = iter(changes.items())
+        while some := dict(islice(left, DOCUMENTS_MAX)):
+            encoded = {
+                name: None if files is None else msgspec.msgpack.encode(files)
+                for name, files in some.items()
+            }
+            await self._log.save_documents(
+                encoded, versions={name: versions[name] for name in some}
+            )
+
+
+def _origin(name: str) -> str:
+    """Return the part that the names of the files have from that of their document."""
+    return name.rpartition("/")[2]
+
+
+_Reserved = Mapping[str, tuple[int, ReservedFiles]]
+"""Documents with their versions, by name."""

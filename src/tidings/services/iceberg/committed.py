@@ -1,0 +1,127 @@
+"""Reads the committed records of a topic, as stored batches."""
+
+from collections.abc import Sequence
+
+from tidings.core.isolation import AbortedTransaction
+from tidings.engine.log import Log
+from tidings.engine.read.reader import RecordBatch
+from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
+from tidings.protocol.batches.record_batch import read_header
+from tidings.services.iceberg.format import StoredBatch
+from tidings.types import Offset, TopicPartition
+
+FETCH_BYTES_MAX = 1024 * 1024
+"""Record bytes that are read at a time."""
+
+
+class Committed:
+    """The records of a topic from some offsets on, up to those that are committed now.
+
+    Records of aborted transactions are left out, and so are markers. `offsets` has of each
+    partition the offset after the last record that was taken.
+    """
+
+    def __init__(self, log: Log, topic: str, offsets: Sequence[int]) -> None:
+        """Take the partitions as they are; those without an offset begin at their first record."""
+        self._log = log
+        self._topic = topic
+        known = log.state.topics.get(topic)
+        if known is None:
+            raise UnknownTopicOrPartition(f"there is no topic {topic}")
+        self._topic_id = known.topic_id
+        names = [TopicPartition(topic, number) for number in range(known.partition_count)]
+        self._ends = [log.state.stable_offset(name) for name in names]
+        self.missed = 0
+        """Records that were deleted before they were read."""
+        self.offsets = [*offsets, *(0 for _ in names[len(offsets) :])]
+        for name in names:
+            start = log.state.log_start_offset(name)
+            if self.offsets[name.partition] < start:
+                # What a new table never had is not missed.
+                is_known = name.partition < len(offsets)
+                self.missed += is_known * (start - self.offsets[name.partition])
+                self.offsets[name.partition] = start
+        self._partition = 0
+
+    @property
+    def count(self) -> int:
+        """How many offsets are left to read."""
+        return sum(
+            max(end - offset, 0) for end, offset in zip(self._ends, self.offsets, strict=True)
+        )
+
+    async def next(self) -> list[StoredBatch]:
+        """Return the next batches, all of one partition; none at the end.
+
+        Raises:
+            UnknownTopicOrPartition: The topic was deleted.
+            Unavailable: A store gave no answer.
+            Corrupt: A store holds something else than what was put there.
+        """
+        while self._partition < len(self._ends):
+            number = self._partition
+            name, offset = TopicPartition(self._topic, number), self.offsets[number]
+            if offset >= self._ends[number]:
+                self._partition += 1
+                continue
+            try:
+                found = await self._log.fetch(name, Offset(offset), FETCH_BYTES_MAX)
+            except OffsetOutOfRange:
+                self._check_topic()
+                start = self._log.state.log_start_offset(name)
+                if start <= offset:
+                    raise
+                self.missed += start - offset
+                self.offsets[number] = start
+                continue
+            self._check_topic()
+            batches = self._committed_of(name, offset, found)
+            if batches:
+                return batches
+            # Compaction removed all that was left.
+            self.offsets[number] = self._ends[number]
+        return []
+
+    def take(self, batches: Sequence[StoredBatch]) -> None:
+        """Move the offsets behind batches that `next` returned last, all or the first of them."""
+        for batch in batches:
+            self.offsets[batch.partition] = batch.last_offset + 1
+
+    def _check_topic(self) -> None:
+        topic = self._log.state.topics.get(self._topic)
+        if topic is None or topic.topic_id != self._topic_id:
+            raise UnknownTopicOrPartition(f"the topic {self._topic} was deleted")
+
+    def _committed_of(
+        self, name: TopicPartition, offset: int, found: Sequence[RecordBatch]
+    ) -> list[StoredBatch]:
+        """Return what is before the end; batches without records for readers have no data."""
+        end = self._ends[name.partition]
+        found = [batch for batch in found if batch.base_offset < end]
+        if not found:
+            return []
+        aborted = self._log.state.aborted_between(
+            name, found[0].base_offset, Offset(found[-1].last_offset + 1)
+        )
+        return [
+            StoredBatch(
+                name.partition,
+                offset,
+                batch.base_offset,
+                batch.last_offset,
+                b"" if _is_hidden(batch, aborted) else bytes(batch.data),
+            )
+            for batch in found
+        ]
+
+
+def _is_hidden(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> bool:
+    header = read_header(batch.data)
+    return header.is_control or (
+        header.is_transactional
+        and any(
+            each.producer_id == header.producer_id
+            and each.first_offset <= batch.base_offset < each.marker_offset
+            for each in aborted
+        )
+    )

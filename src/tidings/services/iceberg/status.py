@@ -1,0 +1,58 @@
+"""What people want to know about the table of a topic."""
+
+import msgspec
+
+from tidings.core.table_documents import newest_table
+from tidings.kafka.broker import Broker
+from tidings.kafka.security.rights import READ_TOPIC
+from tidings.protocol.security.principal import Client
+from tidings.services.iceberg.lag import behind
+from tidings.topics.configs import TABLE_ENABLE
+
+
+class TableStatus(msgspec.Struct):
+    """A table, or that there is none yet."""
+
+    is_enabled: bool
+    """Whether it gets new records."""
+    catalog: str
+    """The address of the catalog of this broker."""
+    is_there: bool = False
+    records: int = 0
+    size_bytes: int = 0
+    files: int = 0
+    behind: int = 0
+    """Committed records that it lacks."""
+    missed: int = 0
+    """Records that were deleted before it had them."""
+    committed_ms: int = 0
+    """When it got its newest records."""
+
+
+def table_status(broker: Broker, client: Client, topic: str) -> TableStatus | None:
+    """Return the state of a topic's table; None if the client may not see it.
+
+    Also None if this broker has no catalog.
+    """
+    state = broker.log.state
+    known = state.topics.get(topic)
+    if (
+        known is None
+        or not broker.catalog
+        or not broker.authorizer.shows(client, READ_TOPIC, topic)
+    ):
+        return None
+    status = TableStatus(known.configs.get(TABLE_ENABLE) == "true", broker.catalog)
+    table = newest_table(state, topic)
+    if table is None:
+        return status
+    return msgspec.structs.replace(
+        status,
+        is_there=True,
+        records=table.records,
+        size_bytes=table.size_bytes,
+        files=table.files,
+        behind=behind(state, topic, table),
+        missed=table.missed,
+        committed_ms=table.committed_ms,
+    )

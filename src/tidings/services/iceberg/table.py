@@ -1,0 +1,283 @@
+"""The protocol by which any broker may add a topic's records to its table, at any time.
+
+1. Read the table's document. It names the newest metadata and the offsets.
+2. Read committed records from these offsets on, and store the new files.
+3. Save a document with the new metadata and the new offsets, if its version is unchanged.
+
+A writer that dies leaves files that nothing names, which `cleaning` deletes. One that gets no
+answer reads the document again.
+
+The document is the only truth about offsets. They only move forward, in the same save that adds the
+records before them; merging keeps them. Nothing reads offsets from a snapshot.
+
+If another writer has moved the offsets, a commit is given up, and never built again on top of the
+other one. If only the files were merged meanwhile, it is.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from tidings.core.table_documents import TableDocument, decode_table, table_name
+from tidings.engine.log import Log
+from tidings.errors import (
+    Conflict,
+    Corrupt,
+    Indeterminate,
+    Unavailable,
+    UnknownTopicOrPartition,
+)
+from tidings.ports import BlobStore, Clock
+from tidings.services.iceberg.committed import Committed
+from tidings.services.iceberg.files import Files
+from tidings.services.iceberg.format import LISTED_FILES_MAX, Addition, Change, Merger, TableFormat
+
+TRIES_MAX = 20
+"""How often a change is built again because the table has changed."""
+
+
+class Known(NamedTuple):
+    """A table's document with its version; without one there is no table yet."""
+
+    document: TableDocument | None
+    version: int
+
+
+class Loaded(NamedTuple):
+    """A table's document, its version, and the metadata that it names."""
+
+    document: TableDocument | None
+    version: int
+    base: bytes | None
+
+    @property
+    def offsets(self) -> Sequence[int] | None:
+        """The offsets; None if there is no table yet."""
+        return None if self.document is None else self.document.offsets
+
+
+def known_table(log: Log, topic: str, topic_id: bytes) -> Known:
+    """Return a topic's table as far as this node knows; one of a former topic counts as none."""
+    found = log.state.shared.by_name.get(table_name(topic))
+    if found is None:
+        return Known(None, 0)
+    document = decode_table(found.content)
+    return Known(document if document.topic_id == topic_id else None, found.version)
+
+
+async def read_newest(log: Log, blobs: BlobStore, topic: str, topic_id: bytes) -> Loaded:
+    """Return a table as it is now, with its metadata.
+
+    Raises:
+        Unavailable: A store gave no answer.
+        Corrupt: The metadata are lost.
+    """
+    known = known_table(log, topic, topic_id)
+    for _ in range(TRIES_MAX):
+        if known.document is None:
+            return Loaded(None, known.version, None)
+        base = await blobs.get(known.document.metadata)
+        if base is not None:
+            return Loaded(known.document, known.version, base)
+        # The next commit deletes them.
+        await log.barrier()
+        before, known = known, known_table(log, topic, topic_id)
+        if known == before:
+            raise Corrupt(f"the metadata of the table {topic} are missing: {before.document}")
+    raise Unavailable(f"the table {topic} changed {TRIES_MAX} times while it was read: try again")
+
+
+class Table:
+    """The table of one topic, as one writer sees it."""
+
+    def __init__(
+        self,
+        log: Log,
+        blobs: BlobStore,
+        clock: Clock,
+        files: Files,
+        format_: TableFormat,
+        *,
+        topic: str,
+    ) -> None:
+        """Take an existing topic."""
+        self._log = log
+        self._blobs = blobs
+        self._clock = clock
+        self._files = files
+        self._format = format_
+        self._topic = topic
+        self.topic_id = log.state.topics[topic].topic_id
+
+    async def append(self) -> bool:
+        """Add committed records that the table lacks; return whether there may be more.
+
+        Raises:
+            UnknownTopicOrPartition: The topic was deleted.
+            Unavailable, Indeterminate: A store gave no answer.
+            Corrupt: A store holds something else than what was put there.
+        """
+        await self._log.barrier()
+        table = await self._load()
+        reading = Committed(self._log, self._topic, table.offsets or ())
+        if table.document is not None and reading.offsets == table.offsets and not reading.count:
+            return False
+        # Without space the work would be for nothing.
+        await self._log.check_space(0)
+        self._files.forget()
+        addition = await self._format.addition(self._topic, self.topic_id, table.base)
+        has_rows, is_full = await _fill(addition, reading)
+        if has_rows or table.document is None:
+            await self._add(table, addition, reading)
+        else:
+            document = self._moved(table.document, reading)
+            await self._save(table, document)
+        return is_full
+
+    async def _add(self, table: Loaded, addition: Addition, reading: Committed) -> None:
+        """Commit new rows, unless another writer moves the offsets."""
+        offsets = table.offsets
+        await self._files.store(await addition.close(await self._files.names()))
+        for _ in range(TRIES_MAX):
+            change = await addition.onto(table.base, await self._files.names(), reading.offsets)
+            document = self._moved(table.document, reading, change)
+            if await self._commit(table, change, document) or not self._files.may_be_added:
+                return
+            table = await self._load()
+            if table.offsets != offsets:
+                return
+
+    def _moved(
+        self, before: TableDocument | None, reading: Committed, change: Change | None = None
+    ) -> TableDocument:
+        """Return the document after records were read, which make a change if they have rows."""
+        document = before or TableDocument(self.topic_id, "", [], data_files=[])
+        document = replace(
+            document,
+            offsets=list(reading.offsets),
+            missed=document.missed + reading.missed,
+            committed_ms=self._clock.now_ms(),
+        )
+        if change is None:
+            return document
+        return replace(changed(document, change), records=change.records)
+
+    async def merge(self) -> bool:
+        """Merge small files; return whether there were enough of them.
+
+        Raises:
+            UnknownTopicOrPartition, Unavailable, Indeterminate, Corrupt: See `append`.
+        """
+        table = await self._load()
+        if table.base is None:
+            return False
+        await self._log.check_space(0)
+        self._files.forget()
+        merger = await self._format.merge(table.base, await self._files.names())
+        if merger is None:
+            return False
+        await self._replace(table, merger)
+        return True
+
+    async def _replace(self, table: Loaded, merger: Merger) -> None:
+        """Commit merged files, on top of whatever was added meanwhile."""
+        await self._files.store(merger.files)
+        for _ in range(TRIES_MAX):
+            if table.document is None or table.base is None:
+                return
+            change = await merger.onto(table.base, await self._files.names())
+            if change is None:
+                return
+            document = changed(table.document, change)
+            if await self._commit(table, change, document) or not self._files.may_be_added:
+                return
+            table = await self._load()
+
+    async def drop(self, before_ms: int) -> None:
+        """Drop the data files whose records are all older than a time.
+
+        Raises:
+            UnknownTopicOrPartition, Unavailable, Indeterminate, Corrupt: See `append`.
+        """
+        for _ in range(TRIES_MAX):
+            table = await self._load()
+            if table.document is None or table.base is None:
+                return
+            self._files.forget()
+            change = await self._format.drop(table.base, await self._files.names(), before_ms)
+            if change is None:
+                return
+            document = replace(
+                changed(table.document, change), records=change.records, data_files=None
+            )
+            if await self._commit(table, change, document, frees_space=True):
+                return
+
+    async def _load(self) -> Loaded:
+        self._check_topic()
+        return await read_newest(self._log, self._blobs, self._topic, self.topic_id)
+
+    def _check_topic(self) -> None:
+        known = self._log.state.topics.get(self._topic)
+        if known is None or known.topic_id != self.topic_id:
+            raise UnknownTopicOrPartition(f"the topic {self._topic} was deleted")
+
+    async def _commit(
+        self, table: Loaded, change: Change, document: TableDocument, *, frees_space: bool = False
+    ) -> bool:
+        """Store a change's files, then the document; return False if another broker was faster."""
+        await self._files.store(change.files, frees_space=frees_space)
+        if not await self._save(table, document):
+            await self._files.delete(change.metadata)
+            return False
+        if table.document is not None:
+            # Only brokers read metadata files, and they look for the newest one.
+            await self._files.delete(table.document.metadata)
+        return True
+
+    async def _save(self, table: Loaded, document: TableDocument) -> bool:
+        self._check_topic()
+        name = table_name(self._topic)
+        try:
+            await self._log.save_documents(
+                {name: msgspec.msgpack.encode(document)},
+                versions={name: table.version, **self._files.versions},
+            )
+        except Conflict:
+            return False
+        except Indeterminate:
+            await self._log.barrier()
+            if known_table(self._log, self._topic, self.topic_id).document != document:
+                raise
+        return True
+
+
+def changed(document: TableDocument, change: Change) -> TableDocument:
+    """Return a table's document with the files of its new state."""
+    files = change.data_files if change.file_count <= LISTED_FILES_MAX else None
+    if document.data_files is not None and change.file_count <= LISTED_FILES_MAX:
+        kept = [name for name in document.data_files if name not in change.removed]
+        files = [*kept, *change.added]
+    return replace(
+        document,
+        metadata=change.metadata,
+        size_bytes=change.size_bytes,
+        files=change.file_count,
+        data_files=files,
+    )
+
+
+async def _fill(addition: Addition, reading: Committed) -> tuple[bool, bool]:
+    """Add what there is to read while there is room; return whether it has rows, and has an end."""
+    has_rows = False
+    while batches := await reading.next():
+        taken = len(batches)
+        if any(each.data for each in batches):
+            taken = await addition.add(batches)
+            has_rows |= any(each.data for each in batches[:taken])
+        reading.take(batches[:taken])
+        if taken < len(batches):
+            return has_rows, True
+    return has_rows, False

@@ -1,0 +1,130 @@
+"""What the broker and its child process say to each other.
+
+The broker asks, and the child answers with `Done` or `Failed`. Before that it may ask for files,
+and say something for the log. Each message has its length before it.
+"""
+
+import struct
+from collections.abc import Sequence
+from typing import Any
+
+import msgspec
+
+from tidings.services.iceberg.format import Names, StoredBatch
+
+LENGTH = struct.Struct(">Q")
+
+MESSAGE_BYTES_MAX = 1024 * 1024 * 1024
+"""Far more than a commit or a merged file."""
+
+
+class _Message(msgspec.Struct, frozen=True, array_like=True, tag=True, gc=False):
+    """A message."""
+
+
+class Learn(_Message, frozen=True):
+    """Learn more of the registry's schemas."""
+
+    batches: Sequence[StoredBatch]
+
+
+class Begin(_Message, frozen=True):
+    """Begin to add rows to a table."""
+
+    topic: str
+    topic_id: bytes
+    base: bytes | None
+
+
+class Add(_Message, frozen=True):
+    """Add records to these rows."""
+
+    batches: Sequence[StoredBatch]
+
+
+class Close(_Message, frozen=True):
+    """Write the rows into files."""
+
+    names: Names
+
+
+class Append(_Message, frozen=True):
+    """Return the table with these rows."""
+
+    base: bytes | None
+    names: Names
+    offsets: Sequence[int]
+    now_ms: int
+
+
+class Merge(_Message, frozen=True):
+    """Merge small files of a table."""
+
+    base: bytes
+    names: Names
+
+
+class Replace(_Message, frozen=True):
+    """Return the table with the merged files."""
+
+    base: bytes
+    names: Names
+    now_ms: int
+
+
+class Drop(_Message, frozen=True):
+    """Return the table without files whose records are all older than a time."""
+
+    base: bytes
+    names: Names
+    before_ms: int
+    now_ms: int
+
+
+class FilesOf(_Message, frozen=True):
+    """Return the names of all files of a table."""
+
+    base: bytes
+
+
+class File(_Message, frozen=True):
+    """A file that the child asked for; None if there is none."""
+
+    data: bytes | None
+
+
+Question = Learn | Begin | Add | Close | Append | Merge | Replace | Drop | FilesOf | File
+
+
+class Read(_Message, frozen=True):
+    """Asks for a file."""
+
+    name: str
+
+
+class Said(_Message, frozen=True):
+    """A line for the log."""
+
+    level: int
+    text: str
+
+
+class Done(_Message, frozen=True):
+    """The result of what the broker asked."""
+
+    result: Any = None
+
+
+class Failed(_Message, frozen=True):
+    """Why there is none."""
+
+    reason: str
+
+
+Answer = Read | Said | Done | Failed
+
+
+def encode(message: Question | Answer) -> bytes:
+    """Return a message as it is sent."""
+    body = msgspec.msgpack.encode(message)
+    return LENGTH.pack(len(body)) + body

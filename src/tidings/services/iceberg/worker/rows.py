@@ -1,0 +1,92 @@
+"""Turns stored batches into the rows of a table, whose keys and values are still bytes."""
+
+import logging
+from collections.abc import Iterator, Sequence
+
+import pyarrow as pa
+
+from tidings.data.columns.batches import RAW, Stored, record_batches, text_in
+from tidings.errors import InvalidRequest
+from tidings.services.iceberg.format import StoredBatch
+
+OFFSET_END = 2**63 - 1
+
+HEADERS = pa.list_(pa.struct([("key", pa.string()), ("value", pa.string()), ("raw", pa.binary())]))
+"""The headers of a record. `raw` has a value that is no text."""
+
+logger = logging.getLogger(__name__)
+
+
+class _Taking(Iterator[Stored]):
+    """Passes on batches with records, and counts all."""
+
+    def __init__(self, batches: Sequence[StoredBatch]) -> None:
+        self._batches = batches
+        self.count = 0
+
+    def __next__(self) -> Stored:
+        while self.count < len(self._batches):
+            batch = self._batches[self.count]
+            self.count += 1
+            if batch.data:
+                return Stored(batch.partition, batch.base_offset, batch.data)
+        raise StopIteration
+
+
+def rows_of(batches: Sequence[StoredBatch]) -> Iterator[tuple[int, pa.RecordBatch]]:
+    """Yield the records of batches, some megabytes at a time, with the columns of `RAW`.
+
+    With them comes how many of the batches they and all records before them are from. A batch that
+    nobody can read becomes one row, with the whole batch as its value.
+    """
+    done = 0
+    while done < len(batches):
+        taking, told = _Taking(batches[done:]), 0
+        spans = _spans(batches[done:])
+        try:
+            for rows in record_batches(taking, spans):
+                told = taking.count
+                yield done + told, rows
+        except InvalidRequest:
+            # It is one of those that were taken since.
+            for place in range(done + told, done + taking.count):
+                yield place + 1, _alone(batches[place], spans)
+            done += taking.count
+        else:
+            return
+
+
+def _spans(batches: Sequence[StoredBatch]) -> dict[int, range]:
+    """Return which offsets of each partition are wanted."""
+    spans: dict[int, range] = {}
+    for batch in batches:
+        spans.setdefault(batch.partition, range(batch.first_offset, OFFSET_END))
+    return spans
+
+
+def _alone(batch: StoredBatch, spans: dict[int, range]) -> pa.RecordBatch:
+    """Return the records of one batch, or the batch itself as a row."""
+    try:
+        stored = [Stored(batch.partition, batch.base_offset, batch.data)] if batch.data else []
+        found = list(record_batches(stored, spans))
+    except InvalidRequest as error:
+        logger.warning("a batch that cannot be read is one row of its table: %s", error)
+        row = (batch.partition, batch.base_offset, None, None, None, batch.data)
+        columns = [pa.array([each], field.type) for each, field in zip(row, RAW, strict=True)]
+        return pa.record_batch(columns, schema=RAW)
+    return found[0] if found else pa.record_batch([[] for _ in RAW], schema=RAW)
+
+
+def headers_column(headers: pa.Array) -> pa.Array:
+    """Return the headers of records, with their values as text where they are some."""
+    keys, values = headers.values.field("key"), headers.values.field("value")
+    try:
+        texts, raw = values.cast(pa.string()), pa.nulls(len(values), pa.binary())
+    except pa.ArrowInvalid:
+        decoded = [(text_in(value), value) for value in values.to_pylist()]
+        texts = pa.array([text for text, _ in decoded], pa.string())
+        others = [value if text is None else None for text, value in decoded]
+        raw = pa.array(others, pa.binary())
+    fields = pa.StructArray.from_arrays([keys, texts, raw], fields=list(HEADERS.value_type))
+    mask = headers.is_null() if headers.null_count else None
+    return pa.ListArray.from_arrays(headers.offsets, fields, type=HEADERS, mask=mask)

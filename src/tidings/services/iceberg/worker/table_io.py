@@ -1,0 +1,127 @@
+"""The files of a table as PyIceberg reads and writes them: in memory."""
+
+import re
+from collections.abc import Callable
+from io import BytesIO
+from typing import NamedTuple
+
+from pyiceberg.io import FileIO, InputFile, InputStream, OutputFile, OutputStream
+from pyiceberg.manifest import DataFile
+
+from tidings.services.iceberg.format import Names
+
+_NAME = re.compile(r"table/[0-9a-z]+/[0-9]+(?!.*table/)")
+
+
+class Places(NamedTuple):
+    """How the name of a file becomes the address that a table has for it."""
+
+    before: str
+    after: str
+
+    def address(self, name: str) -> str:
+        """Return the address of a file."""
+        return f"{self.before}{name}{self.after}"
+
+    def name(self, address: str) -> str:
+        """Return the name of a file, also if it was written while the files were elsewhere."""
+        found = _NAME.search(address)
+        assert found is not None, f"{address} is no file of a table"
+        return found[0]
+
+
+class TableIO(FileIO):
+    """Reads files with a function, and collects new ones."""
+
+    def __init__(self, places: Places, read: Callable[[str], bytes], names: Names) -> None:
+        """Take the names that new files get, one after the other."""
+        super().__init__({})
+        self._places = places
+        self._read = read
+        self._names = names
+        self.written: dict[str, bytes] = {}
+        """The new files, by name."""
+
+    def name_of(self, file: DataFile) -> str:
+        """Return the name of a data file."""
+        return self._places.name(file.file_path)
+
+    def read(self, name: str) -> bytes:
+        """Return a file."""
+        return self.written[name] if name in self.written else self._read(name)
+
+    def write(self, data: bytes) -> str:
+        """Add a new file, and return its name."""
+        name = self._next_name()
+        self.written[name] = data
+        return name
+
+    def _next_name(self) -> str:
+        return f"{self._names.origin}{self._names.first + len(self.written)}"
+
+    def next_output(self) -> OutputFile:
+        """Return the next new file."""
+        name = self._next_name()
+        self.written[name] = b""
+        return _Output(self, name, self._places.address(name))
+
+    def new_input(self, location: str) -> InputFile:
+        """See `FileIO`."""
+        return _Input(self, self._places.name(location), location)
+
+    def new_output(self, location: str) -> OutputFile:
+        """See `FileIO`."""
+        return _Output(self, self._places.name(location), location)
+
+    def delete(self, location: str | InputFile | OutputFile) -> None:
+        """See `FileIO`; nothing is ever deleted here."""
+        raise AssertionError(f"{location} was to be deleted")
+
+
+class _Input(InputFile):
+    def __init__(self, io: TableIO, name: str, location: str) -> None:
+        super().__init__(location)
+        self._io = io
+        self._name = name
+
+    def __len__(self) -> int:
+        return len(self._io.read(self._name))
+
+    def exists(self) -> bool:
+        return True
+
+    def open(self, seekable: bool = True) -> InputStream:  # noqa: ARG002, FBT001, FBT002 -- PyIceberg's
+        return BytesIO(self._io.read(self._name))
+
+
+class _Output(OutputFile):
+    def __init__(self, io: TableIO, name: str, location: str) -> None:
+        super().__init__(location)
+        self._io = io
+        self._name = name
+
+    def __len__(self) -> int:
+        return len(self._io.written[self._name])
+
+    def exists(self) -> bool:
+        return False
+
+    def to_input_file(self) -> InputFile:
+        return _Input(self._io, self._name, self.location)
+
+    def create(self, overwrite: bool = False) -> OutputStream:  # noqa: ARG002, FBT001, FBT002 -- PyIceberg's
+        return _Kept(self._io.written, self._name)
+
+
+class _Kept(BytesIO):
+    """A stream whose bytes stay when it is closed."""
+
+    def __init__(self, files: dict[str, bytes], name: str) -> None:
+        super().__init__()
+        self._files = files
+        self._name = name
+
+    def close(self) -> None:
+        if not self.closed:
+            self._files[self._name] = self.getvalue()
+        super().close()

@@ -1,0 +1,247 @@
+"""Keeps the tables of all topics with `table.enable=true` up to date, on every broker.
+
+Any broker can write any table at any time. To save work, one is preferred for each, as for groups;
+the others step in when its table stays behind.
+"""
+
+import asyncio
+import logging
+import random
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Protocol
+
+from tidings.core.table_documents import TableDocument
+from tidings.core.topics import Topic
+from tidings.engine.log import Log
+from tidings.errors import TidingsError, UnknownTopicOrPartition
+from tidings.ports import BlobStore, Clock
+from tidings.services.iceberg.cleaning import STAND_IN_ROUNDS, Cleaner
+from tidings.services.iceberg.files import Files
+from tidings.services.iceberg.format import TableFormat
+from tidings.services.iceberg.lag import behind
+from tidings.services.iceberg.table import Table, known_table
+from tidings.topics.config_type import duration_ms
+from tidings.topics.configs import (
+    TABLE_ENABLE,
+    TABLE_INTERVAL,
+    TABLE_RETENTION,
+    TOPIC_CONFIGS,
+    UNLIMITED,
+)
+
+LOOK_S = 0.2
+"""How often this broker looks for new records of tables."""
+
+LOOK_FOR_TABLES_S = 1.0
+"""How often it looks for tables while there are none."""
+
+STAND_IN_INTERVALS = 3
+STAND_IN_S = 30.0
+"""Another broker steps in when a table is behind for so many of its intervals and this long.
+
+The preferred one may write no tables, for example without the packages for them."""
+
+PAUSE_S = 10.0
+"""How long a table waits after a failure."""
+
+MERGE_FILES = 16
+"""Small files are looked for when a table has so many more files than the last time."""
+
+DROP_INTERVAL_S = 3600.0
+"""How often old files are dropped, where `table.retention` asks for it."""
+
+IDLE_S = 300.0
+"""The format's process ends when no table needed it for this long."""
+
+logger = logging.getLogger(__name__)
+
+
+class ClosableFormat(TableFormat, Protocol):
+    """A format that holds resources while it is used."""
+
+    async def close(self) -> None:
+        """Free them; the next call takes them again."""
+
+
+class Writer:
+    """Writes the tables of one broker."""
+
+    def __init__(
+        self,
+        log: Log,
+        blobs: BlobStore,
+        clock: Clock,
+        format_: ClosableFormat,
+        is_preferred: Callable[[str], bool],
+        *,
+        rng: random.Random,
+    ) -> None:
+        """`is_preferred` says whether this broker should write the table of a topic."""
+        self._log = log
+        self._blobs = blobs
+        self._clock = clock
+        self._rng = rng
+        self._format = format_
+        self._is_preferred = is_preferred
+        self._cleaner = Cleaner(log, blobs, clock, format_)
+        self._tables: dict[str, Table] = {}
+        # Files of each table when small ones were last looked for.
+        self._looked_at: dict[str, int] = {}
+        # When a table that failed may be tried again, and when the format was last used; both in
+        # loop time.
+        self._paused_until_s: dict[str, float] = {}
+        self._used_s = 0.0
+        self._next_drop_s = 0.0
+        self._drops = 0
+        # Since when topics have no table that should have one, in loop time.
+        self._without_since_s: dict[str, float] = {}
+        # Topics of which the last commit could not take all.
+        self._unfinished: dict[str, None] = {}
+        self.failures = 0
+        """How often a table could not be written."""
+
+    async def run(self) -> None:
+        """Write until cancelled."""
+        await self._log.wait_until_recovered()
+        try:
+            while True:
+                tables = tables_of(self._log)
+                for topic in tables:
+                    await self._look(topic)
+                await self._drop_old(tables)
+                await self._tidy(tables)
+                await asyncio.sleep(LOOK_S if tables else LOOK_FOR_TABLES_S)
+        finally:
+            await self._format.close()
+
+    async def _tidy(self, tables: list[str]) -> None:
+        """Free what is not needed any more."""
+        for topic in [
+            each for each in (*self._tables, *self._without_since_s) if each not in tables
+        ]:
+            self._forget(topic)
+        if await self._cleaner.look(self._is_preferred):
+            self._used_s = _now_s()
+        if _now_s() - self._used_s > IDLE_S:
+            await self._format.close()
+
+    async def _drop_old(self, tables: list[str]) -> None:
+        """Drop what `table.retention` does not keep, if it is time."""
+        if _now_s() < self._next_drop_s:
+            return
+        self._next_drop_s = _now_s() + DROP_INTERVAL_S
+        self._drops += 1
+        is_for_all = self._drops % STAND_IN_ROUNDS == 0
+        for topic in tables:
+            if not (is_for_all or self._is_preferred(topic)):
+                continue
+            known = self._log.state.topics.get(topic)
+            kept_ms = retention_of(known) if known else None
+            if known is not None and kept_ms is not None:
+                before_ms = self._clock.now_ms() - kept_ms
+                await self._attempt(topic, self._table(topic, known).drop(before_ms))
+
+    def _forget(self, topic: str) -> None:
+        for known in (
+            self._tables,
+            self._looked_at,
+            self._paused_until_s,
+            self._without_since_s,
+            self._unfinished,
+        ):
+            known.pop(topic, None)
+
+    async def _look(self, topic: str) -> None:
+        """Write a table if it is due."""
+        known = self._log.state.topics.get(topic)
+        if known is None or self._paused_until_s.get(topic, 0) > _now_s():
+            return
+        document = known_table(self._log, topic, known.topic_id).document
+        if not self._is_due(topic, known, document):
+            return
+        await self._attempt(topic, self._write(topic, known))
+
+    async def _attempt(self, topic: str, work: Awaitable[None]) -> None:
+        """Work on a table; if that fails, it pauses."""
+        self._used_s = _now_s()
+        try:
+            await work
+        except UnknownTopicOrPartition:
+            self._forget(topic)
+        except TidingsError as error:
+            self.failures += 1
+            self._paused_until_s[topic] = _now_s() + PAUSE_S
+            logger.warning("the table of %s will be written later: %s", topic, error)
+
+    def _is_due(self, topic: str, known: Topic, document: TableDocument | None) -> bool:
+        if document is not None and not behind(self._log.state, topic, document):
+            return False
+        is_preferred = self._is_preferred(topic)
+        if document is None:
+            since_s = self._without_since_s.setdefault(topic, _now_s())
+            return is_preferred or _now_s() - since_s > STAND_IN_S
+        self._without_since_s.pop(topic, None)
+        if topic in self._unfinished:
+            return True
+        waited_ms = abs(self._clock.now_ms() - document.committed_ms)
+        interval_ms = interval_of(known)
+        if is_preferred:
+            return waited_ms >= interval_ms
+        return waited_ms > max(STAND_IN_INTERVALS * interval_ms, 1000 * STAND_IN_S)
+
+    def _table(self, topic: str, known: Topic) -> Table:
+        table = self._tables.get(topic)
+        if table is None or table.topic_id != known.topic_id:
+            self._forget(topic)
+            files = Files(self._log, self._blobs, self._clock, self._rng, known.topic_id)
+            table = Table(self._log, self._blobs, self._clock, files, self._format, topic=topic)
+            self._tables[topic] = table
+        return table
+
+    async def _write(self, topic: str, known: Topic) -> None:
+        table = self._table(topic, known)
+        # One commit at a time, so that a long topic does not hold up the others.
+        if await table.append():
+            self._unfinished[topic] = None
+        else:
+            self._unfinished.pop(topic, None)
+        document = known_table(self._log, topic, known.topic_id).document
+        files_now = document.files if document else 0
+        # Old ones may have been dropped.
+        before = min(self._looked_at.get(topic, 0), files_now)
+        self._looked_at[topic] = before
+        if files_now - before >= MERGE_FILES:
+            while await table.merge():
+                pass
+            document = known_table(self._log, topic, known.topic_id).document
+            self._looked_at[topic] = document.files if document else 0
+
+
+def tables_of(log: Log) -> list[str]:
+    """Return the topics that have a table which grows."""
+    return [
+        name
+        for name, topic in log.state.topics.items()
+        if topic.configs.get(TABLE_ENABLE) == "true"
+    ]
+
+
+def interval_of(topic: Topic) -> int:
+    """Return how many milliseconds are between two commits."""
+    text = topic.configs.get(TABLE_INTERVAL, TOPIC_CONFIGS[TABLE_INTERVAL].default)
+    with suppress(TidingsError):
+        return duration_ms(text)
+    return duration_ms(TOPIC_CONFIGS[TABLE_INTERVAL].default)
+
+
+def retention_of(topic: Topic) -> int | None:
+    """Return for how many milliseconds a table keeps records; None if it keeps all."""
+    text = topic.configs.get(TABLE_RETENTION, UNLIMITED)
+    with suppress(TidingsError):
+        return None if text == UNLIMITED else duration_ms(text)
+    return None
+
+
+def _now_s() -> float:
+    return asyncio.get_running_loop().time()

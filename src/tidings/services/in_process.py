@@ -1,0 +1,98 @@
+"""The way of the console and the REST proxy into the broker that serves them.
+
+Requests go to the handlers directly, as if the visitor had sent them: rights that are limited to a
+host have to see the visitor's address, not that of the broker.
+"""
+
+from collections.abc import Sequence
+from ipaddress import ip_address
+
+from tidings.client.cluster import Cluster
+from tidings.client.connection import Connection
+from tidings.client.security import ClientLogin, ClientSecurity, neighbour_context
+from tidings.errors import Unavailable
+from tidings.kafka.broker import Broker
+from tidings.kafka.server.listening import Listening
+from tidings.kafka.server.request_handler import Peer, accept
+from tidings.protocol.security.principal import ANONYMOUS, Client, user
+from tidings.services.visitors import Visitor
+
+ANSWER_BYTES_MAX = 16 * 1024 * 1024
+"""The largest response with records."""
+
+_SIZE_BYTES = 4
+
+
+async def reach_inside(broker: Broker, listeners: Sequence[Listening], who: Visitor) -> Cluster:
+    """Return the cluster with the rights of a visitor.
+
+    This broker checks and answers every request. Only changes of a group that it does not
+    coordinate also go to another broker, which sees this broker's address.
+
+    Raises:
+        Unavailable: The broker cannot answer, or the visitor's user was deleted.
+    """
+    listener = _listener_for(who, listeners)
+    connection = Connection(str(listener.told.host), _Inside(broker, listener, who))
+    await connection.learn_versions()
+    security = ClientSecurity(
+        neighbour_context() if listener.settings.protocol.is_encrypted else None,
+        None if who.user is None else ClientLogin(*who.user),
+    )
+    return Cluster(connection, security, broker.settings.node_id)
+
+
+def client_of(who: Visitor) -> Client:
+    """Return a visitor as a client of the broker."""
+    return Client(who.host, ANONYMOUS if who.user is None else user(who.user.name))
+
+
+class _Inside:
+    """A `Wire` to the handlers of a broker."""
+
+    is_encrypted = True
+    is_open = True
+
+    def __init__(self, broker: Broker, listener: Listening, who: Visitor) -> None:
+        self._broker = broker
+        self._handler = listener.request_handler
+        self._peer = Peer(client_of(who), listener.told, is_only_asked=True)
+        self._user = who.user
+
+    async def exchange(self, frame: bytes) -> bytes:
+        broker = self._broker
+        await broker.log.wait_until_recovered()
+        if self._user is not None and not broker.users.credentials(self._user.name):
+            self.is_open = False
+            raise Unavailable(f"there is no user {self._user.name} any more")
+        pending = accept(frame, broker.settings)
+        if pending.api.module == "describe_groups":
+            # The group may be new, and of another coordinator.
+            await broker.catch_up()
+        response = await self._handler.answer(broker, self._peer, pending, ANSWER_BYTES_MAX)
+        return b"".join(response)[_SIZE_BYTES:]
+
+    def close(self) -> None:
+        self.is_open = False
+
+
+def _listener_for(who: Visitor, listeners: Sequence[Listening]) -> Listening:
+    """Return the listener through which to ask other brokers for a visitor.
+
+    Its loopback addresses work only if all brokers are on this machine.
+    """
+    fitting = [
+        each for each in listeners if each.settings.protocol.has_login == (who.user is not None)
+    ]
+    return min(
+        fitting,
+        key=lambda each: (each.settings.protocol.is_encrypted, _is_here(each.told.host)),
+    )
+
+
+def _is_here(host: str) -> bool:
+    """Whether an address is on loopback."""
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

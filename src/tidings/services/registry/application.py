@@ -1,0 +1,152 @@
+"""The registry over HTTP."""
+
+import logging
+import re
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, Protocol
+from urllib.parse import parse_qs, unquote
+
+import msgspec
+from starlette.exceptions import HTTPException
+from starlette.requests import ClientDisconnect
+from starlette.requests import Request as HttpRequest
+from starlette.responses import Response
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from tidings.data.schemas.topic_records import TOPIC
+from tidings.errors import TidingsError
+from tidings.protocol.security.principal import Client, user
+from tidings.services.registry.requests import Refused, Reply, Request
+from tidings.types import Json
+from tidings.web.guard import user_of
+
+CONTENT_TYPES = (
+    "application/vnd.schemaregistry.v1+json",
+    "application/vnd.schemaregistry+json",
+    "application/json",
+)
+"""The types of replies, all of which are the same JSON."""
+
+NOTES_MAX = 1000
+"""How many characters of notes a header has."""
+
+_READING = ("GET", "HEAD")
+
+_KNOWS_MORE = "confluent-accept-unknown-properties"
+"""A header of clients that know of GUIDs."""
+
+_STORE_FAILED = 50001
+_UNKNOWN = 50002
+
+logger = logging.getLogger(__name__)
+
+
+class Rights(NamedTuple):
+    """What a client may do with schemas."""
+
+    reads: bool = True
+    changes: bool = True
+
+
+class Answers(Protocol):
+    """A registry: `RegistryService`, or one of another cluster."""
+
+    async def ask(self, request: Request, *, may_change: bool = True) -> Reply:
+        """See `RegistryService`."""
+
+
+def registry_application(
+    find: Callable[[], Answers], rights_of: Callable[[Client], Rights] = lambda _: Rights()
+) -> ASGIApp:
+    """Return the ASGI application for the registry that `find` returns."""
+
+    async def application(scope: Scope, receive: Receive, send: Send) -> None:
+        asked = HttpRequest(scope, receive)
+        response = await _answer(find, asked, rights_of(_client_of(asked)))
+        await response(scope, receive, send)
+
+    return application
+
+
+def _client_of(asked: HttpRequest) -> Client:
+    """Return the client as ACLs name it."""
+    host = asked.client.host if asked.client else ""
+    known = user_of(asked.scope)
+    return Client(host) if known is None else Client(host, user(known.name))
+
+
+async def _answer(find: Callable[[], Answers], asked: HttpRequest, rights: Rights) -> Response:
+    try:
+        kind = _kind(asked)
+        request = await _read(asked, rights)
+        reply = await find().ask(request, may_change=rights.changes)
+    except Refused as error:
+        return _error(error.status, error.code, str(error))
+    except HTTPException as error:
+        # The server takes no body that is too large or too slow.
+        return _error(error.status_code, error.status_code, error.detail)
+    except ClientDisconnect:
+        return _error(400, 400, "nobody is there to read this")
+    except TidingsError as error:
+        logger.warning("the schema registry could not answer: %s", error)
+        return _error(500, _STORE_FAILED if error.definite else _UNKNOWN, str(error))
+    if isinstance(reply.body, str):
+        response = Response(reply.body, media_type=kind)
+    else:
+        response = Response(msgspec.json.encode(reply.body), media_type=kind)
+    if reply.notes:
+        logger.warning("a schema of %s: %s", "/".join(request.path), "; ".join(reply.notes))
+        response.headers["Warning"] = f'299 - "{_header(reply.notes)}"'
+    return response
+
+
+def _header(notes: Sequence[str]) -> str:
+    """Return notes as the quoted text of a header, which has few characters and little space."""
+    text = "; ".join(notes)[:NOTES_MAX].replace("\\", "/").replace('"', "'")
+    return "".join(each if " " <= each <= "~" else "?" for each in text)
+
+
+def _kind(asked: HttpRequest) -> str:
+    """Return the content type for a reply: the first that the client accepts.
+
+    Raises:
+        Refused: It accepts none.
+    """
+    accepted: dict[str, float] = {}
+    for part in asked.headers.get("accept", "*/*").split(","):
+        name, *options = (each.strip() for each in part.split(";"))
+        weight = next((each[2:] for each in options if each.startswith("q=")), "1")
+        accepted[name.lower()] = float(weight) if re.fullmatch(r"[01](\.\d*)?", weight) else 1
+    found = {
+        each: max(accepted.get(name, 0) for name in (each, "application/*", "*/*"))
+        for each in CONTENT_TYPES
+    }
+    best = max(found, key=lambda each: found[each])
+    if not found[best]:
+        raise Refused(406, f"Replies have one of these types: {', '.join(CONTENT_TYPES)}")
+    return best
+
+
+async def _read(asked: HttpRequest, rights: Rights) -> Request:
+    if not rights.reads:
+        raise Refused(40301, f"To use schemas you need the right to read {TOPIC}")
+    if asked.method not in _READING and "origin" in asked.headers:
+        # Browsers add it. Any page could send requests to a registry on its reader's machine.
+        raise Refused(403, "Web pages cannot change schemas")
+    # Subjects may contain slashes, so the path is split before it is decoded.
+    path = asked.scope["raw_path"].partition(b"?")[0].decode("latin-1")
+    return Request(
+        "GET" if asked.method == "HEAD" else asked.method,
+        [unquote(part) for part in path.split("/") if part],
+        parse_qs(asked.url.query, keep_blank_values=True),
+        await asked.body(),
+        asked.headers.get(_KNOWS_MORE, "").lower() == "true",
+    )
+
+
+def _error(status: int, code: int, message: str) -> Response:
+    return _json(status, {"error_code": code, "message": message})
+
+
+def _json(status: int, body: Json) -> Response:
+    return Response(msgspec.json.encode(body), status, media_type=CONTENT_TYPES[0])

@@ -1,0 +1,75 @@
+"""Schemas as clients send them."""
+
+import msgspec
+from msgspec.structs import replace
+
+from tidings.data.schemas.catalog import context_of, within
+from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema
+from tidings.data.schemas.topic_records import Reference, SchemaVersion
+from tidings.services.registry.requests import Refused
+from tidings.services.registry.state import ALL_CONTEXTS, Registry
+from tidings.types import Json
+
+FAULTS_MAX = 10
+"""How many faults of a schema an error names."""
+
+LATEST = -1
+"""The version that a reference may name."""
+
+
+class Body(msgspec.Struct, rename="camel"):
+    """A schema as clients send it; -1 and 0 stand for no id and no version."""
+
+    schema: str = ""
+    schema_type: str | None = None
+    references: list[Reference] | None = None
+    metadata: dict[str, Json] | None = None
+    rule_set: dict[str, Json] | None = None
+    id: int | None = None
+    version: int | None = None
+
+
+def check_name(subject: str) -> None:
+    """Refuse a name that no subject can have."""
+    name = subject[1:].partition(":")[2] if subject.startswith(":.") else subject
+    is_sound = name not in ("", "__GLOBAL", "__EMPTY") and subject.isprintable()
+    if not is_sound or context_of(subject) == context_of(ALL_CONTEXTS):
+        raise Refused(42208, f"The specified subject '{subject}' is not a valid name")
+
+
+def schema_of(registry: Registry, subject: str, body: Body) -> SchemaVersion:
+    """Return the schema of a request, without a version and an id."""
+    if not body.schema.strip():
+        raise Refused(42201, "Empty schema")
+    references = []
+    for reference in body.references or ():
+        name = within(context_of(subject), reference.subject)
+        if reference.version == LATEST and registry.catalog.live(name):
+            latest = registry.catalog.live(name)[-1]
+            reference = replace(reference, version=latest.version)  # noqa: PLW2901
+        references.append(reference)
+    return SchemaVersion(
+        subject,
+        0,
+        0,
+        body.schema,
+        body.schema_type or "AVRO",
+        tuple(references),
+        body.metadata,
+        body.rule_set,
+    )
+
+
+def parse(registry: Registry, schema: SchemaVersion) -> ParsedSchema:
+    """Parse the schema of a request; refuse it if it is none."""
+    try:
+        return registry.parser.parse(schema)
+    except InvalidSchema as error:
+        raise Refused(42201, f"Invalid schema: {error}") from error
+
+
+def check_new(parsed: ParsedSchema) -> None:
+    """Refuse what only schemas of other registries may have."""
+    faults = parsed.faults()
+    if faults:
+        raise Refused(42201, f"Invalid schema: {'; '.join(faults[:FAULTS_MAX])}")

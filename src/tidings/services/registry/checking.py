@@ -1,0 +1,121 @@
+"""Checks whether a schema is compatible with those that its subject has."""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema
+from tidings.data.schemas.topic_records import CONFIG, SchemaVersion
+from tidings.services.registry.bodies import Body, check_new, parse, schema_of
+from tidings.services.registry.requests import Refused, Reply, Request, version_number
+from tidings.services.registry.state import Registry
+
+PROBLEMS_MAX = 50
+"""After how many problems a comparison ends."""
+
+AT_ONCE = 100
+"""How many versions are parsed at a time: protoc takes long to start."""
+
+
+def check_all(registry: Registry, request: Request, subject: str) -> Reply:
+    """Return whether a schema could be registered."""
+    return _check(registry, request, subject, None)
+
+
+def check_one(registry: Registry, request: Request, subject: str, version: str) -> Reply:
+    """Return whether a schema is compatible with one version."""
+    if registry.catalog.live(subject):
+        return _check(registry, request, subject, [registry.version(subject, version)])
+    if version_number(version) is not None:
+        raise Refused(40402, f"Version {version} not found.")
+    return _check(registry, request, subject, [])
+
+
+def _check(
+    registry: Registry, request: Request, subject: str, others: Sequence[SchemaVersion] | None
+) -> Reply:
+    is_verbose = request.flag("verbose")
+    try:
+        schema = schema_of(registry, subject, request.read(Body))
+        parsed = parse(registry, schema)
+        check_new(parsed)
+    except Refused as error:
+        if not is_verbose:
+            raise
+        return Reply({"is_compatible": False, "messages": [str(error)]})
+    found = compare(registry, schema, parsed, others)
+    told = {"messages": found.problems} if is_verbose else {}
+    if is_verbose and found.notes:
+        # Not among the messages: Confluent's plugin for Maven takes any of them for a refusal.
+        told["notes"] = found.notes
+    return Reply({"is_compatible": not found.problems, **told}, notes=found.notes)
+
+
+class Findings(NamedTuple):
+    """What a comparison with earlier versions found."""
+
+    problems: list[str]
+    """Where the schema breaks the subject's compatibility level."""
+    notes: list[str]
+    """Why other registries would refuse it all the same; only without problems."""
+
+
+def compare(
+    registry: Registry,
+    new: SchemaVersion,
+    parsed: ParsedSchema,
+    others: Sequence[SchemaVersion] | None = None,
+) -> Findings:
+    """Compare a schema with some versions, or with those that its subject's level names."""
+    level = registry.level(new.subject)
+    if not (level.reads_old or level.is_read):
+        return Findings([], [])
+    found = Findings([], [])
+    is_lenient = registry.setting(CONFIG, new.subject).get("compatibilityPolicy") == "LENIENT"
+    for other, old in _parsed(registry, _to_check(registry, new) if others is None else others):
+        if other.schema_type != new.schema_type:
+            told = f"version {other.version} is {other.schema_type}, not {new.schema_type}"
+            found.problems.append(told)
+        elif isinstance(old, InvalidSchema):
+            found.problems.append(f"version {other.version} cannot be compared: {old}")
+        else:
+            pairs = [(parsed, old, "cannot read")] * level.reads_old
+            pairs += [(old, parsed, "cannot be read by")] * level.is_read
+            for reader, writer, told in pairs:
+                _add(
+                    found, reader, writer, f"{told} version {other.version}", is_lenient=is_lenient
+                )
+        if len(found.problems) >= PROBLEMS_MAX:
+            break
+    return found if not found.problems else found._replace(notes=[])
+
+
+def _add(
+    found: Findings, reader: ParsedSchema, writer: ParsedSchema, told: str, *, is_lenient: bool
+) -> None:
+    """Add what keeps one schema from reading what another wrote."""
+    problems = reader.misreads(writer, is_lenient=is_lenient)
+    found.problems.extend(f"{told}: {each}" for each in problems)
+    if not problems and len(found.notes) < PROBLEMS_MAX:
+        found.notes.extend(
+            f"every value fits, but Confluent Schema Registry would say: {told}: {each}"
+            for each in reader.objections(writer, is_lenient=is_lenient)
+        )
+
+
+def _parsed(
+    registry: Registry, versions: Sequence[SchemaVersion]
+) -> Iterator[tuple[SchemaVersion, ParsedSchema | InvalidSchema]]:
+    """Yield versions with their parsed schemas, few of which are in memory together."""
+    for start in range(0, len(versions), AT_ONCE):
+        some = versions[start : start + AT_ONCE]
+        yield from zip(some, registry.parser.parse_all(some), strict=True)
+
+
+def _to_check(registry: Registry, new: SchemaVersion) -> Sequence[SchemaVersion]:
+    """Return the versions that a new one must be compatible with, the newest first."""
+    live = registry.catalog.live(new.subject)[::-1]
+    group = registry.setting(CONFIG, new.subject).get("compatibilityGroup")
+    if group:
+        wanted = new.properties.get(str(group))
+        live = [each for each in live if each.properties.get(str(group)) == wanted]
+    return live if registry.level(new.subject).is_transitive else live[:1]

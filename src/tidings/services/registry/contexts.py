@@ -1,0 +1,53 @@
+"""URLs that begin with a context, for clients that set it there once, not in each subject.
+
+/contexts/.test/subjects/orders/versions   is   /subjects/:.test:orders/versions
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from tidings.data.schemas.catalog import DEFAULT_CONTEXT
+from tidings.services.registry.requests import Request
+
+
+def subject_name(subject: str) -> str:
+    """Return the one name of a subject: `:.:orders` is `orders`, and `:.test` is `:.test:`."""
+    if not subject.startswith(":."):
+        return subject
+    context, _, name = subject[1:].partition(":")
+    return name if context == DEFAULT_CONTEXT else f":{context}:{name}"
+
+
+def without_context(request: Request) -> Request:
+    """Return the same request with the context in its subject."""
+    if len(request.path) < 3 or request.path[0] != "contexts":
+        return request
+    _, context, *path = request.path
+    name = "." + context.strip(":").removeprefix(".")
+    if name == DEFAULT_CONTEXT:
+        return replace(request, path=path)
+    prefix = f":{name}:"
+    query = request.query
+    match path:
+        case ["subjects", subject, *rest]:
+            path = ["subjects", _within(prefix, subject), *rest]
+        case ["compatibility", "subjects", subject, *rest]:
+            path = ["compatibility", "subjects", _within(prefix, subject), *rest]
+        case ["config" | "mode" as kind, *subjects]:
+            path = [kind, _within(prefix, *subjects)]
+        case ["subjects"] | ["schemas"]:
+            query = _with(request, "subjectPrefix", prefix)
+        case ["schemas", "ids", *_]:
+            query = _with(request, "subject", prefix)
+        case _:
+            pass  # This path is the same in all contexts.
+    return replace(request, path=path, query=query)
+
+
+def _within(prefix: str, subject: str = "", *_: str) -> str:
+    """Return the name of a subject in a context; some clients add the context themselves."""
+    return subject if subject.startswith((":.", ":*:")) else prefix + subject
+
+
+def _with(request: Request, name: str, prefix: str) -> Mapping[str, Sequence[str]]:
+    return {**request.query, name: [_within(prefix, request.text(name))]}

@@ -1,0 +1,93 @@
+"""Deletes subjects and versions: first softly, which hides them from lists, and then for good.
+
+Deserializers still get softly deleted schemas by their ids.
+"""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from tidings.data.schemas.topic_records import (
+    CONFIG,
+    DELETE_SUBJECT,
+    MODE,
+    SCHEMA,
+    Key,
+    SchemaVersion,
+)
+from tidings.services.registry.requests import Refused, Reply, Request
+from tidings.services.registry.state import Registry
+from tidings.types import Json
+
+
+def delete_subject(registry: Registry, request: Request, subject: str) -> Reply:
+    """Delete all versions of a subject; return their numbers."""
+    registry.check_writable(subject)
+    versions = registry.versions(subject, deleted=True)
+    live = registry.catalog.live(subject)
+    if request.flag("permanent"):
+        if live:
+            raise Refused(
+                40405,
+                f"Subject '{subject}' was not deleted first before being permanently deleted",
+            )
+        _check_unused(registry, versions, for_good=True)
+        records = registry.catalog.records(_without(registry, subject, versions))
+        return Reply([each.version for each in versions], records)
+    if not live:
+        raise Refused(
+            40404, f"Subject '{subject}' was soft deleted.Set permanent=true to delete permanently"
+        )
+    _check_unused(registry, live, for_good=False)
+    deleted = {"subject": subject, "version": live[-1].version}
+    records = registry.catalog.records({Key(DELETE_SUBJECT, subject): deleted})
+    return Reply([each.version for each in live], records)
+
+
+def delete_version(registry: Registry, request: Request, subject: str, version: str) -> Reply:
+    """Delete a version; return its number."""
+    registry.check_writable(subject)
+    is_for_good = request.flag("permanent")
+    found = registry.version(subject, version, deleted=True)
+    if is_for_good and not found.deleted:
+        raise Refused(
+            40407,
+            f"Subject '{subject}' Version {found.version} was not deleted first before being "
+            "permanently deleted",
+        )
+    if not is_for_good and found.deleted:
+        raise Refused(
+            40406,
+            f"Subject '{subject}' Version {found.version} was soft deleted.Set permanent=true to "
+            "delete permanently",
+        )
+    _check_unused(registry, [found], for_good=is_for_good)
+    changes: dict[Key, Json] = {Key(SCHEMA, subject, found.version): replace(found, deleted=True)}
+    if is_for_good:
+        changes = _without(registry, subject, [found])
+    return Reply(found.version, registry.catalog.records(changes))
+
+
+def _without(
+    registry: Registry, subject: str, versions: Sequence[SchemaVersion]
+) -> dict[Key, Json]:
+    """Return the records that remove versions; with the last one, also the subject's settings."""
+    changes: dict[Key, Json] = {Key(SCHEMA, subject, each.version): None for each in versions}
+    if len(versions) == len(registry.catalog.subjects[subject]):
+        for kind in (CONFIG, MODE):
+            if subject in registry.catalog.settings[kind]:
+                changes[Key(kind, subject)] = None
+    return changes
+
+
+def _check_unused(registry: Registry, versions: Sequence[SchemaVersion], *, for_good: bool) -> None:
+    """Refuse to delete versions that others refer to, even softly deleted ones."""
+    leaving = {(each.subject, each.version) for each in versions}
+    for each in versions:
+        for user in registry.catalog.referring(each.subject, each.version):
+            if (user.subject, user.version) not in leaving and (for_good or not user.deleted):
+                raise Refused(
+                    42206,
+                    f"Version {each.version} of subject '{each.subject}' is referenced by version "
+                    f"{user.version} of subject '{user.subject}'",
+                )

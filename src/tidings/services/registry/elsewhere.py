@@ -1,0 +1,127 @@
+"""Registries of other clusters, for the console: through their topic, or over HTTP."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from http.client import HTTPException
+from urllib.error import HTTPError
+from urllib.parse import quote, unquote, urlencode, urlsplit
+from urllib.request import HTTPBasicAuthHandler, HTTPPasswordMgrWithPriorAuth, build_opener
+from urllib.request import Request as HttpRequest
+
+import msgspec
+from starlette.types import ASGIApp
+
+from tidings.client.cluster import Cluster
+from tidings.client.schema_topic import SchemaTopic
+from tidings.errors import Unavailable
+from tidings.services.registry.application import Answers, registry_application
+from tidings.services.registry.requests import Refused, Reply, Request
+from tidings.services.registry.routes import handle
+from tidings.services.registry.state import Registry
+
+PATIENCE_S = 30.0
+"""How long a registry may take to answer."""
+
+_HOW_TO_CHANGE = (
+    "Schemas are only shown here. Start the console with --schema-registry URL to change them."
+)
+
+ANSWER_BYTES_MAX = 64 * 1024 * 1024
+"""The longest response that is passed on: all schemas of a large registry."""
+
+
+def registry_elsewhere(connect: Callable[[], Awaitable[Cluster]], url: str | None) -> ASGIApp:
+    """Return the registry at a URL; without one, the registry that reads the cluster's topic."""
+    registry: Answers = TopicRegistry(connect) if url is None else UrlRegistry(url)
+    return registry_application(lambda: registry)
+
+
+class TopicRegistry:
+    """Answers read requests from the topic `_schemas` of a cluster."""
+
+    def __init__(self, connect: Callable[[], Awaitable[Cluster]]) -> None:
+        """Read with the client that `connect` returns."""
+        self._connect = connect
+        self._topic = SchemaTopic()
+        self._registry = Registry(self._topic.catalog)
+        self._asking = asyncio.Lock()
+
+    async def ask(self, request: Request, *, may_change: bool = True) -> Reply:
+        """Answer a request.
+
+        Raises:
+            Refused: It gets an error instead.
+            Unavailable: The cluster does not answer.
+        """
+        del may_change
+        if request.method != "GET":
+            raise Refused(403, _HOW_TO_CHANGE)
+        async with self._asking:
+            cluster = await self._connect()
+            try:
+                await self._topic.read_new(cluster)
+            finally:
+                cluster.close()
+            loop = asyncio.get_running_loop()
+            return await loop.run_in_executor(None, partial(handle, self._registry, request))
+
+
+class UrlRegistry:
+    """Forwards requests to a registry."""
+
+    def __init__(self, url: str) -> None:
+        """Use the registry at a URL, which may contain a name and a password."""
+        parts = urlsplit(url)
+        self._url = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl().rstrip("/")
+        passwords = HTTPPasswordMgrWithPriorAuth()
+        if parts.username is not None:
+            login = unquote(parts.username), unquote(parts.password or "")
+            passwords.add_password(None, self._url, *login, is_authenticated=True)
+        self._opener = build_opener(HTTPBasicAuthHandler(passwords))
+
+    async def ask(self, request: Request, *, may_change: bool = True) -> Reply:
+        """Return the answer of the registry.
+
+        Raises:
+            Refused: It is an error.
+            Unavailable: There is none.
+        """
+        del may_change
+        return await asyncio.get_running_loop().run_in_executor(None, self._ask, request)
+
+    def _ask(self, request: Request) -> Reply:
+        path = "/".join(quote(part, safe="") for part in request.path)
+        url = f"{self._url}/{path}?{urlencode(request.query, doseq=True)}"
+        kind = {"Content-Type": "application/vnd.schemaregistry.v1+json"}
+        asked = HttpRequest(url, request.body or None, kind, method=request.method)  # noqa: S310 -- the option allows only HTTP
+        try:
+            with self._opener.open(asked, timeout=PATIENCE_S) as answer:
+                body = answer.read(ANSWER_BYTES_MAX + 1)
+                if len(body) > ANSWER_BYTES_MAX:
+                    raise Unavailable(f"the answer of {self._url} is too long")
+                return Reply(body.decode(errors="replace"))
+        except HTTPError as error:
+            with error:
+                raise _refused(error) from error
+        except (OSError, HTTPException) as error:
+            reason = getattr(error, "reason", error)
+            raise Unavailable(
+                f"the schema registry {self._url} does not answer: {reason}"
+            ) from error
+
+
+def _refused(error: HTTPError) -> Refused:
+    """Return the error of a registry."""
+    try:
+        told = msgspec.json.decode(error.read(ANSWER_BYTES_MAX), type=_Trouble)
+    except (OSError, HTTPException, ValueError, RecursionError):
+        return Refused(error.code, f"the schema registry answers {error.code} {error.reason}")
+    # Others than Confluent's may have codes that do not begin with the status.
+    is_usual = str(told.error_code).startswith(str(error.code))
+    return Refused(told.error_code if is_usual else error.code, told.message)
+
+
+class _Trouble(msgspec.Struct):
+    error_code: int
+    message: str

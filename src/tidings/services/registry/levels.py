@@ -1,0 +1,156 @@
+"""Compatibility levels and modes, of one subject or global."""
+
+from collections.abc import Sequence
+from typing import Literal
+
+import msgspec
+
+from tidings.data.schemas.catalog import GLOBAL, Record, context_of
+from tidings.data.schemas.topic_records import CONFIG, MODE, SCHEMA, Key
+from tidings.services.registry.requests import Refused, Reply, Request
+from tidings.services.registry.state import (
+    ALL_CONTEXTS,
+    DEFAULT_LEVEL,
+    IMPORT,
+    LEVELS,
+    MODES,
+    READWRITE,
+    Registry,
+)
+from tidings.types import Json
+
+_SHARED = (GLOBAL, ALL_CONTEXTS)
+"""Always have settings: the defaults, if nothing else."""
+
+_OTHERS = ("compatibilityGroup", "compatibilityPolicy", "normalize")
+"""Settings beside the level."""
+
+
+class _Config(msgspec.Struct, rename="camel", forbid_unknown_fields=True, omit_defaults=True):
+    """The settings. Rules and metadata for all schemas of a subject are not supported."""
+
+    compatibility: str | None = None
+    compatibility_level: str | None = None
+    compatibility_group: str | None = None
+    compatibility_policy: Literal["STRICT", "LENIENT"] | None = None
+    normalize: bool | None = None
+
+
+def config(registry: Registry, request: Request, subject: str | None = None) -> Reply:
+    """Return the settings of a subject, or the global ones."""
+    subject = subject or GLOBAL
+    known = registry.catalog.settings[CONFIG]
+    if request.flag("defaultToGlobal"):
+        return Reply(_told(registry.setting(CONFIG, subject)))
+    if subject not in known and subject not in _SHARED:
+        raise Refused(
+            40408, f"Subject '{subject}' does not have subject-level compatibility configured"
+        )
+    return Reply(_told(known.get(subject, {})))
+
+
+def set_config(registry: Registry, request: Request, subject: str | None = None) -> Reply:
+    """Change the settings that the request names."""
+    subject = subject or GLOBAL
+    registry.check_writable(subject)
+    # Clients send all fields that they know, most of them null.
+    sent = {key: value for key, value in request.read(dict).items() if value is not None}
+    try:
+        new = msgspec.convert(sent, _Config)
+    except msgspec.ValidationError as error:
+        raise Refused(42203, f"This cannot be set here: {error}") from error
+    level = (new.compatibility or new.compatibility_level or "").upper()
+    if level and level not in LEVELS:
+        raise Refused(42203, f"Invalid compatibility level. Valid values are {', '.join(LEVELS)}")
+    value = _named(subject) | registry.catalog.settings[CONFIG].get(subject, {})
+    value |= {"compatibilityLevel": level} if level else {}
+    value |= {key: sent[key] for key in _OTHERS if key in sent}
+    return Reply(sent, registry.catalog.records({Key(CONFIG, subject): value}))
+
+
+def delete_config(registry: Registry, _request: Request, subject: str | None = None) -> Reply:
+    """Remove settings, so that the defaults hold again; return what they were."""
+    subject = subject or GLOBAL
+    registry.check_writable(subject)
+    before = registry.catalog.settings[CONFIG].get(subject)
+    return Reply(_told(before or {}), _removing(registry, CONFIG, subject))
+
+
+def _removing(registry: Registry, kind: str, subject: str | None) -> Sequence[Record]:
+    """Return the records that remove a setting; a subject must have it."""
+    if subject in registry.catalog.settings[kind]:
+        return registry.catalog.records({Key(kind, subject): None})
+    if subject is not None:
+        raise Refused(40401, f"Subject '{subject}' not found.")
+    return ()
+
+
+def _told(settings: dict[str, Json]) -> dict[str, Json]:
+    told = {key: value for key, value in settings.items() if key != "subject"}
+    return {"compatibilityLevel": DEFAULT_LEVEL} | told
+
+
+def _named(subject: str | None) -> dict[str, Json]:
+    """Return how the value of a record names its subject."""
+    return {} if subject is None else {"subject": subject}
+
+
+# Modes ------------------------------------------------------------------------------------------
+
+
+def mode(registry: Registry, request: Request, subject: str | None = None) -> Reply:
+    """Return the mode of a subject, or the global one."""
+    subject = subject or GLOBAL
+    known = registry.catalog.settings[MODE]
+    if request.flag("defaultToGlobal"):
+        return Reply({"mode": registry.setting(MODE, subject).get("mode", READWRITE)})
+    if subject not in known and subject not in _SHARED:
+        raise Refused(40409, f"Subject '{subject}' does not have subject-level mode configured")
+    return Reply({"mode": known.get(subject, {}).get("mode", READWRITE)})
+
+
+def set_mode(registry: Registry, request: Request, subject: str | None = None) -> Reply:
+    """Set a mode: whether schemas can be registered, and with which ids."""
+    subject = subject or GLOBAL
+    wanted = str(request.read(dict).get("mode")).upper()
+    if wanted not in MODES:
+        raise Refused(42204, f"Invalid mode. Valid values are {', '.join(MODES)}")
+    changes: dict[Key, Json] = {}
+    if wanted == IMPORT and registry.mode(subject) != IMPORT and not request.flag("force"):
+        changes = _clearing(registry, subject)
+    changes[Key(MODE, subject)] = _named(subject) | {"mode": wanted}
+    return Reply({"mode": wanted}, registry.catalog.records(changes))
+
+
+def _clearing(registry: Registry, subject: str | None) -> dict[Key, Json]:
+    """Return the records that make room for imported schemas: softly deleted ones go for good."""
+    catalog = registry.catalog
+    is_context = subject is GLOBAL or (subject.startswith(":.") and subject.endswith(":"))
+    names = [
+        each
+        for each in catalog.subjects
+        if (context_of(each) == context_of(subject) if is_context else each == subject)
+    ]
+    found: dict[Key, Json] = {}
+    for name in names:
+        if catalog.live(name):
+            raise Refused(
+                42205,
+                f"Cannot import since found existing subjects: '{name}' has schemas. Add "
+                "force=true if their ids are those of the other registry",
+            )
+        for each in catalog.subjects[name].values():
+            users = catalog.referring(name, each.version)
+            if any(user.subject not in names for user in users):
+                raise Refused(
+                    42206, f"Version {each.version} of subject '{name}' is referenced by another"
+                )
+            found[Key(SCHEMA, name, each.version)] = None
+    return found
+
+
+def delete_mode(registry: Registry, _request: Request, subject: str | None = None) -> Reply:
+    """Remove a mode, so that the default holds again; return what it was."""
+    subject = subject or GLOBAL
+    before = registry.catalog.settings[MODE].get(subject, {})
+    return Reply({"mode": before.get("mode", READWRITE)}, _removing(registry, MODE, subject))

@@ -1,0 +1,209 @@
+"""Requests that only read schemas."""
+
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from tidings import __version__
+from tidings.data.schemas.catalog import DEFAULT_CONTEXT, context_of, same
+from tidings.data.schemas.formats import FORMATS
+from tidings.data.schemas.parsed import InvalidSchema
+from tidings.data.schemas.topic_records import SchemaVersion
+from tidings.services.registry.requests import VERSION_MAX, Refused, Reply, Request
+from tidings.services.registry.state import Registry, content, told
+
+REGISTRY_ID = "schema-registry"
+"""What all registries are called that have no other name."""
+
+
+def nothing(_registry: Registry, _request: Request) -> Reply:
+    """Answer a client that checks whether there is a registry."""
+    return Reply({})
+
+
+def types(_registry: Registry, _request: Request) -> Reply:
+    """Return the formats of schemas."""
+    return Reply(list(FORMATS))
+
+
+def contexts(registry: Registry, request: Request) -> Reply:
+    """Return the names of the contexts."""
+    return Reply(request.page(registry.catalog.contexts()))
+
+
+def cluster_id(registry: Registry, _request: Request) -> Reply:
+    """Return the ids of the Kafka cluster and of the registry in it."""
+    clusters = {"kafka-cluster": registry.cluster_id, "schema-registry-cluster": REGISTRY_ID}
+    return Reply({"scope": {"path": [], "clusters": clusters}, "id": ""})
+
+
+def server_version(_registry: Registry, _request: Request) -> Reply:
+    """Return the version of this server."""
+    return Reply({"version": __version__, "commitId": ""})
+
+
+# By id ------------------------------------------------------------------------------------------
+
+
+def by_id(registry: Registry, request: Request, schema_id: str) -> Reply:
+    """Return the schema of an id; this is what deserializers ask for."""
+    found = _with_id(registry, request, schema_id)
+    body = content(_rendered(registry, request, found[0]), request)
+    if request.flag("fetchMaxId"):
+        body["maxId"] = registry.catalog.next_id(context_of(found[0].subject)) - 1
+    return Reply(body)
+
+
+def text_by_id(registry: Registry, request: Request, schema_id: str) -> Reply:
+    """Return only the text of the schema of an id."""
+    return Reply(_rendered(registry, request, _with_id(registry, request, schema_id)[0]).schema)
+
+
+def subjects_of_id(registry: Registry, request: Request, schema_id: str) -> Reply:
+    """Return the subjects that have an id."""
+    found = _shown(request, _with_id(registry, request, schema_id))
+    return Reply(request.page(list(dict.fromkeys(each.subject for each in found))))
+
+
+def versions_of_id(registry: Registry, request: Request, schema_id: str) -> Reply:
+    """Return the versions that have an id."""
+    found = _shown(request, _with_id(registry, request, schema_id))
+    places = [{"subject": each.subject, "version": each.version} for each in found]
+    return Reply(request.page(places))
+
+
+def by_guid(registry: Registry, request: Request, guid: str) -> Reply:
+    """Return the schema of a GUID, which records have in a header."""
+    return Reply(content(_rendered(registry, request, _with_guid(registry, guid)[0]), request))
+
+
+def ids_of_guid(registry: Registry, _request: Request, guid: str) -> Reply:
+    """Return the ids of a GUID: each context may have one."""
+    found = {context_of(each.subject): each.id for each in _with_guid(registry, guid)}
+    return Reply([{"context": context, "id": number} for context, number in found.items()])
+
+
+def _with_guid(registry: Registry, guid: str) -> list[SchemaVersion]:
+    found = registry.catalog.with_guid(guid.lower())
+    if not found:
+        raise Refused(40403, f"Schema {guid} not found")
+    return found
+
+
+def _shown(request: Request, schemas: list[SchemaVersion]) -> list[SchemaVersion]:
+    return [each for each in schemas if request.flag("deleted") or not each.deleted]
+
+
+def _with_id(registry: Registry, request: Request, text: str) -> list[SchemaVersion]:
+    """Return the versions with an id, those of the subject that was named first."""
+    if not text.isascii() or not text.isdigit() or len(text) > len(str(VERSION_MAX)):
+        raise Refused(404, f"A schema id is a number up to {VERSION_MAX}, not {text!r}")
+    subject = request.text("subject")
+    contexts = [context_of(subject)]
+    if subject and contexts == [DEFAULT_CONTEXT]:
+        # Another context may have a subject of this name.
+        contexts += [
+            each
+            for each in registry.catalog.contexts()
+            if f":{each}:{subject}" in registry.catalog.subjects
+        ]
+    for context in contexts:
+        found = registry.catalog.with_id(context, int(text))
+        if found:
+            # The first is what the id stands for, also for `consume --decode`.
+            owner = registry.catalog.owner(context, int(text))
+            return sorted(
+                found,
+                key=lambda each: (
+                    each.subject != subject,
+                    owner is not None and not same(each, owner),
+                    each.deleted,
+                ),
+            )
+    raise Refused(40403, f"Schema {text} not found")
+
+
+def _rendered(registry: Registry, request: Request, schema: SchemaVersion) -> SchemaVersion:
+    """Return a schema in the format that was asked for."""
+    form = request.text("format")
+    if not form:
+        return schema
+    try:
+        return replace(schema, schema=registry.parser.parse(schema).rendered(form))
+    except InvalidSchema as error:
+        raise Refused(42201, f"The schema cannot be sent in this format: {error}") from error
+
+
+# By subject -------------------------------------------------------------------------------------
+
+
+def schemas(registry: Registry, request: Request) -> Reply:
+    """Return all schemas."""
+    prefix = request.text("subjectPrefix")
+    found = []
+    for subject, versions in registry.catalog.subjects.items():
+        shown = _shown(request, list(versions.values()))
+        if subject.startswith(prefix) or prefix == ":*:":
+            found += shown[-1:] if request.flag("latestOnly") else shown
+    return Reply([told(each, request) for each in request.page(found)])
+
+
+def subjects(registry: Registry, request: Request) -> Reply:
+    """Return the names of all subjects."""
+    prefix = request.text("subjectPrefix")
+    only_deleted = request.flag("deletedOnly")
+    found = []
+    for subject, versions in registry.catalog.subjects.items():
+        is_live = any(not each.deleted for each in versions.values())
+        is_wanted = not is_live if only_deleted else is_live or request.flag("deleted")
+        if is_wanted and (subject.startswith(prefix) or prefix == ":*:"):
+            found.append(subject)
+    return Reply(request.page(sorted(found)))
+
+
+def versions(registry: Registry, request: Request, subject: str) -> Reply:
+    """Return the numbers of a subject's versions."""
+    only_deleted = request.flag("deletedOnly")
+    found = registry.versions(subject, deleted=only_deleted or request.flag("deleted"))
+    numbers = [each.version for each in found if each.deleted or not only_deleted]
+    if not numbers:
+        raise Refused(40401, f"Subject '{subject}' has no deleted versions.")
+    return Reply(request.page(numbers))
+
+
+def version(registry: Registry, request: Request, subject: str, version: str) -> Reply:
+    """Return a version of a subject."""
+    found = _version(registry, request, subject, version)
+    return Reply(told(_rendered(registry, request, found), request))
+
+
+def _version(registry: Registry, request: Request, subject: str, version: str) -> SchemaVersion:
+    """Return a version, also of another context if a subject is named without one."""
+    is_deleted = request.flag("deleted")
+    for name in registry.names(subject):
+        with suppress(Refused):
+            return registry.version(name, version, deleted=is_deleted)
+    return registry.version(subject, version, deleted=is_deleted)
+
+
+def version_text(registry: Registry, request: Request, subject: str, version: str) -> Reply:
+    """Return only the text of the schema of a version."""
+    found = _version(registry, request, subject, version)
+    return Reply(_rendered(registry, request, found).schema)
+
+
+def referenced_by(registry: Registry, request: Request, subject: str, version: str) -> Reply:
+    """Return the ids of the schemas that refer to a version."""
+    found = registry.version(subject, version, deleted=True)
+    referring = _shown(request, registry.catalog.referring(subject, found.version))
+    return Reply(request.page(sorted({each.id for each in referring})))
+
+
+def with_metadata(registry: Registry, request: Request, subject: str) -> Reply:
+    """Return the latest version that has properties in its metadata."""
+    keys, values = request.query.get("key", ()), request.query.get("value", ())
+    wanted = dict(zip(keys, values, strict=False)).items()
+    for each in reversed(registry.versions(subject, deleted=request.flag("deleted"))):
+        if all(each.properties.get(key) == value for key, value in wanted):
+            return Reply(told(_rendered(registry, request, each), request))
+    raise Refused(40402, f"No version of subject '{subject}' has this metadata.")

@@ -1,0 +1,182 @@
+"""Registers schemas and looks them up."""
+
+import dataclasses
+
+from msgspec.structs import replace
+
+from tidings.data.schemas.catalog import context_of, same
+from tidings.data.schemas.guids import guid_of
+from tidings.data.schemas.parsed import ParsedSchema
+from tidings.data.schemas.topic_records import CONFIG, SCHEMA, Key, SchemaVersion
+from tidings.services.registry.bodies import LATEST, Body, check_name, check_new, parse, schema_of
+from tidings.services.registry.checking import compare
+from tidings.services.registry.requests import VERSION_MAX, Refused, Reply, Request
+from tidings.services.registry.state import IMPORT, READWRITE, Registry, not_in_mode, told
+from tidings.types import Json
+
+SCHEMA_BYTES_MAX = 900_000
+"""The largest schema with its metadata: a record of a topic has up to a megabyte."""
+
+
+def register(registry: Registry, request: Request, subject: str) -> Reply:
+    """Give a schema a version in a subject, and an id if its content has none."""
+    check_name(subject)
+    body = request.read(Body)
+    new = schema_of(registry, subject, body)
+    parsed = parse(registry, new)
+    # Serializers register by default, also what is there. So no mode forbids a known schema.
+    known = _known(registry, new, parsed)
+    if known is not None and _is_asked_for(registry, known, body):
+        return Reply(_registered(request, known))
+    mode = registry.mode(subject)
+    registry.check_writable(subject)
+    if (body.id or 0) > 0:
+        if mode != IMPORT:
+            raise not_in_mode(subject, "is not in import mode")
+        return _import(registry, request, replace(new, schema=parsed.text), body)
+    if mode != READWRITE:
+        raise not_in_mode(subject, "is not in read-write mode")
+    live = registry.catalog.live(subject)
+    if live:
+        # A request without metadata and rules keeps them: serializers never send any.
+        latest = live[-1]
+        new = replace(
+            new,
+            metadata=latest.metadata if new.metadata is None else new.metadata,
+            rule_set=latest.rule_set if new.rule_set is None else new.rule_set,
+        )
+    check_new(parsed)
+    is_normalized = _is_normalized(registry, request, subject)
+    new = replace(new, schema=parsed.rendered("normalized") if is_normalized else parsed.text)
+    found = compare(registry, new, parsed)
+    if found.problems:
+        raise Refused(
+            40901,
+            # Clients know this error by its beginning.
+            "Schema being registered is incompatible with an earlier schema for subject "
+            f'"{subject}": ' + "; ".join(found.problems),
+        )
+    new = replace(
+        new,
+        id=_id_of(registry, new, parsed),
+        version=_next_version(registry, subject),
+    )
+    if (body.version or 0) > 0 and body.version != new.version:
+        raise Refused(42201, f"The next version of subject '{subject}' is {new.version}")
+    return dataclasses.replace(_stored(registry, request, new), notes=found.notes)
+
+
+def _is_asked_for(registry: Registry, known: SchemaVersion, body: Body) -> bool:
+    """Return whether a known version has the id and version that a request names, if any."""
+    id_, version = body.id or 0, body.version or 0
+    if version == LATEST and known != registry.catalog.live(known.subject)[-1]:
+        return False
+    return (id_ <= 0 or id_ == known.id) and (version <= 0 or version == known.version)
+
+
+def _id_of(registry: Registry, new: SchemaVersion, parsed: ParsedSchema) -> int:
+    """Return the id of a content: one that it has already, or a new one (I3)."""
+    catalog, context = registry.catalog, context_of(new.subject)
+    deleted = _known(registry, new, parsed, deleted=True)
+    for each in [*catalog.same_content(new), *([] if deleted is None else [deleted])]:
+        # The id may belong to another schema, if a backup was restored beside newer schemas.
+        owner = catalog.owner(context, each.id)
+        if owner is not None and same(owner, each):
+            return each.id
+    found = catalog.next_id(context)
+    if found > VERSION_MAX:
+        raise Refused(50001, f"All schema ids up to {VERSION_MAX} are used")
+    return found
+
+
+def _import(registry: Registry, request: Request, new: SchemaVersion, body: Body) -> Reply:
+    """Register a schema with the id that it has in another registry, unchecked."""
+    if max(body.id or 0, body.version or 0) > VERSION_MAX:
+        raise Refused(42205, f"Ids and versions go up to {VERSION_MAX}")
+    new = replace(
+        new,
+        id=body.id or 0,
+        version=max(body.version or 0, 0) or _next_version(registry, new.subject),
+    )
+    there = registry.catalog.version(new.subject, new.version)
+    if there is not None and not there.deleted:
+        if there.id == new.id and same(there, new):
+            return Reply(_registered(request, new))
+        raise Refused(42205, f"Version {new.version} of '{new.subject}' is another schema")
+    owners = [
+        each for each in registry.catalog.with_id(context_of(new.subject), new.id) if each != there
+    ]
+    identities = registry.parser.identities([new, *owners])
+    if len(set(identities)) > 1:
+        raise Refused(42205, f"The id {new.id} belongs to another schema")
+    return _stored(registry, request, new)
+
+
+def _stored(registry: Registry, request: Request, new: SchemaVersion) -> Reply:
+    records = registry.catalog.records({Key(SCHEMA, new.subject, new.version): new})
+    if sum(len(value or b"") for _, value in records) > SCHEMA_BYTES_MAX:
+        raise Refused(42209, f"The schema is too large: {SCHEMA_BYTES_MAX} bytes are allowed")
+    return Reply(_registered(request, new), records)
+
+
+def _registered(request: Request, schema: SchemaVersion) -> dict[str, Json]:
+    # Without the text: clients would cache it, but some need another format to read.
+    more = {"version": schema.version, "guid": guid_of(schema)} if request.knows_guids else {}
+    return {"id": schema.id, **more}
+
+
+def look_up(registry: Registry, request: Request, subject: str) -> Reply:
+    """Return the version of a subject that has a schema."""
+    is_deleted = request.flag("deleted")
+    body = request.read(Body)
+    for name in registry.names(subject):
+        schema = schema_of(registry, name, body)
+        try:
+            parsed = parse(registry, schema)
+        except Refused:
+            if name == subject:
+                raise
+            continue
+        found = _known(registry, schema, parsed, deleted=is_deleted)
+        if found is not None:
+            form = request.text("format")
+            if form:
+                found = replace(found, schema=registry.parser.parse(found).rendered(form))
+            return Reply(told(found, request))
+    registry.versions(subject, deleted=is_deleted)
+    raise Refused(40403, "Schema not found")
+
+
+def _is_normalized(registry: Registry, request: Request, subject: str) -> bool:
+    return request.flag("normalize") or bool(registry.setting(CONFIG, subject).get("normalize"))
+
+
+def _known(
+    registry: Registry, schema: SchemaVersion, parsed: ParsedSchema, *, deleted: bool = False
+) -> SchemaVersion | None:
+    """Return the newest version of a subject with the same content; live ones come first."""
+    versions = [
+        each
+        for each in reversed(registry.catalog.subjects.get(schema.subject, {}).values())
+        if (deleted or not each.deleted)
+        and each.schema_type == schema.schema_type
+        and schema.metadata in (None, each.metadata)
+        and schema.rule_set in (None, each.rule_set)
+    ]
+    versions.sort(key=lambda each: each.deleted)
+    for each in versions:
+        if each.references == schema.references and each.schema in (schema.schema, parsed.text):
+            return each
+    identities = registry.parser.identities(versions)
+    return next(
+        (
+            each
+            for each, found in zip(versions, identities, strict=True)
+            if found == parsed.identity
+        ),
+        None,
+    )
+
+
+def _next_version(registry: Registry, subject: str) -> int:
+    return next(reversed(registry.catalog.subjects.get(subject, {0: None}))) + 1

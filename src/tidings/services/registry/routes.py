@@ -1,0 +1,92 @@
+"""Every route of the registry. What is not here is answered with 404.
+
+That matters: the newest clients first ask for `/associations/…`, and only accept 404 as a no.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import cache
+
+from tidings.services.registry import checking, deleting, levels, reading, registering
+from tidings.services.registry.contexts import subject_name, without_context
+from tidings.services.registry.requests import Refused, Reply, Request
+from tidings.services.registry.state import Registry
+
+Handler = Callable[..., Reply]
+
+ROUTES: dict[str, dict[str, Handler]] = {
+    "": {"GET": reading.nothing},
+    "schemas": {"GET": reading.schemas},
+    "schemas/types": {"GET": reading.types},
+    "schemas/ids/{id}": {"GET": reading.by_id},
+    "schemas/ids/{id}/schema": {"GET": reading.text_by_id},
+    "schemas/ids/{id}/subjects": {"GET": reading.subjects_of_id},
+    "schemas/ids/{id}/versions": {"GET": reading.versions_of_id},
+    "schemas/guids/{guid}": {"GET": reading.by_guid},
+    "schemas/guids/{guid}/ids": {"GET": reading.ids_of_guid},
+    "subjects": {"GET": reading.subjects},
+    "subjects/{subject}": {"POST": registering.look_up, "DELETE": deleting.delete_subject},
+    "subjects/{subject}/metadata": {"GET": reading.with_metadata},
+    "subjects/{subject}/versions": {"GET": reading.versions, "POST": registering.register},
+    "subjects/{subject}/versions/{version}": {
+        "GET": reading.version,
+        "DELETE": deleting.delete_version,
+    },
+    "subjects/{subject}/versions/{version}/schema": {"GET": reading.version_text},
+    "subjects/{subject}/versions/{version}/referencedby": {"GET": reading.referenced_by},
+    "compatibility/subjects/{subject}/versions": {"POST": checking.check_all},
+    "compatibility/subjects/{subject}/versions/{version}": {"POST": checking.check_one},
+    "config": {
+        "GET": levels.config,
+        "PUT": levels.set_config,
+        "DELETE": levels.delete_config,
+    },
+    "config/{subject}": {
+        "GET": levels.config,
+        "PUT": levels.set_config,
+        "DELETE": levels.delete_config,
+    },
+    "mode": {"GET": levels.mode, "PUT": levels.set_mode, "DELETE": levels.delete_mode},
+    "mode/{subject}": {
+        "GET": levels.mode,
+        "PUT": levels.set_mode,
+        "DELETE": levels.delete_mode,
+    },
+    "contexts": {"GET": reading.contexts},
+    "v1/metadata/id": {"GET": reading.cluster_id},
+    "v1/metadata/version": {"GET": reading.server_version},
+}
+"""The handlers of each path, by method. Handlers get the parts in braces as arguments."""
+
+
+def handle(registry: Registry, request: Request) -> Reply:
+    """Answer a request.
+
+    Raises:
+        Refused: It gets an error instead.
+    """
+    request = without_context(replace(request, path=[each for each in request.path if each]))
+    parts = request.path
+    for pattern, handlers in _patterns():
+        if len(pattern) == len(parts) and all(
+            name == part or name.startswith("{") for name, part in zip(pattern, parts, strict=True)
+        ):
+            handler = handlers.get(request.method)
+            if handler is None:
+                raise Refused(405, f"{request.method} is not for this path")
+            told = [
+                subject_name(part) if name == "{subject}" else part
+                for name, part in zip(pattern, parts, strict=True)
+                if name.startswith("{")
+            ]
+            return handler(registry, request, *told)
+    raise Refused(404, "HTTP 404 Not Found")
+
+
+@cache
+def _patterns() -> list[tuple[list[str], dict[str, Handler]]]:
+    found = [
+        ([each for each in path.split("/") if each], routes) for path, routes in ROUTES.items()
+    ]
+    # Names before parameters.
+    return sorted(found, key=lambda each: sum(name.startswith("{") for name in each[0]))

@@ -1,0 +1,199 @@
+"""The registry on a broker's log: reads its topic, handles requests and appends records.
+
+I4  A request is decided on all records of the topic up to an offset, and its changes are appended
+at exactly that offset of the same topic, or not at all. So two brokers never assign the same id or
+version.
+"""
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from typing import NamedTuple, TypeVar
+
+from tidings.data.schemas.catalog import Record
+from tidings.data.schemas.topic_records import TOPIC
+from tidings.embedded import EmbeddedLog, NewRecord
+from tidings.embedded.lifetime import Lifetime
+from tidings.engine.log import Log
+from tidings.errors import Conflict, Indeterminate, Unavailable, UnknownTopicOrPartition
+from tidings.ports import Clock
+from tidings.services.registry.requests import Refused, Reply, Request
+from tidings.services.registry.routes import handle
+from tidings.services.registry.state import Registry
+from tidings.types import TopicPartition
+
+TRIES_MAX = 100
+"""How often a change is decided again because another broker appended first."""
+
+PATIENCE_S = 30.0
+"""How long a request may take in all."""
+
+RECORDS_AT_ONCE = 1000
+"""How many records are read before they are applied."""
+
+_POLICY = "cleanup.policy"
+_PARTITION = TopicPartition(TOPIC, 0)
+
+T = TypeVar("T")
+
+
+class _Seen(NamedTuple):
+    """The records of the topic that a request is decided on."""
+
+    end: int
+    """The offset up to which they were read."""
+    is_whole: bool
+    """Whether that was the topic's end."""
+    topic_id: bytes
+    """Empty if there is no topic."""
+    registry: Registry
+
+
+class RegistryService:
+    """A schema registry for the clients of one broker."""
+
+    def __init__(self, log: Log, clock: Clock, cluster_id: str = "") -> None:
+        """Serve the schemas that are in a log of a Kafka cluster with this id."""
+        self._cluster_id = cluster_id
+        self._engine = log
+        self._log = EmbeddedLog(log, clock, Lifetime())
+        # Parsing and comparing take time, and protoc blocks, so they run outside the event loop.
+        # Only this thread uses the registry.
+        self._thread = ThreadPoolExecutor(1, "schema registry")
+        self._registry = Registry(cluster_id=cluster_id)
+        # The topic that was read, by its id, and the next offset to read.
+        self._topic_id = b""
+        self._next = 0
+        self._reading = asyncio.Lock()
+        # Changes of one broker would only conflict with each other.
+        self._changing = asyncio.Lock()
+
+    async def ask(self, request: Request, *, may_change: bool = True) -> Reply:
+        """Answer a request; its changes are durable on return.
+
+        Without `may_change`, requests that change something are refused.
+
+        Raises:
+            Refused: It gets an error instead.
+            Unavailable: Nothing was changed; try again later.
+            Indeterminate: Something may have been changed.
+        """
+        try:
+            async with asyncio.timeout(PATIENCE_S):
+                return await self._answer(request, may_change=may_change)
+        except TimeoutError as error:
+            raise Indeterminate(f"the broker's log did not answer in {PATIENCE_S:g} s") from error
+
+    def close(self) -> None:
+        """End the thread after its current work."""
+        self._thread.shutdown(wait=False)
+
+    async def _answer(self, request: Request, *, may_change: bool) -> Reply:
+        if request.method != "GET":
+            async with self._changing:
+                return await self._change(request, may_change=may_change)
+        if request.asks_for_id and self._next:
+            # The schema of an id never changes, so it is available even if the store is not.
+            with suppress(Refused):
+                return await self._in_thread(partial(handle, self._registry, request))
+        seen = await self._catch_up()
+        return await self._in_thread(partial(handle, seen.registry, request))
+
+    async def _change(self, request: Request, *, may_change: bool) -> Reply:
+        for _ in range(TRIES_MAX):
+            seen = await self._catch_up()
+            reply = await self._in_thread(partial(handle, seen.registry, request))
+            if not reply.records:
+                return reply
+            if not seen.is_whole:
+                raise Unavailable(f"a transaction is open in the topic {TOPIC}; try again later")
+            if not may_change:
+                raise Refused(40301, f"To change schemas you need the right to write to {TOPIC}")
+            if not seen.topic_id:
+                seen = seen._replace(topic_id=await self._make_topic())
+            await self._compact_topic()
+            try:
+                await self._log.append_many(
+                    TOPIC,
+                    [NewRecord(value, key) for key, value in reply.records],
+                    partition=0,
+                    expected_offset=seen.end,
+                    # Another topic of this name has other schemas, or none.
+                    topic_id=seen.topic_id,
+                )
+            except (Conflict, UnknownTopicOrPartition):
+                continue
+            return reply
+        raise Unavailable("schemas keep changing; try again later")
+
+    async def _make_topic(self) -> bytes:
+        """Create the topic, unless somebody else does; return its id."""
+        if TOPIC not in self._engine.state.topics:
+            await self._log.create_topic(TOPIC, configs={_POLICY: "compact"})
+        topic = self._engine.state.topics.get(TOPIC)
+        return b"" if topic is None else topic.topic_id
+
+    async def _compact_topic(self) -> None:
+        """Set the topic's cleanup policy if it is empty."""
+        topic = self._engine.state.topics.get(TOPIC)
+        if topic is not None and topic.configs.get(_POLICY) != "compact":
+            if self._next:
+                raise Unavailable(
+                    f"the topic {TOPIC} has not the config {_POLICY}=compact, and would lose "
+                    "schemas: set it"
+                )
+            await self._engine.alter_topic(TOPIC, {_POLICY: "compact"})
+
+    # Reading ------------------------------------------------------------------------------------
+
+    async def _catch_up(self) -> "_Seen":
+        """Read the topic to its end, or to an open transaction.
+
+        Raises:
+            Unavailable: A store gave no answer, or the topic cannot be used.
+        """
+        async with self._reading:
+            await self._engine.barrier()
+            topic = self._engine.state.topics.get(TOPIC)
+            topic_id = b"" if topic is None else topic.topic_id
+            if topic_id != self._topic_id:
+                # It was deleted, or created again.
+                self._topic_id, self._next = topic_id, 0
+                self._registry = Registry(cluster_id=self._cluster_id)
+            if topic is None:
+                return _Seen(0, is_whole=True, topic_id=b"", registry=self._registry)
+            if topic.partition_count != 1:
+                raise Unavailable(
+                    f"the topic {TOPIC} has {topic.partition_count} partitions, and schemas need "
+                    "one: delete the topic if it is empty"
+                )
+            end = self._engine.state.stable_offset(_PARTITION)
+            is_whole = end == self._engine.state.end_offset(_PARTITION)
+            if self._next < end:
+                await self._read_to(end)
+            return _Seen(end, is_whole, topic_id, self._registry)
+
+    async def _read_to(self, end: int) -> None:
+        start = max(self._next, self._engine.state.log_start_offset(_PARTITION))
+        found: list[Record] = []
+        async for record in self._log.read(TOPIC, start=start):
+            found.append((record.key or b"", record.value))
+            if len(found) >= RECORDS_AT_ONCE:
+                await self._fold(found)
+                self._next, found = record.offset + 1, []
+        await self._fold(found)
+        self._next = end
+
+    async def _fold(self, records: list[Record]) -> None:
+        catalog = self._registry.catalog
+
+        def fold() -> None:
+            for key, value in records:
+                catalog.apply(key, value)
+
+        await self._in_thread(fold)
+
+    async def _in_thread(self, function: Callable[[], T]) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._thread, function)

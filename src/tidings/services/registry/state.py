@@ -1,0 +1,163 @@
+"""The state of a registry that its handlers use: subjects, levels and modes."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from tidings.data.schemas.catalog import DEFAULT_CONTEXT, GLOBAL, Catalog, context_of, within
+from tidings.data.schemas.formats import Parser
+from tidings.data.schemas.guids import guid_of
+from tidings.data.schemas.topic_records import CONFIG, MODE, SchemaVersion
+from tidings.services.registry.requests import Refused, Request, version_number
+from tidings.types import Json
+
+DEFAULT_LEVEL = "BACKWARD"
+
+
+class Level(NamedTuple):
+    """What a compatibility level checks of a new schema."""
+
+    reads_old: bool
+    """It reads what older ones wrote."""
+    is_read: bool
+    """Older ones read what it writes."""
+    is_transitive: bool
+    """It applies to all older versions, not only the latest."""
+
+
+LEVELS = {
+    "NONE": Level(reads_old=False, is_read=False, is_transitive=False),
+    "BACKWARD": Level(reads_old=True, is_read=False, is_transitive=False),
+    "BACKWARD_TRANSITIVE": Level(reads_old=True, is_read=False, is_transitive=True),
+    "FORWARD": Level(reads_old=False, is_read=True, is_transitive=False),
+    "FORWARD_TRANSITIVE": Level(reads_old=False, is_read=True, is_transitive=True),
+    "FULL": Level(reads_old=True, is_read=True, is_transitive=False),
+    "FULL_TRANSITIVE": Level(reads_old=True, is_read=True, is_transitive=True),
+}
+
+READWRITE, READONLY, IMPORT = "READWRITE", "READONLY", "IMPORT"
+READONLY_OVERRIDE = "READONLY_OVERRIDE"
+"""As the mode of a context it also applies to subjects that have their own."""
+
+MODES = (READWRITE, READONLY, READONLY_OVERRIDE, IMPORT)
+
+ALL_CONTEXTS = ":.__GLOBAL:"
+"""The subject of the settings that count where a context has none of its own."""
+
+
+class Registry:
+    """A catalog, with defaults and checks."""
+
+    def __init__(self, catalog: Catalog | None = None, cluster_id: str = "") -> None:
+        self.catalog = catalog or Catalog()
+        self.parser = Parser(self.catalog)
+        self.cluster_id = cluster_id
+        """The id of the Kafka cluster."""
+
+    def names(self, subject: str) -> list[str]:
+        """Return where a client finds a subject: without a context, other contexts follow."""
+        if subject.startswith(":"):
+            return [subject]
+        contexts = self.catalog.contexts()
+        return [subject, *(within(each, subject) for each in contexts if each != DEFAULT_CONTEXT)]
+
+    def version(self, subject: str, text: str, *, deleted: bool = False) -> SchemaVersion:
+        """Return the version of a subject that a client names; with `deleted` also a deleted one.
+
+        Raises:
+            Refused: There is none.
+        """
+        number = version_number(text)
+        versions = self.versions(subject, deleted=deleted)
+        if number is None:
+            live = [each for each in versions if not each.deleted]
+            if live:
+                return live[-1]
+            raise Refused(40402, "Version -1 not found.")
+        found = self.catalog.version(subject, number)
+        if found is None or (found.deleted and not deleted):
+            raise Refused(40402, f"Version {number} not found.")
+        return found
+
+    def versions(self, subject: str, *, deleted: bool = False) -> Sequence[SchemaVersion]:
+        """Return the versions of a subject.
+
+        Raises:
+            Refused: There are none.
+        """
+        found = self.catalog.live(subject)
+        if deleted:
+            found = list(self.catalog.subjects.get(subject, {}).values())
+        if not found:
+            raise Refused(40401, f"Subject '{subject}' not found.")
+        return found
+
+    def setting(self, kind: str, subject: str | None) -> dict[str, Json]:
+        """Return the settings that count for a subject: its own, and others where it has none.
+
+        Others are those of its context, or else those of all contexts.
+        """
+        known = self.catalog.settings[kind]
+        context = context_of(subject)
+        shared = GLOBAL if context == DEFAULT_CONTEXT else f":{context}:"
+        found: dict[str, Json] = known.get(shared) or known.get(ALL_CONTEXTS) or {}
+        own = {} if subject == shared else known.get(subject, {})
+        return found | {name: value for name, value in own.items() if value is not None}
+
+    def level(self, subject: str) -> Level:
+        """Return the compatibility level of a subject.
+
+        Raises:
+            Refused: Another registry set a level that is not known here.
+        """
+        name = str(self.setting(CONFIG, subject).get("compatibilityLevel", DEFAULT_LEVEL))
+        if name not in LEVELS:
+            raise Refused(42203, f"The level {name!r} of subject '{subject}' is not known here")
+        return LEVELS[name]
+
+    def mode(self, subject: str | None) -> str:
+        """Return the mode of a subject."""
+        context = context_of(subject)
+        shared = self.setting(MODE, GLOBAL if context == DEFAULT_CONTEXT else f":{context}:")
+        if shared.get("mode") == READONLY_OVERRIDE:
+            return READONLY
+        mode = str(self.setting(MODE, subject).get("mode", READWRITE))
+        return READONLY if mode == READONLY_OVERRIDE else mode
+
+    def check_writable(self, subject: str | None) -> None:
+        """Refuse to change a read-only subject."""
+        if self.mode(subject) == READONLY:
+            raise not_in_mode(subject, "is in read-only mode")
+
+
+def not_in_mode(subject: str | None, why: str) -> Refused:
+    """Return the refusal of a request that a subject's mode forbids."""
+    context = context_of(subject)
+    told = "" if context == DEFAULT_CONTEXT else f":{context}:"
+    return Refused(42205, f"Subject {subject or ''} in context {told} {why}")
+
+
+def told(schema: SchemaVersion, request: Request) -> dict[str, Json]:
+    """Return a version as clients get it."""
+    found: dict[str, Json] = {
+        "subject": schema.subject,
+        "version": schema.version,
+        "id": schema.id,
+        **content(schema, request),
+    }
+    return found
+
+
+def content(schema: SchemaVersion, request: Request) -> dict[str, Json]:
+    """Return the content of a schema, without subject and version."""
+    found: dict[str, Json] = {"schema": schema.schema}
+    if request.knows_guids:
+        found["guid"] = guid_of(schema)
+    if schema.schema_type != "AVRO":
+        found["schemaType"] = schema.schema_type
+    if schema.references:
+        found["references"] = schema.references
+    if schema.metadata is not None:
+        found["metadata"] = schema.metadata
+    if schema.rule_set is not None:
+        found["ruleSet"] = schema.rule_set
+    return found

@@ -1,0 +1,72 @@
+"""The registry as a part of a broker. Its packages are imported on the first request."""
+
+from functools import partial
+from threading import Lock
+from typing import TYPE_CHECKING
+
+from tidings.data.schemas.topic_records import TOPIC
+from tidings.kafka.broker import Broker
+from tidings.kafka.security.rights import READ_TOPIC, WRITE_TOPIC
+from tidings.kafka.web.parts import WebPart
+from tidings.protocol.security.principal import Client
+
+if TYPE_CHECKING:
+    from starlette.types import ASGIApp
+
+PORT = 8081
+"""Where clients expect a registry."""
+
+NAME = "schema registry"
+
+BODY_BYTES_MAX = 4 * 1024 * 1024
+"""The largest body of a request: schemas are text inside JSON, so that quotes take two bytes."""
+
+
+class BrokerRegistry:
+    """The registry of a broker, for the registry port and the console.
+
+    It is created on the first request.
+    """
+
+    def __init__(self) -> None:
+        self._making = Lock()
+        self._made: ASGIApp | None = None
+
+    def application(self, broker: Broker) -> "ASGIApp":
+        """Return the ASGI application; call it in a thread, as it imports much."""
+        with self._making:
+            if self._made is None:
+                self._made = _application(broker)
+            return self._made
+
+
+def registry_part(
+    registry: BrokerRegistry, host: str, port: int, *, option: str, takes_any_port: bool
+) -> WebPart:
+    """Return the registry, to be served by a broker."""
+    return WebPart(
+        NAME,
+        host,
+        port,
+        option,
+        lambda broker, _listeners: partial(registry.application, broker),
+        takes_any_port=takes_any_port,
+        body_bytes_max=BODY_BYTES_MAX,
+    )
+
+
+def _application(broker: Broker) -> "ASGIApp":
+    from tidings.services.registry.application import Rights, registry_application  # noqa: PLC0415 -- see above
+    from tidings.services.registry.service import RegistryService  # noqa: PLC0415
+
+    service = RegistryService(broker.log, broker.clock, broker.cluster_id)
+
+    def rights_of(client: Client) -> Rights:
+        # Schemas are records of a topic, and its ACLs apply to them.
+        return Rights(
+            broker.authorizer.allows(client, READ_TOPIC, TOPIC),
+            # Most requests only read, and need no line in the log.
+            broker.authorizer.shows(client, WRITE_TOPIC, TOPIC),
+        )
+
+    return registry_application(lambda: service, rights_of)

@@ -1,0 +1,89 @@
+"""Topics and brokers."""
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from tidings.client import admin
+from tidings.client.topics import TopicSummary, all_configs, summaries
+from tidings.services.access import Access
+from tidings.services.rest_proxy.messages import (
+    PARTITION_NOT_FOUND,
+    TOPIC_NOT_FOUND,
+    Failure,
+    answer,
+)
+from tidings.types import Json
+
+
+def routes(access: Access) -> list[Route]:
+    """Return the routes of this module."""
+
+    async def brokers(_request: Request) -> Response:
+        async with access.cluster() as cluster:
+            found = await cluster.metadata([])
+        return answer({"brokers": sorted(each.node_id for each in found.brokers)})
+
+    async def topics(_request: Request) -> Response:
+        async with access.cluster() as cluster:
+            found = await summaries(cluster)
+        return answer([name for name, topic in found.items() if not topic.is_internal])
+
+    async def topic(request: Request) -> Response:
+        name = request.path_params["topic"]
+        async with access.cluster() as cluster:
+            found = _existing(await summaries(cluster, [name]), name)
+            configs = await all_configs(cluster, name) or []
+        told = {each.name: each.value for each in configs}
+        return answer({"name": name, "configs": told, "partitions": _partitions(found)})
+
+    async def partitions(request: Request) -> Response:
+        name = request.path_params["topic"]
+        async with access.cluster() as cluster:
+            found = _partitions(_existing(await summaries(cluster, [name]), name))
+        if "partition" not in request.path_params:
+            return answer(found)
+        for each in found:
+            if each["partition"] == request.path_params["partition"]:
+                return answer(each)
+        raise Failure(PARTITION_NOT_FOUND, "Partition not found.")
+
+    async def offsets(request: Request) -> Response:
+        name, number = request.path_params["topic"], request.path_params["partition"]
+        async with access.cluster() as cluster:
+            leaders = _existing(await summaries(cluster, [name]), name).leaders
+            if number not in leaders:
+                raise Failure(PARTITION_NOT_FOUND, "Partition not found.")
+            its_leader = {number: leaders[number]}
+            start = await admin.offsets(cluster, name, its_leader, admin.EARLIEST)
+            end = await admin.offsets(cluster, name, its_leader, admin.LATEST)
+        return answer({"beginning_offset": start[number], "end_offset": end[number]})
+
+    return [
+        Route("/brokers", brokers),
+        Route("/topics", topics),
+        Route("/topics/{topic}", topic),
+        Route("/topics/{topic}/partitions", partitions),
+        Route("/topics/{topic}/partitions/{partition:int}", partitions),
+        Route("/topics/{topic}/partitions/{partition:int}/offsets", offsets),
+    ]
+
+
+def _existing(found: dict[str, TopicSummary], name: str) -> TopicSummary:
+    if name not in found:
+        raise Failure(TOPIC_NOT_FOUND, "Topic not found.")
+    return found[name]
+
+
+def _partitions(topic: TopicSummary) -> list[dict[str, Json]]:
+    return [
+        {
+            "partition": number,
+            "leader": leader,
+            "replicas": [
+                {"broker": broker, "leader": broker == leader, "in_sync": True}
+                for broker in topic.replicas[number]
+            ],
+        }
+        for number, leader in sorted(topic.leaders.items())
+    ]

@@ -1,0 +1,7 @@
+"""Opens the stores of a log and chooses the engine settings that suit them.
+
+- `standalone` is the storage of a single broker or an embedded log.
+- `shared` opens the stores of a cluster, at the URLs in `location`.
+- `identity` reads or creates the cluster's id and secret.
+- `cells` names other cells of the order store that several packages use.
+"""

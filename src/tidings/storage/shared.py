@@ -1,0 +1,189 @@
+"""Opens the stores that brokers share, by their URLs."""
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, replace
+from random import Random, SystemRandom
+from typing import Protocol
+from urllib.parse import urlsplit
+
+from tidings import extras
+from tidings.engine.settings import KIB, MIB, Settings
+from tidings.errors import InvalidRequest, Unavailable
+from tidings.ports import AccessDenied, BlobStore, OrderStore
+from tidings.storage.identity import Identity, read_or_make_identity
+from tidings.types import Slot
+
+logger = logging.getLogger(__name__)
+
+ETCD = ("etcd", "etcds")
+POSTGRES = ("postgres", "postgresql")
+OBJECTS = ("s3", "s3a", "gs", "az", "adl", "azure", "abfs", "abfss", "https")
+"""The schemes of URLs."""
+
+ENGINE = Settings(
+    linger_s=0.003,
+    gossip_interval_s=0.02,
+    gossip_blob_bytes_max=1024 * KIB,
+    index_entries_max=50_000,
+    submission_bytes_max=128 * KIB,
+    spill_bytes_max=8 * MIB,
+)
+"""Settings for stores behind a network.
+
+They take some milliseconds anyway. Records go to blobs early, because etcd keeps all writes until a
+compaction, some GiB at most, and PostgreSQL would write records twice.
+"""
+
+LINGER_ON_POSTGRES_S = 0.002
+"""PostgreSQL answers sooner."""
+
+PAUSE_S = 1.0
+"""The pause between two tries to open stores that are away."""
+
+SAY_AGAIN_S = 60.0
+"""How often the log says so."""
+
+
+class Heard(Protocol):
+    """A callback for a filled slot, with its entry if that is known."""
+
+    def __call__(self, slot: Slot, entry: bytes | None, /) -> None:
+        """Take it."""
+
+
+class FollowedOrderStore(OrderStore, Protocol):
+    """An order store that reports filled slots."""
+
+    async def follow(self, heard: Heard) -> None:
+        """Call `heard` for filled slots until cancelled; some may be left out."""
+
+
+@dataclass(frozen=True, slots=True)
+class SharedStorage:
+    """Stores that brokers share, and the identity of their cluster."""
+
+    order: FollowedOrderStore
+    blobs: BlobStore
+    identity: Identity
+    engine: Settings
+
+    @property
+    def cluster_id(self) -> str:
+        """See `Storage`."""
+        return self.identity.cluster_id
+
+
+@asynccontextmanager
+async def open_shared(order_url: str, blobs_url: str) -> AsyncIterator[SharedStorage]:
+    """Open both stores, and create them if needed. Wait for a store that is away.
+
+    Raises:
+        InvalidRequest: A URL is unknown, or its library is not installed.
+        AccessDenied: A store refuses this broker's credentials.
+        Corrupt: A store holds other data than was written.
+    """
+    check_urls(order_url, blobs_url)
+    loop = asyncio.get_running_loop()
+    say_at = loop.time()
+    while True:
+        async with AsyncExitStack() as stack:
+            try:
+                order, blobs = await open_stores(stack, order_url, blobs_url)
+                identity = await read_or_make_identity(order, SystemRandom())
+            except AccessDenied:
+                raise
+            except Unavailable as error:
+                reason = str(error)
+            else:
+                yield SharedStorage(order, blobs, identity, engine_on(order_url))
+                return
+        if loop.time() >= say_at:
+            logger.warning("the broker waits for its stores: %s", reason)
+            say_at = loop.time() + SAY_AGAIN_S
+        await asyncio.sleep(PAUSE_S)
+
+
+def engine_on(order_url: str) -> Settings:
+    """Return the engine's settings for an order store."""
+    if _scheme(order_url) in POSTGRES:
+        return replace(ENGINE, linger_s=LINGER_ON_POSTGRES_S)
+    return ENGINE
+
+
+def check_urls(order_url: str, blobs_url: str) -> None:
+    """Check the URLs of stores.
+
+    Raises:
+        InvalidRequest: One is invalid; the message says what to do.
+    """
+    order, blobs = _scheme(order_url), _scheme(blobs_url)
+    if order not in (*ETCD, *POSTGRES):
+        raise InvalidRequest(
+            f"{order}: is not an order store. Write etcd://HOST:PORT,… or postgres://HOST/DATABASE."
+        )
+    if blobs not in (*OBJECTS, *POSTGRES):
+        raise InvalidRequest(
+            f"{blobs}: is not a blob store. Write s3://BUCKET/PATH, gs://…, az://…"
+            " or postgres://HOST/DATABASE."
+        )
+
+
+def _scheme(url: str) -> str:
+    scheme, _, rest = url.partition("://")
+    try:
+        if scheme not in ETCD:
+            return urlsplit(url).scheme
+        # Hosts are checked one by one, because newer versions of Python refuse several in brackets.
+        for host in rest.split(","):
+            urlsplit(f"//{host}")
+    except ValueError as error:
+        # Without the URL, which may contain a password.
+        raise InvalidRequest(f"The URL of a store is malformed: {error}.") from error
+    return scheme
+
+
+async def open_stores(
+    stack: AsyncExitStack, order_url: str, blobs_url: str
+) -> tuple[FollowedOrderStore, BlobStore]:
+    """Open both stores until the stack is closed.
+
+    Raises:
+        Unavailable: A store does not answer.
+        InvalidRequest, AccessDenied, Corrupt: See `open_shared`.
+    """
+    if _scheme(order_url) in ETCD:
+        order = await _open_etcd(stack, order_url)
+        return order, await _open_blobs(stack, blobs_url)
+    is_joint = blobs_url == order_url
+    order, blobs = await _open_postgres(stack, order_url, has_blobs=is_joint)
+    return order, blobs if is_joint else await _open_blobs(stack, blobs_url)
+
+
+async def _open_blobs(stack: AsyncExitStack, url: str) -> BlobStore:
+    if _scheme(url) in POSTGRES:
+        _, blobs = await _open_postgres(stack, url)
+        return blobs
+    extras.S3.require("Object storage")
+    from tidings.stores.s3 import open_s3  # noqa: PLC0415 -- an extra
+
+    return await stack.enter_async_context(open_s3(url))
+
+
+async def _open_etcd(stack: AsyncExitStack, url: str) -> FollowedOrderStore:
+    extras.ETCD.require("etcd")
+    from tidings.stores.etcd import open_etcd  # noqa: PLC0415 -- an extra
+
+    return await stack.enter_async_context(open_etcd(url))
+
+
+async def _open_postgres(
+    stack: AsyncExitStack, url: str, *, has_blobs: bool = False
+) -> tuple[FollowedOrderStore, BlobStore]:
+    extras.POSTGRES.require("PostgreSQL")
+    from tidings.stores.postgres import open_postgres  # noqa: PLC0415 -- an extra
+
+    stores = await stack.enter_async_context(open_postgres(url, Random(), has_blobs=has_blobs))
+    return stores.order, stores.blobs

@@ -1,0 +1,183 @@
+"""Puts the page together: the verdicts, a story for each broken promise, then all events."""
+
+from collections.abc import Iterator, Sequence
+from importlib.resources import files
+from pathlib import Path
+
+from tidings.errors import InvalidRequest
+from tidings.testing.trouble.history.events import Event, What
+from tidings.testing.trouble.promises import Broken, Verdict
+from tidings.testing.trouble.report.packing import pack
+from tidings.testing.trouble.report.stories import story_of
+from tidings.testing.trouble.report.telling import what, who
+from tidings.web.document import document
+from tidings.web.markup import Markup, join, tag
+
+STORIES_MAX = 12
+"""How many broken promises of a kind have a story; the others are only named."""
+
+_COLORS = {
+    "wrote": "c1",
+    "received": "c0",
+    "committed": "c2",
+    "joined or left": "c3",
+    "transaction": "c4",
+    "refused": "c5",
+    "trouble": "bad",
+}
+
+
+def write_report(path: Path, events: Sequence[Event], verdicts: Sequence[Verdict]) -> None:
+    """Write the page to a file, replacing it.
+
+    Raises:
+        InvalidRequest: It cannot be written.
+    """
+    try:
+        path.write_text(render_report(events, verdicts), encoding="utf-8")
+    except OSError as error:
+        raise InvalidRequest(f"{path} cannot be written: {error}") from error
+
+
+def render_report(events: Sequence[Event], verdicts: Sequence[Verdict]) -> str:
+    """Return the page as HTML. It needs no other file. Without verdicts it shows what happened."""
+    told = _told(verdicts)
+    stories = {id(broken): story_of(broken, events) for broken in told}
+    packed, count = pack(events, [index for story in stories.values() for index in story])
+    broken_parts = [_promise(verdict, events, stories) for verdict in verdicts]
+    return document(
+        _title(verdicts),
+        _head(events, verdicts),
+        *(tag("section", part) for part in broken_parts if part),
+        tag("section", tag("h2", "All that happened"), _timeline(len(events), count)),
+        tag("style", Markup(_asset("lanes.css"))),
+        tag("script", Markup(packed), type="text/plain", id="packed-events"),
+        script=_asset("lanes.js"),
+    )
+
+
+def _asset(name: str) -> str:
+    return (files("tidings.testing.trouble.report") / "assets" / name).read_text(encoding="utf-8")
+
+
+def _told(verdicts: Sequence[Verdict]) -> list[Broken]:
+    """Return the broken promises that have a story."""
+    told = []
+    for verdict in verdicts:
+        for kind in verdict.counts:
+            told += [each for each in verdict.broken if each.kind is kind][:STORIES_MAX]
+    return told
+
+
+def _title(verdicts: Sequence[Verdict]) -> str:
+    if not verdicts:
+        return "what happened"
+    return "promise kept" if all(each.is_kept for each in verdicts) else "promise broken"
+
+
+def _head(events: Sequence[Event], verdicts: Sequence[Verdict]) -> Markup:
+    troubles = sum(event.what is What.TROUBLE for event in events)
+    tiles = [
+        (f"{len(events):,}", "events"),
+        (f"{troubles:,}", "events of trouble"),
+        (f"{events[-1].at if events else 0:.1f} s", "of run"),
+    ]
+    if verdicts:
+        tiles[:1] = [
+            (f"{sum(verdict.inputs for verdict in verdicts):,}", "inputs"),
+            (f"{sum(verdict.outputs for verdict in verdicts):,}", "outputs"),
+        ]
+    return tag(
+        "header",
+        tag("p", "Tidings trouble", class_="brand"),
+        tag("h1", ", ".join(f"{each.source} → {each.sink}" for each in verdicts) or "One run"),
+        *([_verdict(verdicts)] if verdicts else []),
+        *(
+            tag("p", f"Not judged: {note}.", class_="note")
+            for verdict in verdicts
+            for note in verdict.notes
+        ),
+        tag(
+            "div",
+            *(tag("div", tag("b", n), tag("span", label), class_="tile") for n, label in tiles),
+            class_="tiles",
+        ),
+    )
+
+
+def _verdict(verdicts: Sequence[Verdict]) -> Markup:
+    is_kept = all(verdict.is_kept for verdict in verdicts)
+    counts = [(kind.value, n) for verdict in verdicts for kind, n in verdict.counts.items()]
+    said = ", ".join(f"{count:,} {name}" for name, count in counts)
+    return tag(
+        "div",
+        tag("strong", "Kept" if is_kept else "Broken", id="verdict"),
+        tag("span", said or "every input has its output"),
+        class_=f"verdict {'valid' if is_kept else 'invalid'}",
+    )
+
+
+def _promise(verdict: Verdict, events: Sequence[Event], stories: dict[int, list[int]]) -> Markup:
+    blocks: list[Markup] = []
+    for kind, count in verdict.counts.items():
+        found = [each for each in verdict.broken if each.kind is kind]
+        told = [each for each in found if id(each) in stories]
+        left = count - len(told)
+        blocks += [
+            tag("h2", f"{kind.value.capitalize()}: {count:,}"),
+            *(
+                _story(each, events, stories[id(each)], is_open=not blocks and not place)
+                for place, each in enumerate(told)
+            ),
+            *([tag("p", f"{left:,} more.", class_="dim")] if left else []),
+        ]
+    return join(*blocks)
+
+
+def _story(broken: Broken, events: Sequence[Event], story: list[int], *, is_open: bool) -> Markup:
+    steps = [
+        tag(
+            "li",
+            tag("time", f"{events[index].at:.3f} s"),
+            " ",
+            tag("b", who(events[index])),
+            f" {what(events[index])}",
+            class_="proof" if index in broken.events else None,
+        )
+        for index in story
+    ]
+    return tag(
+        "details",
+        tag("summary", broken.sentence),
+        tag(
+            "div",
+            class_="lanes story-lanes",
+            data_events=" ".join(map(str, story)),
+            data_proof=" ".join(map(str, broken.events)),
+        ),
+        tag("ol", *steps, class_="steps"),
+        class_="story",
+        open="open" if is_open else None,
+    )
+
+
+def _legend() -> Iterator[Markup]:
+    """Yield the colours that `lanes.js` gives to events."""
+    for name, color in _COLORS.items():
+        yield tag("span", tag("span", class_=f"key {color}"), name, class_="entry")
+
+
+def _timeline(total: int, count: int) -> Markup:
+    left = total - count
+    waits = f" {left:,} more are not here, most of them waits for records." if left else ""
+    return join(
+        tag("p", f"Each event has a column.{waits}"),
+        tag("canvas", id="overview", height=44),
+        Markup(
+            '<input id="position" type="range" min="0" value="0" aria-label="position in the run">'
+        ),
+        tag("p", class_="dim", id="span", role="status"),
+        tag("p", *_legend(), class_="legend"),
+        tag("div", class_="lanes", id="timeline", tabindex=0, aria_label="events by lane"),
+        tag("p", "Choose an event to read it.", id="chosen", aria_live="polite"),
+    )

@@ -1,0 +1,58 @@
+"""Finds the events that explain a broken promise.
+
+Those are the proof, and what happened to the records concerned: who received them, which commit
+went past them, who joined or left meanwhile, and the trouble in between.
+"""
+
+from collections.abc import Sequence
+
+from tidings.testing.trouble.history.events import Event, What
+from tidings.testing.trouble.promises import Broken
+
+EVENTS_MAX = 24
+"""How many events a story has; those nearest to the proof are kept."""
+
+_MARGIN_S = 1.0
+"""How long before the first and after the last event of the records trouble still matters."""
+
+_AROUND = {What.JOINED, What.LEFT, What.TROUBLE, What.REFUSED}
+
+
+def story_of(broken: Broken, events: Sequence[Event]) -> list[int]:
+    """Return the indexes of the events to show, in order."""
+    places = dict.fromkeys(broken.places)
+    passed: set[tuple[str, str, int]] = set()
+    found = dict.fromkeys(broken.events)
+    for index, event in enumerate(events):
+        if event.what is What.FETCHED:
+            if _has_one_of(event, places):
+                found[index] = None
+        elif event.what is What.COMMITTED:
+            name = event.group, event.topic, event.partition
+            is_past = any(
+                (topic, partition) == name[1:] and event.first > offset
+                for topic, partition, offset in places
+            )
+            if is_past and name not in passed:
+                passed.add(name)
+                found[index] = None
+    begin_s = min(events[index].at for index in found) - _MARGIN_S
+    end_s = max(events[index].at for index in found) + _MARGIN_S
+    around = [
+        index
+        for index, event in enumerate(events)
+        if event.what in _AROUND and begin_s <= event.at <= end_s and index not in found
+    ]
+    middle = broken.events[len(broken.events) // 2]
+    around.sort(key=lambda index: (events[index].what is not What.TROUBLE, abs(index - middle)))
+    kept = sorted(found, key=lambda index: (index not in broken.events, abs(index - middle)))
+    return sorted((kept + around)[:EVENTS_MAX])
+
+
+def _has_one_of(event: Event, places: dict[tuple[str, int, int], None]) -> bool:
+    return any(
+        topic == event.topic
+        and partition == event.partition
+        and event.first <= offset <= event.last
+        for topic, partition, offset in places
+    )

@@ -1,0 +1,87 @@
+"""Puts events into words, for people."""
+
+from tidings.testing.trouble.history.events import Binary, Content, Data, Event, What
+
+CONTENT_CHARS_MAX = 80
+CONTENTS_MAX = 3
+"""How many records of a batch are shown."""
+
+
+def who(event: Event) -> str:
+    """Return who did it, by client id."""
+    if event.what is What.TROUBLE:
+        return "trouble"
+    return event.client or "the test"
+
+
+def what(event: Event) -> str:
+    """Return what it did, as the rest of a sentence."""
+    place = f"{event.topic}/{event.partition}"
+    match event.what:
+        case What.PRODUCED:
+            how = _in_transaction(event) + _words(event)
+            return f"wrote {offsets(event)} of {place}{how}: {_contents(event)}"
+        case What.FETCHED if event.last < event.first:
+            return f"waits for offset {event.first} of {place}"
+        case What.FETCHED:
+            return f"received {offsets(event)} of {place}"
+        case What.COMMITTED:
+            transaction = _in_transaction(event)
+            return f"committed offset {event.first} of {place} for {event.group}{transaction}"
+        case What.ACKNOWLEDGED:
+            return f"acknowledged {offsets(event)} of {place} for {event.group}{_words(event)}"
+        case What.JOINED | What.LEFT:
+            return f"{event.what.value} the group {event.group}" + _words(event)
+        case What.BEGUN | What.ENDED | What.ABORTED:
+            verb = event.what.value.removeprefix("transaction ")
+            return f"{verb} the transaction {event.transaction}{_words(event)}"
+        case What.REFUSED:
+            return f"was refused: {event.words}"
+        case What.TROUBLE:
+            return event.words or event.kind
+        case What.WITHDRAWN:
+            return f"transaction not committed: {offsets(event)} of {place}"
+        case What.COMPACTED:
+            return f"{event.topic} is compacted"
+        case What.EXPECTED:
+            return "said what it expects"
+
+
+def offsets(event: Event) -> str:
+    """Return the offsets of an event."""
+    if event.first == event.last:
+        return f"offset {event.first}"
+    return f"offsets {event.first} to {event.last}"
+
+
+def mark(event: Event) -> str:
+    """Return the offsets in the fewest characters; nothing for an event without any."""
+    if event.first < 0 or event.what is What.TROUBLE:
+        return ""
+    return str(event.first) if event.first >= event.last else f"{event.first}-{event.last}"
+
+
+def _in_transaction(event: Event) -> str:
+    return f" in the transaction {event.transaction}" if event.transaction else ""
+
+
+def _words(event: Event) -> str:
+    return f" ({event.words})" if event.words else ""
+
+
+def _contents(event: Event) -> str:
+    shown = [_content(each) for each in event.records[:CONTENTS_MAX]]
+    left = len(event.records) - len(shown)
+    return ", ".join(shown) + (f" and {left} more" if left else "")
+
+
+def _content(content: Content) -> str:
+    key = "" if content.key is None else f"{_short(content.key)} = "
+    return key + _short(content.value)
+
+
+def _short(data: Data) -> str:
+    if data is None:
+        return "null"
+    text = f"base64 {data.base64}" if isinstance(data, Binary) else data
+    return text if len(text) <= CONTENT_CHARS_MAX else f"{text[:CONTENT_CHARS_MAX]}…"

@@ -1,0 +1,405 @@
+"""The transaction coordinator: turns requests of producers into operations of the journal.
+
+The fold of the journal knows every transaction and decides about every request, so any broker can
+serve any producer. The preferred broker of a transactional id also aborts its transactions after
+their timeout.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from tidings.core.entry import (
+    ANY_TRANSACTION,
+    EndTransaction,
+    Inline,
+    InTransaction,
+    ProducerStamp,
+    RegisterProducer,
+)
+from tidings.core.levels import EXACT_LEVEL
+from tidings.core.results import ProducerRegistered, Refused, TransactionEnded
+from tidings.core.transactions import (
+    EPOCH_MAX,
+    NO_PRODUCER,
+    Identity,
+    Status,
+    TransactionalProducer,
+)
+from tidings.engine.log import Log, refusal
+from tidings.errors import (
+    Fenced,
+    NoTransaction,
+    ProducerFenced,
+    TidingsError,
+    Unavailable,
+    UnknownProducer,
+)
+from tidings.ports import Clock
+from tidings.topics.transactions.early_additions import EarlyAdditions
+from tidings.topics.transactions.markers import marker
+from tidings.topics.transactions.refused_batches import RefusedBatches, TopicKey
+from tidings.topics.transactions.time_outs import TimeOuts
+from tidings.types import TopicPartition
+
+TRIES_MAX = 3
+"""How often a request is tried if the journal is ahead of this node's state."""
+
+CHECK_INTERVAL_S = 1.0
+"""The time between two searches for transactions that are open for too long."""
+
+FORGET_INTERVAL_S = 3600.0
+"""The time between two searches for unused transactional ids."""
+
+FORGOTTEN_AT_ONCE = 1000
+"""Transactional ids that one operation forgets."""
+
+ID_EXPIRATION_MS = 7 * 24 * 60 * 60 * 1000
+"""Transactional ids that are idle for this time are forgotten (transactional.id.expiration.ms)."""
+
+STATE_NAMES = {
+    Status.NONE: "Empty",
+    Status.OPEN: "Ongoing",
+    Status.COMMITTED: "CompleteCommit",
+    Status.ABORTED: "CompleteAbort",
+}
+"""Kafka's names for the states of a transactional id.
+
+Kafka has more, because ending takes time there.
+"""
+
+_ENDED = (Fenced, NoTransaction, ProducerFenced)
+"""What a producer is told after the end of its transaction."""
+
+T = TypeVar("T")
+
+logger = logging.getLogger(__name__)
+
+
+class TransactionCoordinator:
+    """The coordinator of all transactional ids."""
+
+    def __init__(
+        self,
+        log: Log,
+        clock: Clock,
+        *,
+        id_expiration_ms: int = ID_EXPIRATION_MS,
+        is_own: Callable[[str], bool] = lambda _: True,
+    ) -> None:
+        """Coordinate the transactional ids for which `is_own` is true; by default all."""
+        self._log = log
+        self._clock = clock
+        self._id_expiration_ms = id_expiration_ms
+        self._is_own = is_own
+        self._time_outs = TimeOuts()
+        self.early = EarlyAdditions(log)
+        # Of all idempotent producers, with and without transactions.
+        self.refused = RefusedBatches(lambda: asyncio.get_running_loop().time())
+
+    # Requests -----------------------------------------------------------------------------------
+    #
+    # All raise besides:
+    #     Unavailable: Definitely not done.
+    #     Indeterminate: May or may not be done.
+
+    async def register(
+        self, transactional_id: str, timeout_ms: int, holder: Identity = NO_PRODUCER
+    ) -> ProducerRegistered:
+        """Make a client the only producer of a transactional id; abort an open transaction.
+
+        `holder` is the producer id and epoch that the client has from an earlier registration.
+
+        Raises:
+            ProducerFenced: Another client has registered the transactional id since.
+        """
+        registration = RegisterProducer(transactional_id, timeout_ms, *holder)
+
+        async def register() -> ProducerRegistered:
+            abort = None
+            known = self._known(transactional_id)
+            if known is not None and known.status is Status.OPEN:
+                if holder not in (NO_PRODUCER, known.identity, known.former):
+                    raise ProducerFenced("another client has registered the transactional id")
+                abort = self._abort(transactional_id, known)
+            return await self._log.register_producer(registration, abort)
+
+        found = await self._try(register)
+        self.early.begin(transactional_id)
+        return found
+
+    async def add(
+        self,
+        transaction: InTransaction,
+        partitions: Sequence[TopicPartition] = (),
+        groups: Sequence[str] = (),
+    ) -> bool:
+        """Add partitions and groups to a transaction; begin one if none is open.
+
+        Partitions may be written later: see `early_additions`.
+
+        Return False if nothing was added because the producer has ended the transaction that was
+        meant, or because this node was behind the journal. A client that still waits asks again. If
+        this node tried again, it could begin a transaction that no client ends.
+
+        Raises:
+            UnknownTopicOrPartition: One of them does not exist; none was added.
+            UnknownProducer, ProducerFenced: The transactional id is not this producer's.
+        """
+        named = await self.name(transaction)
+        if named is None:
+            return False
+        if not groups and self.early.take(named, partitions):
+            return True
+        try:
+            await self._log.add_to_transaction(named, partitions, groups)
+        except Unavailable:
+            if named.number == self._number_for(transaction):
+                raise
+            return False
+        return True
+
+    async def name(self, transaction: InTransaction) -> InTransaction | None:
+        """Return what a request claims, with the number of the transaction that it means now.
+
+        Older clients keep their epoch. So if the operation comes late, nothing else tells that it
+        does not belong to the transaction that is open then.
+
+        Return None if this node was behind the journal, and does not know what was meant. It has
+        caught up: a client that still waits asks again.
+        """
+        number = self._number_for(transaction)
+        if number == ANY_TRANSACTION:
+            await self._log.barrier()
+            # If the producer is still unknown, the journal refuses whatever it wants.
+            return transaction if self._number_for(transaction) == ANY_TRANSACTION else None
+        return replace(transaction, number=number)
+
+    def _number_for(self, transaction: InTransaction) -> int:
+        """Return the number that a request means; `ANY_TRANSACTION` if its producer is unknown.
+
+        The same while an older node may be left, which does not know these numbers.
+        """
+        known = self._known(transaction.transactional_id)
+        holder = transaction.producer_id, transaction.epoch
+        if known is None or known.identity != holder or self._log.state.level < EXACT_LEVEL:
+            return ANY_TRANSACTION
+        return known.number_for(transaction)
+
+    async def end(
+        self,
+        transactional_id: str,
+        holder: Identity,
+        *,
+        is_commit: bool,
+        raises_epoch: bool = True,
+    ) -> TransactionEnded:
+        """Commit or abort the open transaction of a producer.
+
+        The producer may repeat this after an unknown outcome, and gets the same answer.
+
+        Raises:
+            UnknownProducer, ProducerFenced: The transactional id is not this producer's.
+            NoTransaction: None is open, and the last one had another outcome.
+            Unavailable: Also if an older client asked and this node was behind the journal. As with
+                `add`, only a client that still waits may ask again.
+        """
+        if self._open_number(transactional_id, holder) is None:
+            await self.early.write(transactional_id)
+        is_all_known = self.early.end(transactional_id, holder)
+        try:
+            ended = await self._surely_end(
+                transactional_id, holder, is_commit=is_commit, raises_epoch=raises_epoch
+            )
+        except NoTransaction:
+            if is_all_known or raises_epoch:
+                raise
+            # An older client, whose transaction had no records when this broker started.
+            ended = TransactionEnded(*holder)
+        self.early.begin(transactional_id)
+        return ended
+
+    async def _surely_end(
+        self, transactional_id: str, holder: Identity, *, is_commit: bool, raises_epoch: bool
+    ) -> TransactionEnded:
+        async def end() -> TransactionEnded:
+            number = self._open_number(transactional_id, holder)
+            request = self._end(
+                transactional_id,
+                holder,
+                is_commit=is_commit,
+                raises_epoch=raises_epoch,
+                # This transaction and no later one, even if the operation is delayed.
+                number=ANY_TRANSACTION if number is None else number,
+            )
+            if number is not None or raises_epoch:
+                return await self._log.end_transaction(request)
+            await self._log.barrier()
+            if self._open_number(transactional_id, holder) is not None:
+                raise Unavailable("this node did not know the transaction yet: ask again")
+            return self._answer_repeat(request)
+
+        return await (self._try(end) if raises_epoch else end())
+
+    async def abort(
+        self, transactional_id: str, known: TransactionalProducer, *, is_overdue: bool = False
+    ) -> bool:
+        """Abort this transaction; return False if it had ended.
+
+        `known` is the producer's state at the time of the decision. If its next transaction has
+        begun since, that one goes on.
+        """
+        try:
+            abort = self._abort(transactional_id, known)
+            if is_overdue and self._log.state.level >= EXACT_LEVEL:
+                abort = replace(abort, is_overdue=True)
+            await self._log.end_transaction(abort)
+        except (NoTransaction, ProducerFenced, UnknownProducer):
+            return False
+        except Unavailable:
+            await self._log.barrier()
+            now = self._known(transactional_id)
+            if now is None or (now.number, now.status) != (known.number, Status.OPEN):
+                return False
+            raise
+        return True
+
+    def must_wait(self, topic: TopicKey, name: TopicPartition, stamp: ProducerStamp) -> bool:
+        """Whether a batch would come before one that was refused a moment ago.
+
+        A partition that knows the producer finds out by itself. `topic` is as the request has it.
+        """
+        if not self.refused.must_wait(topic, name.partition, stamp):
+            return False
+        partition = self._log.state.partitions.get(name)
+        known = partition.producers.known.get(stamp.producer_id) if partition else None
+        return known is None or known.epoch != stamp.epoch
+
+    def reason_of(self, error: TidingsError, transactional_id: str | None, holder: Identity) -> str:
+        """Return why a producer was refused, in words for its user."""
+        known = self._known(transactional_id) if transactional_id else None
+        is_ended = known is not None and known.was_overdue and known.former == holder
+        if known is None or not is_ended or not isinstance(error, _ENDED):
+            return str(error)
+        return (
+            "the transaction was aborted, because it was open for longer than its timeout of "
+            f"{known.timeout_ms} ms"
+        )
+
+    async def _try(self, request: Callable[[], Awaitable[T]]) -> T:
+        """Do something based on this node's state; repeat it if the journal was ahead."""
+        for _ in range(TRIES_MAX - 1):
+            try:
+                return await request()
+            except Unavailable:
+                await self._log.barrier()
+        return await request()
+
+    def _open_number(self, transactional_id: str, holder: Identity) -> int | None:
+        """Return the number of a producer's open transaction, if this node knows it."""
+        known = self._known(transactional_id)
+        is_open = known is not None and known.status is Status.OPEN and known.identity == holder
+        return known.number if known is not None and is_open else None
+
+    def _answer_repeat(self, request: EndTransaction) -> TransactionEnded:
+        """Answer from the state if there is nothing to end, or if it has ended already.
+
+        The journal must not get this request: the producer continues with the same epoch, so a
+        delayed operation could end its next transaction.
+        """
+        found = self._log.state.transactions.check_end(request)
+        if isinstance(found, Refused):
+            raise refusal(found)
+        known = self._log.state.transactions.by_id[request.transactional_id]
+        return TransactionEnded(*known.identity)
+
+    def _known(self, transactional_id: str) -> TransactionalProducer | None:
+        return self._log.state.transactions.by_id.get(transactional_id)
+
+    def _abort(self, transactional_id: str, known: TransactionalProducer) -> EndTransaction:
+        """Return the operation that aborts this transaction and fences its producer."""
+        return self._end(
+            transactional_id,
+            known.identity,
+            is_commit=False,
+            raises_epoch=True,
+            number=known.number,
+        )
+
+    def _end(
+        self,
+        transactional_id: str,
+        holder: Identity,
+        *,
+        is_commit: bool,
+        raises_epoch: bool,
+        number: int,
+    ) -> EndTransaction:
+        producer_id, epoch = holder
+        # A client may claim any epoch. One that nobody can hold is refused, so its marker counts
+        # for nothing.
+        marked_epoch = min(epoch, EPOCH_MAX) + raises_epoch
+        data = marker(producer_id, marked_epoch, is_commit=is_commit, now_ms=self._clock.now_ms())
+        return EndTransaction(
+            transactional_id, producer_id, epoch, is_commit, Inline(data), raises_epoch, number
+        )
+
+    # Time-outs ----------------------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Abort transactions that are open for too long, until cancelled."""
+        await self._log.wait_until_recovered()
+        loop = asyncio.get_running_loop()
+        forget_s = loop.time() + FORGET_INTERVAL_S
+        while True:
+            await self.early.write_all()
+            await self.abort_overdue()
+            if loop.time() >= forget_s:
+                await self.forget_idle()
+                forget_s = loop.time() + FORGET_INTERVAL_S
+            await asyncio.sleep(CHECK_INTERVAL_S)
+
+    async def abort_overdue(self) -> None:
+        """Abort transactions after their timeout. Failures are tried again in the next round."""
+        overdue = self._time_outs.overdue(
+            self._log.state.transactions.open,
+            now_s=asyncio.get_running_loop().time(),
+            wall_ms=self._clock.now_ms(),
+        )
+        for transactional_id, known in overdue:
+            if not self._is_own(transactional_id):
+                continue
+            try:
+                is_aborted = await self.abort(transactional_id, known, is_overdue=True)
+            except TidingsError as error:
+                logger.debug("%s has its transaction still: %s", transactional_id, error)
+                continue
+            if is_aborted:
+                logger.info(
+                    "aborted a transaction of %s: open for more than %s ms",
+                    transactional_id,
+                    known.timeout_ms,
+                )
+
+    async def forget_idle(self) -> None:
+        """Forget transactional ids that were not used for long."""
+        before_ms = self._clock.now_ms() - self._id_expiration_ms
+        idle = [
+            (name, *known.identity)
+            for name, known in self._log.state.transactions.by_id.items()
+            if known.changed_ms < before_ms
+            and known.status is not Status.OPEN
+            and self._is_own(name)
+        ]
+        for start in range(0, len(idle), FORGOTTEN_AT_ONCE):
+            try:
+                some = idle[start : start + FORGOTTEN_AT_ONCE]
+                await self._log.forget_transactional_ids(some)
+            except TidingsError as error:
+                logger.warning("cannot delete idle transactional ids yet: %s", error)
+                return
+            for name, _, _ in some:
+                self.early.forget(name)

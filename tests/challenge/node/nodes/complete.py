@@ -1,0 +1,28 @@
+"""A node of the design that the argument names. It dies if it imports anything after `init_ok`."""
+
+import os
+import sys
+from typing import NoReturn
+
+from tidings.challenge.node import launch, stdio
+
+
+class Refusal:
+    """Ends the process when a module is looked for."""
+
+    def find_spec(self, name: str, path: object, target: object = None) -> NoReturn:
+        del path, target
+        sys.stderr.write(f"imported {name} after init_ok\n")
+        sys.stderr.flush()
+        os._exit(3)
+
+
+class Output(stdio.Output):
+    def write(self, line: bytes, until_s: float) -> None:
+        super().write(line, until_s)
+        if b'"init_ok"' in line:
+            sys.meta_path.insert(0, Refusal())
+
+
+stdio.Output = Output  # type: ignore[misc]
+launch.main()

@@ -1,0 +1,98 @@
+"""Options that people copy from Maelstrom's documentation."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import click
+import pytest
+
+from tidings.challenge.checker.history import Event
+from tidings.challenge.checker.kafka import check
+from tidings.challenge.workbench.summary import reasons
+from tidings.cli.copied_options import name_nodes
+
+MEMORY_LOG = Path(__file__).parent / "nodes" / "memory_log.py"
+CLI = (sys.executable, "-m", "tidings")
+
+
+COPIED = (
+    "--nodes n1 --no-ssh --username root --password secret --strict-host-key-checking "
+    "--ssh-private-key key --leave-db-running --logging-json --topology tree4 "
+    "--consistency-models serializable --availability 0.5 --test-count 1 --log-net-send "
+    "--log-net-recv --max-txn-length 3 --key-count 4"
+)
+
+
+@pytest.mark.real
+def test_cli_challenge_takes_the_options_of_maelstrom(tmp_path: Path) -> None:
+    short = "--concurrency 2n --time-limit 0.5 --rate 50 --recovery-time 0"
+    command = [*CLI, "challenge", "--bin", MEMORY_LOG, "--store", tmp_path]
+    result = subprocess.run(
+        [*command, *short.split(), *COPIED.split()], capture_output=True, text=True, check=False
+    )
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert (tmp_path / "node-logs" / "n1.log").exists()
+    shown = [line.split(" ", 1) for line in result.stderr.splitlines()]
+    assert {word for word, _ in shown} == {"send", "recv"}
+    assert json.loads(shown[0][1])["body"]["type"] == "init"
+
+
+@pytest.mark.real
+def test_cli_challenge_test_count_repeats_until_a_run_is_invalid(tmp_path: Path) -> None:
+    options = "--node-count 1 --time-limit 0.3 --rate 50 --recovery-time 0 --test-count 3 --seed 7"
+    command = [*CLI, "challenge", *options.split(), "--bin", str(MEMORY_LOG)]
+
+    def run(store: Path, *more: str) -> int:
+        done = subprocess.run([*command, "--store", store, *more], capture_output=True, check=False)
+        return done.returncode
+
+    assert run(tmp_path / "good") == 0
+    results = [
+        json.loads((tmp_path / "good" / number / "results.json").read_text()) for number in "123"
+    ]
+    assert [result["settings"]["seed"] for result in results] == [7, 8, 9]
+    assert run(tmp_path / "bad", "--availability", "total") == 1
+    assert [path.name for path in (tmp_path / "bad").iterdir()] == ["1"]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "names"),
+    [
+        ((None, (), None, None), ("n1", "n2", "n3", "n4", "n5")),
+        ((2, ("a",), "b", None), ("n0", "n1")),
+        ((None, ("a", "b"), "x, y", None), ("x", "y", "a", "b")),
+    ],
+)
+def test_nodes_are_named_as_in_maelstrom(arguments: Any, names: tuple[str, ...]) -> None:
+    assert name_nodes(*arguments) == names
+
+
+def test_nodes_can_be_named_in_a_file(tmp_path: Path) -> None:
+    file = tmp_path / "nodes"
+    file.write_text("a\n  b \n\n")
+    assert name_nodes(None, (), None, file) == ("a", "b")
+
+
+@pytest.mark.parametrize("names", ["", "a,,b", "a,a", "../a", "c1", "lin-kv", "a b", "a" * 64])
+def test_node_name_that_cannot_work_is_refused(names: str) -> None:
+    with pytest.raises(click.UsageError):
+        name_nodes(None, (), names, None)
+
+
+def test_availability_below_the_wanted_one_is_a_reason() -> None:
+    event = {"process": 0, "f": "send", "value": [["send", "k", 1]]}
+    done = {"process": 0, "f": "send", "value": [["send", "k", [0, 1]]]}
+    crash: dict[str, Any] = {"process": 0, "f": "crash"}
+    events = [
+        Event(index=place, time=place, type=kind, **what)
+        for place, (kind, what) in enumerate(
+            [("invoke", event), ("ok", done), ("invoke", crash), ("info", crash)]
+        )
+    ]
+    verdict = check(events)
+    found = reasons(verdict)
+    assert reasons(verdict, 0.5) == found
+    assert reasons(verdict, 0.51) == [*found, "50.00% of all operations ended ok, not 51.00%"]

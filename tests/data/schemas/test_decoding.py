@@ -1,0 +1,171 @@
+"""Values that are decoded, shown as JSON, changed by people and encoded again."""
+
+import io
+import json
+from uuid import UUID
+
+import fastavro
+import pytest
+
+from tidings.data.schemas.avro import AvroSchema
+from tidings.data.schemas.catalog import Catalog
+from tidings.data.schemas.decoding import Decoder, schema_header
+from tidings.data.schemas.guids import guid_of
+from tidings.data.schemas.parsed import Source
+from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
+
+AVRO = """
+{"type": "record", "name": "shop.Order", "fields": [
+  {"name": "id", "type": "long"},
+  {"name": "at", "type": ["null", {"type": "long", "logicalType": "timestamp-millis"}]},
+  {"name": "sum", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}},
+  {"name": "raw", "type": ["bytes", "null"]},
+  {"name": "next", "type": ["null", "Order", {"type": "map", "values": "string"}], "default": null},
+  {"name": "days", "type": {"type": "array", "items": {"type": "int", "logicalType": "date"}}},
+  {"name": "kind", "type": {"type": "enum", "name": "Kind", "symbols": ["NEW", "OLD"]}},
+  {"name": "who", "type": ["null", {"type": "string", "logicalType": "uuid"}], "default": null}
+]}
+"""
+ORDER = {
+    "id": 2**53 + 1,
+    "at": "2026-01-31T12:00:00.250000Z",
+    "sum": "12.50",
+    "raw": "/wA=",
+    "next": None,
+    "days": ["2026-02-01"],
+    "kind": "OLD",
+    "who": "e1dd9a1e-f98b-451b-5369-0370b393966b",
+}
+PROTO = """
+syntax = "proto3"; package shop; import "google/protobuf/timestamp.proto";
+message First { string a = 1; }
+message Order {
+  int64 id = 1; google.protobuf.Timestamp at = 2; bytes raw = 3; repeated First more = 4;
+}
+"""
+JSON = {"type": "object", "properties": {"id": {"type": "integer"}}, "required": ["id"]}
+
+
+@pytest.fixture(scope="module")
+def decoder():
+    catalog = Catalog()
+    texts = {"AVRO": AVRO, "PROTOBUF": PROTO, "JSON": json.dumps(JSON)}
+    for number, (kind, text) in enumerate(texts.items(), 1):
+        schema = SchemaVersion(kind, 1, number, text, kind)
+        for record in catalog.records({Key(SCHEMA, kind, 1): schema}):
+            catalog.apply(*record)
+    return Decoder(catalog)
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "like"),
+    [
+        ("AVRO", ORDER, None),
+        ("AVRO", ORDER | {"next": ORDER}, None),
+        ("AVRO", ORDER | {"next": {"a": "b"}, "at": None, "who": None}, None),
+        ("JSON", {"id": 5, "more": "ä"}, None),
+        ("PROTOBUF", {"a": "x"}, None),
+        (
+            "PROTOBUF",
+            {"id": 7, "at": "2026-01-31T12:00:00Z", "raw": "/wA=", "more": [{"a": "x"}]},
+            b"\0\0\0\0\2\2\2",
+        ),
+    ],
+)
+def test_value_that_was_changed_as_json_is_encoded_again(decoder, kind, value, like):
+    data = decoder.encode(kind, 1, json.dumps(value), like)
+    found = decoder.tell(data, for_change=True)
+    assert found is not None
+    assert found.schema.subject == kind
+    assert json.loads(found.text) == value
+    assert decoder.encode(kind, 1, found.text, like) == data
+
+
+@pytest.mark.parametrize(
+    ("kind", "text", "reason"),
+    [
+        ("AVRO", json.dumps(ORDER | {"id": "x"}), "field id"),
+        ("AVRO", json.dumps(ORDER | {"at": "soon"}), "field at"),
+        ("AVRO", json.dumps(ORDER | {"idd": 1}), "idd"),
+        ("AVRO", "{", "Expecting"),
+        ("JSON", '{"id": "x"}', "'x' is not of type 'integer'"),
+        ("PROTOBUF", '{"b": 1}', 'no field named "b"'),
+        ("GONE", "1", "no version 1 of GONE"),
+    ],
+)
+def test_value_that_does_not_fit_is_refused_with_the_reason(decoder, kind, text, reason):
+    with pytest.raises(ValueError, match=reason):
+        decoder.encode(kind, 1, text)
+
+
+FAILURES = [ValueError("x"), TypeError("x"), OverflowError(), RecursionError(), KeyError("x")]
+
+
+@pytest.mark.parametrize("failure", [*FAILURES, MemoryError(), ArithmeticError(), AttributeError()])
+@pytest.mark.parametrize("for_change", [False, True])
+def test_decoder_that_fails_in_any_way_is_the_reason_and_no_error(monkeypatch, failure, for_change):
+    """One record must not hide the others of its topic."""
+    catalog = Catalog()
+    for record in catalog.records({Key(SCHEMA, "s", 1): SchemaVersion("s", 1, 1, '"int"')}):
+        catalog.apply(*record)
+
+    def fail(*_):
+        raise failure
+
+    monkeypatch.setattr(AvroSchema, "decode", fail)
+    monkeypatch.setattr(AvroSchema, "told", fail)
+    decoder = Decoder(catalog)
+    found = decoder.tell(b"\0\0\0\0\1\2", for_change=for_change)
+    assert found is not None
+    assert found.text == ""
+    assert type(failure).__name__ in found.reason or found.reason == str(failure)
+
+
+def test_value_that_no_json_has_is_the_reason_and_no_error():
+    catalog = Catalog()
+    for record in catalog.records({Key(SCHEMA, "s", 1): SchemaVersion("s", 1, 1, "{}", "JSON")}):
+        catalog.apply(*record)
+    decoder = Decoder(catalog)
+    for payload in (b"{", b"\xff", b"[" * 5000):
+        found = decoder.tell(b"\0\0\0\0\1" + payload)
+        assert found is not None
+        assert found.reason
+
+
+def test_schema_that_a_header_names_decodes_the_whole_value(decoder):
+    schema = decoder._catalog.version("JSON", 1)
+    header = b"\1" + UUID(guid_of(schema)).bytes
+    assert decoder.schema_of(b'{"id": 5}', header) == schema
+    assert decoder.tell(b'{"id": 5}', header).text == '{"id":5}'
+    assert decoder.tell(b'{"id": 5}') is None
+    assert schema_header([("x", b""), ("__value_schema_id", header)], "value") == header
+
+
+UNION = {
+    "type": "record",
+    "name": "U",
+    "fields": [
+        {"name": "n", "type": ["int", "long", "double"]},
+        {"name": "b", "type": ["null", "bytes", "string"]},
+        {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}},
+        {"name": "x", "type": ["float", {"type": "map", "values": "int"}]},
+    ],
+}
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        (5, b"\0a", 0, 0.5),
+        (("long", 5), "text", 253402300800000, {"float": 5}),
+        (("double", 5.0), "tex!", -1, float("nan")),
+        (2**40, None, 1, {"a": 1}),
+    ],
+)
+def test_avro_value_arrives_unchanged_as_it_is_shown(values):
+    parsed = AvroSchema(Source(json.dumps(UNION)))
+    names = [field["name"] for field in UNION["fields"]]
+    stream = io.BytesIO()
+    fastavro.schemaless_writer(stream, UNION, dict(zip(names, values, strict=True)))
+    told = parsed.told(stream.getvalue())
+    assert parsed.encode(told) == stream.getvalue(), told

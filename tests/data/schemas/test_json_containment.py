@@ -1,0 +1,35 @@
+import json
+
+from hypothesis import assume, given, settings
+from hypothesis import strategies as st
+from json_values import changed, schemas, values
+from jsonschema import Draft7Validator
+
+from tidings.data.schemas.json_schema import JsonSchema
+from tidings.data.schemas.parsed import Source
+
+
+def parsed(schema):
+    return JsonSchema(Source(json.dumps(schema)))
+
+
+def is_schema(schema):
+    return not list(Draft7Validator(Draft7Validator.META_SCHEMA).iter_errors(schema))
+
+
+@settings(max_examples=150, deadline=None)
+@given(st.data())
+def test_containment_every_value_of_a_compatible_schema_fits(data):
+    old = data.draw(schemas())
+    new = data.draw(changed(old))
+    assume(is_schema(old) and is_schema(new))
+    if parsed(new).misreads(parsed(old)):
+        return
+    old_validator, new_validator = Draft7Validator(old), Draft7Validator(new)
+    for value in data.draw(st.lists(values, min_size=5, max_size=30)):
+        try:
+            fits = old_validator.is_valid(value)
+        except RecursionError:
+            return
+        if fits:
+            assert new_validator.is_valid(value), (old, new, value)

@@ -1,0 +1,99 @@
+"""Compatibility of .proto files, against what Protobuf reads of what it wrote."""
+
+from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorProto
+from google.protobuf.descriptor_pool import DescriptorPool
+from google.protobuf.message_factory import GetMessageClass
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from tidings.data.schemas.proto_compatibility import incompatibilities
+
+VALUES = dict.fromkeys(
+    [
+        "int32",
+        "int64",
+        "uint32",
+        "uint64",
+        "bool",
+        "sint32",
+        "sint64",
+        "fixed32",
+        "fixed64",
+        "sfixed32",
+        "sfixed64",
+    ],
+    1,
+) | {"string": "a", "bytes": b"a", "double": 1.0, "float": 1.0}
+
+rarely = st.sampled_from([False, False, False, True])
+
+fields = st.fixed_dictionaries(
+    {
+        "type": st.sampled_from(sorted(VALUES)),
+        "is_repeated": rarely,
+        "is_in_oneof": rarely,
+    }
+)
+messages = st.dictionaries(st.integers(1, 3), fields, min_size=1)
+
+
+@st.composite
+def pairs(draw):
+    """Return the fields of a writer and those of a reader, by their numbers."""
+    writer, more = draw(messages), draw(messages)
+    kept = {
+        number: field | {"is_in_oneof": draw(st.booleans())}
+        for number, field in writer.items()
+        if not draw(rarely)
+    }
+    return writer, more | kept
+
+
+def file_of(message):
+    file = FileDescriptorProto(name="m.proto", syntax="proto3")
+    made = file.message_type.add(name="M")
+    for number, field in message.items():
+        each = made.field.add(
+            name=f"f{number}",
+            number=number,
+            type=FieldDescriptorProto.Type.Value("TYPE_" + field["type"].upper()),
+            label=3 if field["is_repeated"] else 1,
+        )
+        if field["is_in_oneof"] and not field["is_repeated"]:
+            each.oneof_index = 0
+    if any(each.HasField("oneof_index") for each in made.field):
+        made.oneof_decl.add(name="one")
+    return file
+
+
+def class_of(file):
+    pool = DescriptorPool()
+    pool.AddSerializedFile(file.SerializeToString())
+    return GetMessageClass(pool.FindMessageTypeByName("M"))
+
+
+def plain(value):
+    """Return the same for what means the same: of several values a single field has the last."""
+    if not isinstance(value, str | bytes | int | float):
+        value = value[-1] if len(value) else None
+    return value.encode() if isinstance(value, str) else value
+
+
+@settings(max_examples=500)
+@given(pairs(), st.data())
+def test_proto_reader_that_is_compatible_reads_every_field(pair, data):
+    writer, reader = (file_of(message) for message in pair)
+    if incompatibilities(reader, writer, [], []):
+        return
+    written = class_of(writer)()
+    for number, field in pair[0].items():
+        if not data.draw(rarely):
+            value = VALUES[field["type"]]
+            if field["is_repeated"]:
+                getattr(written, f"f{number}").extend([value, value])
+            else:
+                setattr(written, f"f{number}", value)
+    read = class_of(reader).FromString(written.SerializeToString())
+    for number in pair[0].keys() & pair[1].keys():
+        before, now = (plain(getattr(each, f"f{number}")) for each in (written, read))
+        assert (before or 0) == (now or 0), pair

@@ -1,0 +1,227 @@
+"""Queries of others: what they cannot do, and that nothing of them is left."""
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import aclosing
+from pathlib import Path
+
+import msgspec
+import pytest
+
+import tidings
+from tidings.data.sql import apart
+from tidings.data.sql.apart import Queries
+from tidings.data.sql.child import ANSWER_BYTES_MAX, CONFIG
+from tidings.data.sql.messages import Done, Question
+from tidings.data.sql.session import Session
+from tidings.data.sql.source import LoopReader
+from tidings.embedded import EmbeddedLog
+from tidings.embedded.topic_source import LogSource
+from tidings.errors import TidingsError, Unavailable
+
+pytestmark = pytest.mark.real
+
+ORDERS = [b'{"id": %d, "fruit": "%s"}' % (n, b"plums" if n % 3 else b"pears") for n in range(300)]
+
+
+def with_queries(act: Callable[[Queries, EmbeddedLog], Awaitable[None]]) -> None:
+    async def main() -> None:
+        async with tidings.open("memory:") as log:
+            await log.create_topic("orders")
+            await log.append_many("orders", ORDERS)
+            queries = Queries()
+            try:
+                await act(queries, log)
+            finally:
+                queries.close()
+
+    asyncio.run(main())
+
+
+def noted(monkeypatch: pytest.MonkeyPatch) -> list[asyncio.subprocess.Process]:
+    """Return a list that gets each process that is started for queries."""
+    started: list[asyncio.subprocess.Process] = []
+    start = apart._start
+
+    async def starting() -> asyncio.subprocess.Process:
+        started.append(await start())
+        return started[-1]
+
+    monkeypatch.setattr(apart, "_start", starting)
+    return started
+
+
+async def ask(queries: Queries, log: EmbeddedLog, query: str) -> Done:
+    said = [step async for step in queries.ask(log.source(), Question(query))]
+    assert isinstance(said[-1], Done)
+    return said[-1]
+
+
+def test_answer_has_rows_types_and_what_was_read() -> None:
+    async def act(queries: Queries, log: EmbeddedLog) -> None:
+        done = await ask(
+            queries, log, "select value.fruit, count(*) as n from orders group by 1 order by 1"
+        )
+        answer = msgspec.json.decode(done.answer)
+        assert answer["columns"] == [
+            {"name": "fruit", "type": "text"},
+            {"name": "n", "type": "number"},
+        ]
+        assert answer["rows"] == [["pears", 100], ["plums", 200]]
+        assert answer["read"] == {"orders": 300}
+
+    with_queries(act)
+
+
+def test_query_reaches_nothing_of_the_machine(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    secret = tmp_path / "secret.csv"
+    secret.write_text("secret\n1\n")
+    monkeypatch.setenv("TIDINGS_TEST_SECRET", "hidden")
+    wishes = [
+        f"from read_csv('{secret}')",
+        f"from '{secret}'",
+        f"from read_text('{secret}')",
+        f"attach '{tmp_path / 'new.db'}'",
+        f"copy orders to '{tmp_path / 'out.csv'}' (use_tmp_file false)",
+        f"export database '{tmp_path}'",
+        "install json",
+        "select getenv('TIDINGS_TEST_SECRET')",
+        "set enable_external_access = true",
+        "set lock_configuration = false",
+        "from secret",
+        # DuckDB 1.5 allowed the file of its own database, though it has none.
+        "copy (select 1) to ':memory:' (use_tmp_file false)",
+        f"copy (select 1) to '{tmp_path / ':memory:'}' (use_tmp_file false)",
+        "from glob('*')",
+        "pragma profiling_output = 'profile'",
+        "load httpfs",
+        "from 'http://127.0.0.1:1/x.csv'",
+        "create secret (type s3, provider credential_chain)",
+    ]
+    monkeypatch.chdir(tmp_path)
+
+    async def act(_queries: Queries, log: EmbeddedLog) -> None:
+        # As in `child`, but a process for each takes long.
+        reader = LoopReader(log.source(), asyncio.get_running_loop())
+        session = Session(reader, CONFIG, time_zone="UTC", is_locked=True)
+        for wish in wishes:
+            with pytest.raises(TidingsError):
+                await session.ask_soon(wish, lambda rows: rows.read_all())
+
+    with_queries(act)
+    assert list(tmp_path.iterdir()) == [secret]
+
+
+@pytest.mark.parametrize(
+    ("query", "patience_s", "reason"),
+    [
+        ("select count(*) from range(1000000000000), range(1000)", 2.0, "took more"),
+        ("select list(range) from range(10000000000)", 900.0, "too much memory"),
+    ],
+    ids=["time", "memory"],
+)
+def test_query_that_takes_too_much_is_ended(
+    query: str, patience_s: float, reason: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(apart, "PATIENCE_S", patience_s)
+
+    async def act(queries: Queries, log: EmbeddedLog) -> None:
+        assert reason in (await ask(queries, log, query)).reason
+
+    with_queries(act)
+
+
+def test_query_that_fails_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
+    started = noted(monkeypatch)
+
+    class Ending(LogSource):
+        async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
+            started[-1].terminate()
+            return await super().spans(topic)
+
+    async def act(queries: Queries, log: EmbeddedLog) -> None:
+        source = Ending(log._log, log._lifetime, None)
+        for question, reason in (
+            (Question("select 1", time_zone="Mars/Base"), "no time zone Mars/Base"),
+            (Question("from orders"), "ended with SIGTERM"),
+        ):
+            said = [step async for step in queries.ask(source, question)]
+            assert isinstance(said[-1], Done)
+            assert reason in said[-1].reason
+
+    with_queries(act)
+
+
+def test_values_are_told_as_a_page_needs_them() -> None:
+    query = (
+        "select 'infinity'::date, sum(1), 12345678901234567890, 1.5, interval '1 month 90 seconds',"
+        " {'at': 'infinity'::timestamp}"
+    )
+
+    async def act(queries: Queries, log: EmbeddedLog) -> None:
+        answer = msgspec.json.decode((await ask(queries, log, query)).answer)
+        assert answer["columns"][1]["type"] == "number"
+        ((day, *others, struct),) = answer["rows"]
+        assert "out of range" in day
+        assert "out of range" in struct["at"]
+        assert others == [1, "12345678901234567890", "1.5", "1 month 00:01:30"]
+
+    with_queries(act)
+
+
+def test_two_visitors_at_once_leave_one_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    started = noted(monkeypatch)
+
+    async def act(queries: Queries, _log: EmbeddedLog) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            for _ in range(2):
+                tasks.create_task(queries.prepare())
+        queries.close()
+        assert [await process.wait() for process in started] == [-signal.SIGKILL]
+
+    with_queries(act)
+
+
+def test_large_answer_is_cut() -> None:
+    async def act(queries: Queries, log: EmbeddedLog) -> None:
+        done = await ask(queries, log, "select repeat('x', 10000) as x from range(1000000000)")
+        answer = msgspec.json.decode(done.answer)
+        assert answer["is_cut"]
+        assert len(done.answer) < 2 * ANSWER_BYTES_MAX
+
+    with_queries(act)
+
+
+def test_query_that_nobody_waits_for_ends(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(apart, "QUERIES_MAX", 1)
+    started = noted(monkeypatch)
+
+    async def act(queries: Queries, log: EmbeddedLog) -> None:
+        forever = "select count(*) from range(1000000000000), range(1000), orders"
+        async with aclosing(queries.ask(log.source(), Question(forever))) as steps:
+            await anext(steps)
+            with pytest.raises(Unavailable):
+                await ask(queries, log, "select 1")
+        with pytest.raises(ProcessLookupError):
+            os.kill(started[0].pid, 0)
+        assert (await ask(queries, log, "select 1")).answer
+
+    with_queries(act)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows keeps the id of a parent that ended")
+def test_process_whose_parent_ended_before_it_began_ends() -> None:
+    ended = subprocess.Popen([sys.executable, "-c", ""])
+    ended.wait()
+    command = [sys.executable, "-m", "tidings.data.sql.child", str(ended.pid)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE) as orphan:
+        # Its input stays open, so it learns of this only by looking.
+        assert orphan.wait(60) == 0

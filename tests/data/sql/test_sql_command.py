@@ -1,0 +1,158 @@
+"""`tidings sql` on a broker and on a data folder, and queries in tests."""
+
+import asyncio
+import csv
+import json
+import os
+import signal
+import sys
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+import pyarrow.parquet as pq
+import pytest
+from click.testing import CliRunner, Result
+from confluent_kafka import Producer
+
+import tidings.testing
+from tidings.cli import main
+from tidings.cli.sql_prompt import until_interrupted
+from tidings.client.cluster import join
+from tidings.client.topic_source import ClusterSource
+from tidings.client.topics import delete_records
+from tidings.data.sql.opening import open_session
+from tidings.embedded.topic_source import LogSource
+from tidings.protocol.batches.fetched import batches_of
+from tidings.testing.real_broker import RunningBroker
+
+pytestmark = pytest.mark.real
+
+QUERY = "select value.fruit, sum(value.count)::int as n from orders group by 1 order by 1"
+
+
+def order(fruit: str, count: int) -> bytes:
+    return json.dumps({"fruit": fruit, "count": count}).encode()
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("data") / "d"
+
+
+@pytest.fixture(scope="module")
+def kafka(folder: Path) -> Iterator[RunningBroker]:
+    """A broker with three orders, one of them in a transaction, and one in an aborted one."""
+    with tidings.testing.broker(data=folder) as broker:
+        broker.create_topic("orders", 2)
+        broker.append("orders", [order("plums", 2), order("pears", 3)])
+        producer = Producer(
+            {"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "shop"}
+        )
+        producer.init_transactions()
+        for count, end in ((5, producer.commit_transaction), (7, producer.abort_transaction)):
+            producer.begin_transaction()
+            producer.produce("orders", order("plums", count))
+            producer.flush()
+            end()
+        yield broker
+
+
+def run(*words: str, given: str | None = None) -> Result:
+    return CliRunner().invoke(main, ["sql", *words], input=given)
+
+
+def test_records_of_aborted_transactions_are_not_there(kafka: RunningBroker) -> None:
+    assert kafka.sql(QUERY) == [{"fruit": "pears", "n": 3}, {"fruit": "plums", "n": 7}]
+
+
+def test_records_that_are_deleted_meanwhile_are_left_out(kafka: RunningBroker) -> None:
+    kafka.create_topic("old")
+    kafka.append("old", [b"first"])
+
+    async def main() -> None:
+        host, port = kafka.bootstrap_servers.split(":")
+        async with join((host, int(port))) as cluster:
+            source = ClusterSource(cluster)
+            assert await source.spans("old") == {0: (0, 1)}
+            await delete_records(cluster, "old", {0: 1})
+            kafka.append("old", [b"second"])
+            (part,) = await source.read("old", {0: 0}, 1000)
+            assert [offset for offset, _ in batches_of(part.data)] == [1]
+
+    asyncio.run(main())
+
+
+def test_command_prints_a_table_and_other_formats(kafka: RunningBroker, tmp_path: Path) -> None:
+    at = ("--broker", kafka.bootstrap_servers)
+    assert run(QUERY, *at).output.splitlines() == ["fruit  n", "pears  3", "plums  7"]
+    odd = run('select sum(1) as "\x1b[2J", 10 as n', *at).output
+    assert odd.splitlines() == [r"\x1b[2J   n", "      1  10"]
+    assert run(*at, "--json", given=QUERY).output.splitlines()[1] == '{"fruit":"plums","n":7}'
+    result = run(
+        "select headers, null as x, 'a,b' as y from orders limit 1", *at, "--format", "csv"
+    )
+    assert list(csv.reader(result.output.splitlines())) == [
+        ["headers", "x", "y"],
+        ["[]", "", "a,b"],
+    ]
+    file = tmp_path / "orders.parquet"
+    assert run(QUERY, *at, "--to", str(file)).exit_code == 0
+    assert pq.read_table(file).to_pylist() == kafka.sql(QUERY)
+    refused = run(QUERY, *at, "--to", str(file))
+    assert refused.exit_code == 1
+    assert "--overwrite" in refused.output
+
+
+def test_wrong_query_ends_with_the_reason(kafka: RunningBroker) -> None:
+    result = run("from ordres", "--broker", kafka.bootstrap_servers)
+    assert result.exit_code == 1
+    assert result.output == "Error: there is no topic ordres. Did you mean orders?\n"
+
+
+@pytest.mark.usefixtures("kafka")
+def test_data_folder_of_a_running_broker_is_refused_with_the_way_out(folder: Path) -> None:
+    used = run(QUERY, "--data", str(folder))
+    assert used.exit_code == 1
+    assert "in use by process" in used.output
+    assert "--broker" in used.output
+
+
+def test_data_folder_without_a_broker_is_asked(tmp_path: Path) -> None:
+    with tidings.testing.broker(data=tmp_path / "d") as broker:
+        broker.create_topic("orders")
+        broker.append("orders", [order("figs", 1)])
+    assert run(QUERY, "--data", str(tmp_path / "d")).output.splitlines()[1] == "figs   1"
+    empty = tmp_path / "empty"
+    empty.mkdir()
+    assert "not a data folder" in run(QUERY, "--data", str(empty)).output
+    assert list(empty.iterdir()) == []
+
+
+class Interrupted(LogSource):
+    """Sends Ctrl-C when a query begins to read a topic."""
+
+    async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
+        if topic == "orders":
+            os.kill(os.getpid(), signal.SIGINT)
+        return await super().spans(topic)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="a process there cannot send itself Ctrl-C")
+def test_interrupt_at_the_prompt_ends_the_query_alone(capsys: pytest.CaptureFixture[str]) -> None:
+    async def main() -> None:
+        async with tidings.open("memory:") as log:
+            await log.create_topic("orders")
+            await log.create_topic("payments")
+            session = await open_session(Interrupted(log._log, log._lifetime, None))
+            forever = "select count(*) from range(1000000000000), range(1000), orders"
+
+            async def ask() -> None:
+                await session.ask_soon(f"{forever} union all {forever}", lambda _: None)
+
+            await until_interrupted(ask())
+            rows = await session.ask_soon("from payments", lambda rows: rows.read_all())
+            session.close()
+            assert len(rows) == 0
+
+    asyncio.run(main())
+    assert capsys.readouterr().err == "Stopped.\n"

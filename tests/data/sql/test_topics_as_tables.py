@@ -1,0 +1,323 @@
+"""Queries on topics of an embedded log: columns, names, and what is read."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from datetime import date as date_
+
+import pyarrow as pa
+import pytest
+
+import tidings
+from tidings.data.schemas.catalog import Catalog
+from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
+from tidings.data.sql import reading, table
+from tidings.data.sql.opening import open_session
+from tidings.embedded import NewRecord
+from tidings.errors import InvalidRequest, UnknownTopicOrPartition
+
+HOUR_MS = 3_600_000
+
+
+def ask(topics: Mapping[str, Sequence[NewRecord | bytes]], *queries: str) -> list[list[dict]]:
+    """Return the rows of each query, with these records in the topics."""
+
+    async def main() -> list[list[dict]]:
+        async with tidings.open("memory:") as log:
+            for topic, records in topics.items():
+                await log.create_topic(topic)
+                if records:
+                    await log.append_many(topic, records)
+            return [(await log.sql(query)).to_pylist() for query in queries]
+
+    return asyncio.run(main())
+
+
+ORDERS = [b'{"id": 1, "total": 4, "to": {"city": "Ulm"}}', b'{"id": 2, "total": 7.5, "gift": true}']
+
+
+def test_fields_of_json_are_columns_with_types() -> None:
+    (rows,) = ask(
+        {"orders": ORDERS},
+        "select value.id, value.total * 2 as twice, value.to.city, value.gift "
+        "from orders order by 1",
+    )
+    assert rows == [
+        {"id": 1, "twice": 8.0, "city": "Ulm", "gift": None},
+        {"id": 2, "twice": 15.0, "city": None, "gift": True},
+    ]
+
+
+def test_record_has_its_place_time_key_and_headers() -> None:
+    record = NewRecord(b"hello", b"ada", [("trace", b"7"), ("odd", b"\xff")], 1_700_000_000_123)
+    (rows,) = ask(
+        {"news": [record]},
+        'select partition, "offset", epoch_ms(time) as ms, key, value, '
+        "header(headers, 'trace') as t, header(headers, 'odd') as odd from news",
+    )
+    assert rows == [
+        {"partition": 0, "offset": 0, "ms": 1_700_000_000_123, "key": "ada", "value": "hello"}
+        | {"t": "7", "odd": r"\xff"}
+    ]
+
+
+def test_keys_that_are_no_text_stay_visible() -> None:
+    texts = [NewRecord(None, key) for key in (b"ada", b"bob", b"\xff")]
+    assert ask(
+        {"people": texts},
+        "select key from people order by offset",
+    ) == [[{"key": "ada"}, {"key": "bob"}, {"key": r"\xff"}]]
+
+
+def test_time_that_cannot_be_is_null() -> None:
+    """Such as one in microseconds. DuckDB does not even take the last one."""
+    times = [1_700_000_000_000, 1_700_000_000_000_000, 2**62]
+
+    async def main() -> None:
+        async with tidings.open("memory:") as log:
+            await log.create_topic(
+                "clock", configs={"message.timestamp.after.max.ms": str(2**63 - 1)}
+            )
+            for time in times:  # each in a batch, as a filter looks at these
+                await log.append_many("clock", [NewRecord(b"x", timestamp_ms=time)])
+            for condition, offsets in {
+                "time is null": [1, 2],
+                "time < '2030-01-01'": [0],
+                "time is null or time > '2030-01-01'": [1, 2],
+            }.items():
+                found = await log.sql(f"select offset from clock where {condition} order by 1")
+                assert found["offset"].to_pylist() == offsets
+
+    asyncio.run(main())
+
+
+def test_value_that_is_unlike_the_others_stays_visible() -> None:
+    odd = [b"poison", b'{"id": "seven"}', b'{"id": 7.5}', NewRecord(None)]
+    (rows,) = ask(
+        {"orders": [*ORDERS * 50, *odd]},
+        "select value.id, raw, value is null as n from orders "
+        'where "offset" >= 100 order by "offset"',
+    )
+    assert rows == [
+        {"id": None, "raw": b"poison", "n": True},
+        {"id": None, "raw": b'{"id": "seven"}', "n": True},
+        {"id": 7.5, "raw": None, "n": False},
+        {"id": None, "raw": None, "n": True},
+    ]
+
+
+def test_registered_schemas_give_the_types() -> None:
+    """Avro with a date, in two versions; the second has another field."""
+    date = '{"name":"ends","type":{"type":"int","logicalType":"date"}}'
+    fields = [date, f'{date},{{"name":"city","type":"string"}}']
+    schemas = {
+        Key(SCHEMA, "contracts-value", version): SchemaVersion(
+            "contracts-value", version, version, f'{{"type":"record","name":"C","fields":[{each}]}}'
+        )
+        for version, each in enumerate(fields, 1)
+    }
+    registered = [NewRecord(value, key) for key, value in Catalog().records(schemas)]
+    contracts = [b"\0\0\0\0\1\2", b"\0\0\0\0\2\4\6Ulm", b"\0\0\0\0\2"]
+    (rows,) = ask(
+        {"_schemas": registered, "contracts": contracts},
+        'select value.ends + 1 as later, value.city, raw from contracts order by "offset"',
+    )
+    assert rows == [
+        {"later": date_(1970, 1, 3), "city": None, "raw": None},
+        {"later": date_(1970, 1, 4), "city": "Ulm", "raw": None},
+        {"later": None, "city": None, "raw": contracts[2]},
+    ]
+
+
+def test_types_come_from_all_records_that_a_query_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Neither end of the topic has the field or a fraction, so the sample lacks them."""
+    monkeypatch.setattr(table, "FIRST_BYTES", 1)
+    monkeypatch.setattr(table, "SAMPLED_RECORDS", 1)
+    some = [[b'{"id": 1}', b'{"id": 2}'], [b'{"id": 0.5, "note": {"by": "ada"}}'], [b'{"id": 3}']]
+
+    async def main() -> None:
+        async with tidings.open("memory:") as log:
+            await log.create_topic("orders")
+            for records in some:
+                await log.append_many("orders", records)
+            total = await log.sql("select sum(value.id) as n, count(raw) as raw from orders")
+            assert total.to_pylist() == [{"n": 6.5, "raw": 0}]
+            notes = await log.sql("select value.note.by from orders where value.note is not null")
+            assert notes.to_pylist() == [{"by": "ada"}]
+            session = await open_session(log.source())
+            for query in (
+                "create table kept as select 1.0 as id",
+                "insert into kept select value.id from orders",
+            ):
+                await session.ask_soon(query, lambda rows: rows.read_all())
+            kept = await session.ask_soon(
+                "select count(*) as n from kept", lambda rows: rows.read_all()
+            )
+            session.close()
+            assert kept.to_pylist() == [{"n": 5}], "each record once, though the query began again"
+            everything = await log.sql("select value from orders order by value.id")
+            assert everything.to_pylist()[0] == {"value": {"id": 0.5, "note": {"by": "ada"}}}
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("topic", ["my-topic", "orders.v1", "Orders", "order", "left", "x.csv"])
+def test_topic_of_any_name_needs_no_quotes(topic: str) -> None:
+    (rows,) = ask({topic: [b"1"], "other": []}, f"select value from {topic} -- from {topic}")
+    assert rows == [{"value": "1"}]
+
+
+def test_all_statements_and_columns_are_answered() -> None:
+    assert ask(
+        {"orders": ORDERS},
+        "create temp table ids as select value.id from orders; select sum(id)::int as n from ids",
+        "select a.value.id, b.value.id from orders a join orders b on a.offset < b.offset",
+        "pivot (select value.id from orders) on id using count(*)",
+        "select $$from my-topic$$ as a, e'it\\'s offset' as b from orders--it's\nlimit 1",
+    ) == [
+        [{"n": 3}],
+        [{"id": 1, "id_1": 2}],
+        [{"1": 1, "2": 1}],
+        [{"a": "from my-topic", "b": "it's offset"}],
+    ]
+
+
+def test_offset_needs_no_quotes() -> None:
+    (rows,) = ask(
+        {"orders": ORDERS},
+        "select offset, max(o.offset) as m, 'offset' as t from orders o "
+        "where offset >= 0 group by offset order by offset limit 1 offset 1",
+    )
+    assert rows == [{"offset": 1, "m": 1, "t": "offset"}]
+
+
+@pytest.mark.parametrize("records", [[], [NewRecord(None, b"deleted")]])
+def test_topic_without_values_has_any_field(records: Sequence[NewRecord]) -> None:
+    """Else queries of a dashboard would fail until there are records."""
+    assert ask(
+        {"empty": records},
+        "from empty where value is not null",
+        "select value.to.city, sum(value.total) from empty where value.total > 5 group by 1",
+        "select count(*)::int as n from empty",
+    ) == [[], [], [{"n": len(records)}]]
+
+
+def test_fields_that_differ_only_in_case_are_told_apart() -> None:
+    """SQL takes them for the same, and would return the first one for both."""
+    some = [b'{"userId": 1, "userid": 2}', b'{"userid": 3, "at": {"X": 4, "x": 5}}']
+    assert ask(
+        {"logins": some, "users": [b'{"userId": 3}']},
+        'select value."userId" as a, value.userid as b, value.at.x as x from logins',
+        "from logins select value where offset = 1",
+        "select u.value.userId id from logins l join users u on u.value.userId = l.value.userid_1",
+    ) == [
+        [{"a": 1, "b": 2, "x": None}, {"a": None, "b": 3, "x": 5}],
+        [{"value": {"userId": None, "userid_1": 3, "at": {"X": 4, "x_1": 5}}}],
+        [{"id": 3}],
+    ]
+
+
+def test_keys_that_are_small_numbers_are_numbers() -> None:
+    """Their bytes are valid UTF-8."""
+    numbers = [7, 0, 2**40, -1]
+    keys = [NewRecord(b"x", number.to_bytes(8, "big", signed=True)) for number in numbers]
+    (rows,) = ask({"users": keys}, "select number(key) as id from users order by offset")
+    assert [row["id"] for row in rows] == numbers
+
+
+def test_topics_can_be_listed_and_joined() -> None:
+    listed, joined = ask(
+        {"orders": ORDERS, "payments": [b'{"order": 2}']},
+        "show tables",
+        "select o.value.id from orders o join payments p on o.value.id = p.value.order",
+    )
+    assert [row["topic"] for row in listed] == ["orders", "payments"]
+    assert joined == [{"id": 2}]
+
+
+def test_topic_that_does_not_exist_is_told_with_its_neighbours() -> None:
+    with pytest.raises(UnknownTopicOrPartition, match=r"no topic ordres\. Did you mean orders\?"):
+        ask({"orders": ORDERS}, "from ordres")
+
+
+@pytest.mark.parametrize(
+    ("query", "reason"),
+    [
+        ("selec 1", 'syntax error at or near "selec"'),
+        ("select value.idd from orders", '^there is no field idd.*"id"'),
+        ("select city from orders", r'^there is no column city\. Did you mean value\."to"\.city\?'),
+        ("begin; from orders; commit", "^leave out BEGIN"),
+        ("select * from orders, Orders", "cannot tell Orders and orders apart"),
+        ("select error('Table with name orders does not exist') from orders", "^Table with name"),
+        ("from read_csv('orders')", "No files found"),
+    ],
+)
+def test_wrong_query_is_refused_with_the_reason(query: str, reason: str) -> None:
+    with pytest.raises(InvalidRequest, match=reason):
+        ask({"orders": ORDERS, "Orders": ORDERS}, query)
+
+
+def test_query_that_begins_again_does_so_before_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Else the first rows of a long topic would take as long as all of it."""
+    monkeypatch.setattr(table, "FIRST_BYTES", 1)
+    monkeypatch.setattr(table, "SAMPLED_RECORDS", 1)
+    monkeypatch.setattr(table, "GROWTH_RECORDS", 10)
+    monkeypatch.setattr(reading, "FIRST_BYTES", 1)
+    monkeypatch.setattr(reading, "MOST_BYTES", 1)
+
+    async def main() -> None:
+        async with tidings.open("memory:") as log:
+            await log.create_topic("orders")
+            for number in range(60):
+                record = b'{"id": 1}' if number != 1 else b'{"id": 1, "note": "x"}'
+                await log.append("orders", record)
+            session = await open_session(log.source())
+            counts = []
+
+            def take(rows: pa.RecordBatchReader) -> None:
+                counts.append(len(rows.read_all()))
+                counts.append(session.tables["orders"].records_read)
+
+            await session.ask_soon("select value from orders", take)
+            session.close()
+            assert counts[1] < 20
+            assert counts[-2:] == [60, 60]
+
+    asyncio.run(main())
+
+
+# What is read ------------------------------------------------------------------------------------
+
+
+def read_by(condition: str) -> int:
+    """Return how many of 100 records an hour apart a query reads, in two partitions."""
+
+    async def main() -> int:
+        async with tidings.open("memory:") as log:
+            await log.create_topic("clock", 2)
+            for hour in range(50):
+                for partition in (0, 1):
+                    record = NewRecord(b"tick", timestamp_ms=hour * HOUR_MS)
+                    await log.append_many("clock", [record], partition=partition)
+            session = await open_session(log.source())
+            found = await session.ask_soon(
+                f"from clock where {condition}", lambda rows: rows.read_all()
+            )
+            assert len(found), "it finds something"
+            return session.tables["clock"].records_read
+
+    return asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("condition", "count"),
+    [
+        ("partition = 1", 50),
+        ('partition = 1 and "offset" between 10 and 19', 10),
+        ('"offset" in (5, 7)', 6),
+        ('("offset" < 3 or "offset" = 9) and partition = 0', 10),
+        ("time >= timestamptz '1970-01-02 00:00:00+00'", 52),
+        ("partition > 0 and key is null", 50),
+    ],
+)
+def test_filter_reads_only_what_it_needs(condition: str, count: int) -> None:
+    assert read_by(condition) == count

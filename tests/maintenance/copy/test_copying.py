@@ -1,0 +1,356 @@
+"""A log moves to other stores while clients write, read and commit, on virtual time."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from itertools import count
+from random import Random
+from typing import TypeVar
+
+import pytest
+from moving_world import Killed, Stores, Weather, World
+
+from tidings.core.entry import decode_entry
+from tidings.engine.journal import checkpoint_slot
+from tidings.engine.log import Log
+from tidings.errors import Corrupt, Fenced, InvalidRequest, Unavailable
+from tidings.maintenance.verify.index import Journal, find_nothing, walk_index
+from tidings.maintenance.verify.report import Report
+from tidings.ports import AppendOutcome, Trimmed
+from tidings.testing.loop import run
+from tidings.types import Offset, Slot, TopicPartition
+
+T = TypeVar("T")
+
+KEPT, SHORT, OURS = (TopicPartition(name, 0) for name in ("kept", "short", "transactions"))
+ALL = 10**9
+
+
+class Files:
+    """The blobs of a store in memory, for `tidings verify`."""
+
+    def __init__(self, stores: Stores) -> None:
+        self.held = stores.blobs._blobs
+
+    def get(self, name: str) -> bytes | None:
+        return self.held.get(name)
+
+    def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
+        return None if name not in self.held else self.held[name][position : position + size_bytes]
+
+
+def verified(stores: Stores) -> Report:
+    """Return what `tidings verify` would find."""
+    order, files, report = stores.order, Files(stores), Report()
+    entries = {slot: decode_entry(data) for slot, data in order._slots.items()}
+    journal = Journal(order._trimmed, entries, order._cells.get("checkpoint"))
+    assert checkpoint_slot(journal.checkpoint), "there was no checkpoint to copy"
+    named = walk_index(journal, files, files.held, report, find_nothing)  # type: ignore[arg-type]
+    report.orphan_count = len([name for name in files.held if name not in named])
+    return report
+
+
+async def move(world: World, weather: Weather, kill_after: int | None) -> int:
+    """Copy until a copier gets to the end; return how many were killed."""
+    killed = 0
+    while True:
+        weather.calls = 0
+        weather.killed_at = -1 if kill_after is None else round(kill_after * 1.3**killed)
+        errors: list[Exception] = []
+        try:
+            await world.copier(weather).move()
+        except* (Killed, InvalidRequest) as group:
+            errors += group.exceptions
+        if not any(isinstance(error, Killed) for error in errors):
+            # The last one may have been killed after it had opened the new stores.
+            assert all(killed and "has moved to new already" in str(error) for error in errors)
+            return killed
+        killed += 1
+
+
+async def scenario(seed: int, *, failing: float, kill_after: int | None) -> None:
+    world = World(f"{seed}/{failing}/{kill_after}")
+    weather = Weather(Random(seed), failing)
+    async with asyncio.timeout(600), asyncio.TaskGroup() as tasks:
+        nodes = [tasks.create_task(world.node(world.old, name)) for name in ("a", "b")]
+        clients = [
+            tasks.create_task(world.write(KEPT)),
+            tasks.create_task(world.write(SHORT, keeps=30)),
+            tasks.create_task(world.transact(OURS)),
+            tasks.create_task(world.consume(KEPT)),
+        ]
+        await asyncio.sleep(4)
+        await world.keep_table_file()
+        moving = tasks.create_task(move(world, weather, kill_after))
+        await world.copy_has_begun.wait()
+        nodes.append(tasks.create_task(world.node(world.new, "c")))
+        killed = await moving
+        moved = {name: len(sent) for name, sent in world.sent.items()}
+        await asyncio.sleep(4)
+        world.is_over = True
+        for client in clients:
+            await client
+        assert kill_after is None or killed > 0, "no copier was killed"
+        assert all(len(sent) > moved[name] for name, sent in world.sent.items())
+        await check(world)
+        lists = [name for name in world.new.blobs._blobs if name.startswith("copied/")]
+        assert not lists or killed, "only a copier that is killed leaves its lists"
+        for node in nodes:
+            node.cancel()
+    assert len(world.farewells) == 2, "both old nodes end"
+    assert all("has moved it to other stores" in farewell for farewell in world.farewells)
+    report = verified(world.new)
+    assert report.is_sound, report.lines()
+
+
+async def read_all(log: Log, name: TopicPartition) -> list[bytes]:
+    """Return the records of a partition; each is a batch."""
+    found: list[bytes] = []
+    start = log.state.log_start_offset(name)
+    while batches := await log.fetch(name, Offset(start + len(found)), ALL):
+        found += [batch.data for batch in batches]
+    return found
+
+
+async def check(world: World) -> None:
+    """Compare what is there with what was acknowledged."""
+    (log,) = world.logs
+    assert world.new.blobs._blobs["table/writer/1"] == b"rows"
+    for name, sent in world.sent.items():
+        start = log.state.log_start_offset(name)
+        assert log.state.end_offset(name) == len(sent)
+        assert await read_all(log, name) == sent[start:], name
+        assert log.state.stable_offset(name) == len(sent)
+    assert log.state.log_start_offset(SHORT) > 0
+    assert log.state.committed_offset("readers", KEPT) == world.committed[KEPT]
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_log_moves_while_clients_go_on(seed: int) -> None:
+    run(scenario(seed, failing=0, kill_after=None))
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_log_moves_between_stores_that_fail(seed: int) -> None:
+    run(scenario(seed, failing=0.03, kill_after=None))
+
+
+@pytest.mark.parametrize("kill_after", [1, 2, 30])
+def test_copier_that_is_killed_at_any_step_is_begun_again(kill_after: int) -> None:
+    run(scenario(0, failing=0.02, kill_after=kill_after))
+
+
+async def backup(seed: int) -> None:
+    """Back up a log that is written to, and compare the copy with what was sent."""
+    world = World(f"backup {seed}")
+    async with asyncio.timeout(600), asyncio.TaskGroup() as tasks:
+        nodes = [tasks.create_task(world.node(world.old, name)) for name in ("a", "b")]
+        clients = [
+            tasks.create_task(world.write(KEPT)),
+            tasks.create_task(world.write(SHORT, keeps=30)),
+            tasks.create_task(world.transact(OURS)),
+        ]
+        await asyncio.sleep(8)
+        before = {name: len(sent) for name, sent in world.sent.items()}
+        clients.append(tasks.create_task(world.create_and_delete("gone")))
+        await world.copier(Weather(Random(seed))).back_up()
+        world.is_over = True
+        for client in clients:
+            await client
+        for node in nodes:
+            node.cancel()
+        world.logs.clear()
+        node = tasks.create_task(world.node(world.new, "c"))
+        await world.surely(lambda log: log.create_topic("more"))
+        (log,) = world.logs
+        for name, sent in world.sent.items():
+            start, end = log.state.log_start_offset(name), log.state.end_offset(name)
+            assert before[name] <= end <= len(sent), name
+            assert await read_all(log, name) == sent[start:end], name
+        node.cancel()
+    report = verified(world.new)
+    assert report.is_sound, report.lines()
+
+
+@pytest.mark.parametrize("seed", [0, 1, 24])
+def test_backup_of_a_busy_log_has_a_moment_of_it(seed: int) -> None:
+    run(backup(seed))
+
+
+def test_restored_backup_gives_out_no_producer_id_that_is_in_use() -> None:
+    async def main() -> None:
+        world = World("restored")
+        async with asyncio.TaskGroup() as tasks:
+            old = tasks.create_task(world.node(world.old, "a"))
+            await world.surely(lambda log: log.allocate_producer_id())
+            await world.copier(Weather(Random(1))).back_up()
+            since = await world.surely(lambda log: log.allocate_producer_id())
+            old.cancel()
+            world.logs.clear()
+            new = tasks.create_task(world.node(world.new, "c"))
+            assert await world.surely(lambda log: log.allocate_producer_id()) > since
+            new.cancel()
+
+    run(main())
+
+
+def test_source_on_a_full_disk_is_named_in_the_error() -> None:
+    async def refuse(_slot: Slot, _entry: bytes) -> AppendOutcome:
+        raise Unavailable("the disk is full")
+
+    async def main() -> None:
+        world = World("full")
+        async with asyncio.TaskGroup() as tasks:
+            node = tasks.create_task(world.node(world.old, "a"))
+            await world.surely(lambda log: log.create_topic("kept"))
+            copier = world.copier(Weather(Random(1)))
+            async with copier._source.hold() as held:
+                held.order.append = refuse  # type: ignore[method-assign]
+            with pytest.raises(Unavailable, match="old takes no more slots: the disk is full"):
+                await copier.move()
+            # It goes on as if nothing had happened.
+            await world.surely(lambda log: log.append(KEPT, b"more"))
+            node.cancel()
+
+    run(main())
+
+
+class Stalled(Weather):
+    """Holds a copier up at one of its calls."""
+
+    def __init__(self, at_call: int) -> None:
+        super().__init__(Random(1))
+        self._at_call = at_call
+        self.is_there = asyncio.Event()
+        self.may_go_on = asyncio.Event()
+
+    async def carry(self, call: Callable[[], Awaitable[T]]) -> T:
+        if self.calls == self._at_call:
+            self.is_there.set()
+            await self.may_go_on.wait()
+        return await super().carry(call)
+
+
+async def back_up_in_vain(world: World, weather: Weather) -> None:
+    with pytest.raises(Fenced, match="another `tidings copy` has gone on"):
+        await world.copier(weather).back_up()
+
+
+@pytest.mark.parametrize("at_call", range(25, 100, 15))
+def test_copier_that_seemed_dead_changes_nothing_once_another_has_finished(at_call: int) -> None:
+    async def main() -> None:
+        world = World("stalled")
+        async with asyncio.TaskGroup() as tasks:
+            old = tasks.create_task(world.node(world.old, "a"))
+            await world.surely(lambda log: log.create_topic("kept"))
+            for _ in range(40):
+                await world.surely(lambda log: log.append(KEPT, b"." * 300))
+            await asyncio.sleep(1)
+            stalled = Stalled(at_call)
+            first = tasks.create_task(back_up_in_vain(world, stalled))
+            await stalled.is_there.wait()
+            await world.copier(Weather(Random(2))).back_up()
+            for _ in range(40):
+                await world.surely(lambda log: log.append(KEPT, b"old" * 100))
+            old.cancel()
+            world.logs.clear()
+            new = tasks.create_task(world.node(world.new, "c"))
+            await world.surely(lambda log: log.append(KEPT, b"new" * 100))
+            stalled.may_go_on.set()
+            await first
+            for _ in range(40):
+                await world.surely(lambda log: log.append(KEPT, b"new" * 100))
+            await asyncio.sleep(1)
+            (log,) = world.logs
+            assert await read_all(log, KEPT) == [b"." * 300] * 40 + [b"new" * 100] * 41
+            new.cancel()
+        assert verified(world.new).is_sound
+
+    run(main())
+
+
+@pytest.mark.parametrize("count", [3, 30])
+def test_lost_records_are_refused_until_they_are_deleted(count: int) -> None:
+    async def main() -> None:
+        world = World("lost")
+        async with asyncio.TaskGroup() as tasks:
+            node = tasks.create_task(world.node(world.old, "a"))
+            await world.surely(lambda log: log.create_topic("kept"))
+            for _ in range(count):
+                await world.surely(lambda log: log.append(KEPT, b"." * 300))
+            await asyncio.sleep(1)
+            (log,) = world.logs
+            blobs = world.old.blobs._blobs
+            lost = next(name for name in blobs if name.startswith("data/"))
+            del blobs[lost]
+            with pytest.raises(Corrupt, match=f"{lost} is missing"):
+                await world.copier(Weather(Random(1))).move()
+            await log.delete_records(KEPT, Offset(2))
+            await world.copier(Weather(Random(1))).move()
+            assert world.new.order._end == world.old.order._end - 1
+            node.cancel()
+
+    run(main())
+
+
+def test_backup_of_a_log_that_grows_as_fast_as_it_is_read_ends() -> None:
+    async def main() -> None:
+        world = World("growing")
+        async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
+            node = tasks.create_task(world.node(world.old, "a"))
+            await world.surely(lambda log: log.create_topic("kept"))
+            node.cancel()
+            order = world.old.order
+            read = order.read
+
+            async def read_one_more(start: Slot, count_max: int) -> list[bytes] | Trimmed:
+                # The fold drops what it knows already.
+                await order.append(order._end, order._slots[Slot(order._end - 1)])
+                return await read(start, count_max)
+
+            order.read = read_one_more  # type: ignore[method-assign]
+            await world.copier(Weather(Random(1))).back_up()
+
+    run(main())
+
+
+def test_backup_of_a_log_that_always_deletes_what_is_copied_next_gives_up(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def main() -> None:
+        monkeypatch.setattr("tidings.maintenance.copy.copier.LOSING_ROUNDS_MAX", 3)
+        world = World("deleting")
+        async with asyncio.timeout(600), asyncio.TaskGroup() as tasks:
+            node = tasks.create_task(world.node(world.old, "a"))
+            await world.surely(lambda log: log.create_topic("kept"))
+            client = tasks.create_task(replace_topics(world))
+            await asyncio.sleep(1)
+            copier = world.copier(Weather(Random(1)))
+            blobs = copier._source.view.blobs
+            get = blobs.get
+
+            async def get_late(name: str) -> bytes | None:
+                # By then its topic is deleted.
+                await asyncio.sleep(1 if name.startswith("data/") else 0)
+                return await get(name)
+
+            blobs.get = get_late  # type: ignore[method-assign]
+            with pytest.raises(Unavailable, match="deletes records faster than they can be copied"):
+                await copier.back_up()
+            world.is_over = True
+            await client
+            node.cancel()
+
+    run(main())
+
+
+async def replace_topics(world: World) -> None:
+    """Have a topic with a large record at any time, but none for long."""
+    (log,) = world.logs
+    for number in count():
+        await log.create_topic(f"topic-{number}")
+        await log.append(TopicPartition(f"topic-{number}", 0), b"." * 300)
+        if number:
+            await log.delete_topic(f"topic-{number - 1}")
+        if world.is_over:
+            return
+        await asyncio.sleep(0.05)

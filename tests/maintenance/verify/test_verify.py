@@ -1,0 +1,456 @@
+"""`tidings verify` on data folders that a broker left, sound and damaged in every way."""
+
+import asyncio
+import contextlib
+import random
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+import apsw
+import msgspec
+import pytest
+from click.testing import CliRunner
+from msgspec.structs import replace
+
+from tidings.cli import main as tidings
+from tidings.core.pages import IN_SEGMENTS
+from tidings.core.table_documents import (
+    ReservedFiles,
+    TableDocument,
+    file_name,
+    reserved_name,
+    table_name,
+)
+from tidings.crc import crc32c
+from tidings.engine.log import Log
+from tidings.engine.settings import Settings
+from tidings.errors import Unavailable
+from tidings.maintenance.verify import Report, verify_folder
+from tidings.ports import AppendOutcome
+from tidings.protocol.batches.record_batch import Compression
+from tidings.protocol.batches.records import RecordFields, encode_batch
+from tidings.stores.files import layout
+from tidings.stores.files.blob_files import BlobFiles
+from tidings.stores.folder import open_folder
+from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
+from tidings.testing.loop import run
+from tidings.types import Offset, Slot, TopicPartition
+
+SMALL = TopicPartition("small", 0)
+LARGE = TopicPartition("large", 0)
+SMALL_COUNT = 600
+LARGE_COUNT = 6
+"""One slot for each batch: two sealed pages and a checkpoint, and a tail that is in no page."""
+
+PAGES = replace(IN_SEGMENTS, slots_max=256)
+"""Those of a data folder, but smaller."""
+
+
+class Alone:
+    def __init__(self) -> None:
+        self.node_id = "n0"
+        self.node_ids = ["n0"]
+
+    def send(self, node_id: str, message: bytes) -> None:
+        raise AssertionError(f"nobody is {node_id}: {message!r}")
+
+
+class Midnight:
+    def now_ms(self) -> int:
+        return 0
+
+
+class Remembering(MemoryOrderStore):
+    """Keeps a copy of what is trimmed."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.everything: list[bytes] = []
+
+    async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
+        assert slot == len(self.everything)
+        self.everything.append(entry)
+        return await super().append(slot, entry)
+
+
+def batch(*values: bytes) -> bytes:
+    return encode_batch([RecordFields(0, None, value, ()) for value in values], Compression.NONE)
+
+
+async def fill(order: MemoryOrderStore, blobs: MemoryBlobStore) -> None:
+    """Let the engine append batches, one at a time."""
+    rng = random.Random("log")
+    settings = Settings(checkpoint_pages=1, linger_s=0, courtesy=0)
+    log = Log(
+        order,
+        blobs,
+        peers=Alone(),
+        clock=Midnight(),
+        rng=rng,
+        settings=settings,
+        page_format=PAGES,
+    )
+    async with asyncio.TaskGroup() as tasks:
+        node = tasks.create_task(log.run())
+        await log.create_topic("small")
+        await log.create_topic("large")
+        for number in range(SMALL_COUNT):
+            await log.append(SMALL, batch(b"small %d" % number))
+            if number % (SMALL_COUNT // LARGE_COUNT) == 0:
+                await log.append(LARGE, batch(*[rng.randbytes(4000)] * 10), record_count=10)
+        await asyncio.sleep(60)
+        node.cancel()
+
+
+async def store(path: Path, order: Remembering, blobs: MemoryBlobStore) -> None:
+    """Copy what is in memory into a data folder."""
+    async with open_folder(path, random.Random(1)) as folder:
+        folder.order._writer_connection.execute("PRAGMA synchronous = OFF")
+        for slot, entry in enumerate(order.everything):
+            await folder.order.append(Slot(slot), entry)
+        await folder.order.trim(order._trimmed)
+        for name, value in order._cells.items():
+            await folder.order.swap_cell(name, None, value)
+        for name, data in blobs._blobs.items():
+            await folder.blobs.put(name, data)
+
+
+@pytest.fixture(scope="module")
+def sample(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    order, blobs = Remembering(), MemoryBlobStore()
+    run(fill(order, blobs))
+    path = tmp_path_factory.mktemp("sample") / "data"
+    asyncio.run(store(path, order, blobs))
+    return path
+
+
+@pytest.fixture
+def path(sample: Path, tmp_path: Path) -> Path:
+    """A folder of one's own to damage."""
+    return Path(shutil.copytree(sample, tmp_path / "data"))
+
+
+def blob_file(path: Path, name: str) -> Path:
+    return BlobFiles(path / "blobs").path(name)
+
+
+def data_blobs(path: Path) -> list[str]:
+    files = BlobFiles(path / "blobs")
+    names = map(files.check, files.places())
+    return sorted(name for name in names if name.startswith("data/"))
+
+
+def flip_packed(path: Path, name: str) -> None:
+    """Flip a bit in the last byte of a blob that shares its file."""
+    files = BlobFiles(path / "blobs")
+    place = next(place for place in files.places() if files.check(place) == name)
+    data = files.get(name)
+    assert data is not None
+    flip(place.path, place.path.read_bytes().index(data, place.position) + len(data) - 1)
+
+
+def flip(file: Path, position: int = -1) -> None:
+    damaged = bytearray(file.read_bytes())
+    damaged[position] ^= 1
+    file.write_bytes(damaged)
+
+
+def change(path: Path, statement: str) -> None:
+    """Change the journal's file behind everybody's back."""
+    connection = apsw.Connection(str(path / "journal.sqlite"))
+    connection.execute(statement)
+    connection.close()
+
+
+def test_sound_folder_has_no_findings(path: Path) -> None:
+    report = verify_folder(path)
+    assert report.is_sound
+    assert report.lines()[:-1] == []
+    connection = apsw.Connection(str(path / "journal.sqlite"))
+    assert report.slot_count == connection.execute("SELECT count(*) FROM slot").get
+    connection.close()
+    assert report.blob_count > LARGE_COUNT
+    assert report.partition_count == 2
+
+
+def test_every_index_page_is_read_once_and_no_sound_blob_again(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    names: list[str] = []
+    get = BlobFiles.get
+
+    def note(files: BlobFiles, name: str) -> bytes | None:
+        names.append(name)
+        return get(files, name)
+
+    monkeypatch.setattr(BlobFiles, "get", note)
+    assert verify_folder(path).partition_count == 2
+    assert sorted(name.split("/")[0] for name in names) == ["checkpoint", "index", "index"]
+
+
+def test_damaged_data_blob_costs_just_its_records(path: Path) -> None:
+    (name, *_) = data_blobs(path)
+    flip_packed(path, name)
+    report = verify_folder(path)
+    assert len(report.damages) == 1
+    assert name in report.damages[0]
+    assert list(report.lost) == [LARGE]
+    ((first, last, reason),) = report.lost[LARGE]
+    assert (first % 10, last) == (0, first + 9)
+    assert name in reason
+
+
+def test_missing_data_blobs_are_named_with_their_records(path: Path) -> None:
+    for name in data_blobs(path):
+        BlobFiles(path / "blobs").delete(name)
+    report = verify_folder(path)
+    lost = report.lost[LARGE]
+    assert [(first, last) for first, last, _ in lost] == [
+        (10 * number, 10 * number + 9) for number in range(LARGE_COUNT)
+    ]
+    assert all("is missing" in reason for _, _, reason in lost)
+
+
+def test_damaged_index_page_costs_the_records_that_only_it_can_find(path: Path) -> None:
+    flip(blob_file(path, "index/0"))
+    report = verify_folder(path)
+    assert set(report.lost) == {SMALL, LARGE}
+    ((first, last, reason),) = report.lost[SMALL]
+    assert first == 0
+    assert 200 < last < 256
+    assert "index page 0" in reason
+
+
+def test_damaged_segment_costs_the_small_batches_of_its_page(path: Path) -> None:
+    file = blob_file(path, "segment/0")
+    for block in range(0, file.stat().st_size, layout.BLOCK_BYTES):
+        flip(file, block + 100)
+    report = verify_folder(path)
+    assert list(report.lost) == [SMALL]
+    lost = report.lost[SMALL]
+    assert lost[0][0] == 0
+    assert 200 < lost[-1][1] < 256
+    assert all("segment/0" in reason for _, _, reason in lost)
+
+
+def test_damaged_segment_costs_only_what_lies_in_the_damaged_block(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files = BlobFiles(path / "blobs")
+    blobs = {name: files.get(name) for name in list(map(files.check, files.places()))}
+    # A block that holds some forty of these small batches.
+    monkeypatch.setattr(layout, "BLOCK_BYTES", 400)
+    for name, data in blobs.items():
+        assert data is not None
+        files.delete(name)
+        files.put(name, data)
+    assert verify_folder(path).is_sound
+    flip(blob_file(path, "segment/0"))
+    ((first, last, reason),) = verify_folder(path).lost[SMALL]
+    assert "segment/0" in reason
+    assert 200 < first < last < 256
+
+
+def test_damaged_slot_after_the_checkpoint_stops_the_fold(path: Path) -> None:
+    change(path, "UPDATE slot SET entry = x'00' WHERE slot = 600")
+    report = verify_folder(path)
+    assert any("beyond slot 600" in damage for damage in report.damages)
+
+
+def test_missing_slots_are_reported(path: Path) -> None:
+    change(path, "DELETE FROM slot WHERE slot BETWEEN 550 AND 559")
+    report = verify_folder(path)
+    assert "slots 550 to 559 are missing" in report.damages
+    assert any("beyond slot 550" in damage for damage in report.damages)
+
+
+@pytest.mark.parametrize("cell", ["x'31'", "x'00'"])
+def test_damaged_cell_is_reported(path: Path, cell: str) -> None:
+    change(path, f"UPDATE cell SET value = {cell}")
+    assert any("checkpoint" in damage for damage in verify_folder(path).damages)
+
+
+def test_damaged_boundary_is_reported(path: Path) -> None:
+    change(path, "UPDATE boundary SET below = 5")
+    assert any("boundary" in damage for damage in verify_folder(path).damages)
+
+
+@pytest.mark.parametrize("spoil", [Path.unlink, flip])
+def test_checkpoint_that_cannot_be_read_is_reported(
+    path: Path, spoil: Callable[[Path], None]
+) -> None:
+    spoil(blob_file(path, "checkpoint/512"))
+    report = verify_folder(path)
+    assert any("no node can start" in damage for damage in report.damages)
+
+
+def test_journal_that_is_no_file_of_sqlite_is_reported_and_blobs_are_read_all_the_same(
+    path: Path,
+) -> None:
+    (path / "journal.sqlite").write_bytes(b"?" * 5000)
+    (name, *_) = data_blobs(path)
+    flip_packed(path, name)
+    report = verify_folder(path)
+    assert len(report.damages) == 2
+
+
+def test_identity_that_is_missing_is_reported(path: Path) -> None:
+    (path / "tidings.json").unlink()
+    assert any("tidings.json" in damage for damage in verify_folder(path).damages)
+
+
+def test_orphans_are_counted_and_are_no_damage(path: Path) -> None:
+    BlobFiles(path / "blobs").put("data/n0/orphan/1", b"nobody names it")
+    report = verify_folder(path)
+    assert report.is_sound
+    assert report.orphan_count == verify_folder(path).orphan_count
+    assert "named by nothing" in report.lines()[-1]
+
+
+def test_files_of_tables_are_no_orphans_and_one_that_is_missing_is_damage(path: Path) -> None:
+    async def make_table() -> None:
+        async with (
+            open_folder(path, random.Random(1)) as folder,
+            asyncio.TaskGroup() as tasks,
+        ):
+            log = Log(
+                folder.order,
+                folder.blobs,
+                peers=Alone(),
+                clock=Midnight(),
+                rng=random.Random(2),
+                page_format=PAGES,
+            )
+            node = tasks.create_task(log.run())
+            await log.wait_until_recovered()
+            topic_id = log.state.topics["small"].topic_id
+            table = TableDocument(topic_id, file_name("ab", 1), [0], data_files=[])
+            reserved = ReservedFiles(0, [1, 2])
+            documents = {table_name("small"): table, reserved_name(topic_id, "ab"): reserved}
+            await log.save_documents(
+                {name: msgspec.msgpack.encode(each) for name, each in documents.items()}
+            )
+            for number in (1, 2):
+                await folder.blobs.put(file_name("ab", number), b"a file")
+            node.cancel()
+
+    orphans = verify_folder(path).orphan_count
+    asyncio.run(make_table())
+    report = verify_folder(path)
+    assert report.is_sound
+    assert report.orphan_count == orphans
+    blob_file(path, file_name("ab", 1)).unlink()
+    (damage,) = verify_folder(path).damages
+    assert damage == "the table of small: blob table/ab/1 is missing"
+
+
+def test_blob_that_a_loss_of_power_tore_is_no_damage_unless_something_names_it(path: Path) -> None:
+    files = BlobFiles(path / "blobs", "data/")
+    for number in (1, 2):
+        files.put(f"data/n0/torn/{number}", random.Random(number).randbytes(200_000))
+    (pack,) = [each.path for each in files.places() if files.check(each) == "data/n0/torn/1"]
+    sound = pack.read_bytes()
+    orphans = verify_folder(path).orphan_count
+    # Of the last blob, the header and the size came to the disk, and some blocks did not.
+    pack.write_bytes(sound[:-65_536] + bytes(65_536))
+    report = verify_folder(path)
+    assert report.is_sound
+    assert report.orphan_count == orphans
+    pack.write_bytes(sound[:65_536] + bytes(65_536) + sound[131_072:])
+    assert not verify_folder(path).is_sound
+
+
+def test_torn_blob_that_an_entry_names_is_damage(path: Path) -> None:
+    packs = [each.path for each in BlobFiles(path / "blobs").places()]
+    pack = next(each for each in packs if each.parent.name == "packs")
+    data = pack.read_bytes()
+    pack.write_bytes(data[:-100] + bytes(100))
+    assert not verify_folder(path).is_sound
+
+
+def test_any_flipped_bit_is_reported_or_changes_nothing(path: Path) -> None:
+    """Free space in the journal's file may change; nothing else may."""
+    rng = random.Random("flips")
+    files = [item for item in sorted(path.rglob("*")) if item.is_file() and item.name != "lock"]
+    for _ in range(40):
+        file = rng.choice(files)
+        sound = file.read_bytes()
+        damaged = bytearray(sound)
+        damaged[rng.randrange(len(sound))] ^= 1 << rng.randrange(8)
+        file.write_bytes(damaged)
+        if verify_folder(path).is_sound:
+            assert content_of(path) == content_of(path, file, sound)
+        file.write_bytes(sound)
+        for leftover in path.glob("journal.sqlite-*"):
+            leftover.unlink()
+
+
+def content_of(path: Path, file: Path | None = None, instead: bytes = b"") -> list[object]:
+    if file is not None:
+        file.write_bytes(instead)
+    connection = apsw.Connection(str(path / "journal.sqlite"))
+    with contextlib.closing(connection):
+        return [
+            *connection.execute("SELECT * FROM slot ORDER BY slot"),
+            *connection.execute("SELECT * FROM cell ORDER BY name"),
+            *connection.execute("SELECT * FROM boundary"),
+        ]
+
+
+# The command ------------------------------------------------------------------------------------
+
+
+def test_command_exits_with_0_1_and_2(path: Path, tmp_path: Path) -> None:
+    sound = CliRunner().invoke(tidings, ["verify", str(path)])
+    assert (sound.exit_code, sound.output.split(":")[0]) == (0, "sound")
+    (name, *_) = data_blobs(path)
+    flip_packed(path, name)
+    damaged = CliRunner().invoke(tidings, ["verify", str(path)])
+    assert damaged.exit_code == 1
+    assert "DAMAGED" in damaged.output
+    assert "LOST     large 0: offsets" in damaged.output
+    nothing = CliRunner().invoke(tidings, ["verify", str(tmp_path)])
+    assert nothing.exit_code == 2
+    assert "not a data folder" in nothing.output
+
+
+def test_folder_that_is_in_use_is_not_verified(path: Path) -> None:
+    async def main() -> None:
+        async with open_folder(path, random.Random(1)):
+            with pytest.raises(Unavailable, match="in use by process"):
+                verify_folder(path)
+
+    asyncio.run(main())
+
+
+def test_report_joins_what_lies_side_by_side() -> None:
+    report = Report()
+    for base in (0, 10, 20, 40):
+        report.lose(LARGE, Offset(base), Offset(base + 9), "blob x")
+    assert [(first, last) for first, last, _ in report.lost[LARGE]] == [(0, 29), (40, 49)]
+
+
+def test_command_names_batches_that_were_stored_malformed(tmp_path: Path) -> None:
+    good = batch(b"good")
+    # Both checksums are right: the broker's, and the one of the producer.
+    bad = bytearray(good + b"zzzz")
+    bad[8:12] = (len(bad) - 12).to_bytes(4, "big")
+    bad[17:21] = crc32c(bytes(bad[21:])).to_bytes(4, "big")
+
+    async def main() -> None:
+        async with open_folder(tmp_path / "data", random.Random(1)) as folder:
+            log = Log(
+                folder.order, folder.blobs, peers=Alone(), clock=Midnight(), rng=random.Random(1)
+            )
+            async with asyncio.TaskGroup() as tasks:
+                node = tasks.create_task(log.run())
+                await log.create_topic("small")
+                for data in (good, bytes(bad), bytes(bad), good):
+                    await log.append(SMALL, data)
+                node.cancel()
+
+    asyncio.run(main())
+    found = CliRunner().invoke(tidings, ["verify", str(tmp_path / "data")])
+    assert found.exit_code == 1
+    assert "small 0: offsets 1 to 2: their producer sent a malformed batch: 4 bytes" in found.output

@@ -1,0 +1,72 @@
+"""A search finds what people see."""
+
+import json
+
+import pytest
+
+from tidings.services.console.words import Words, folded, readable
+
+CITY = {
+    "city": "Köln",
+    "path": "a/b",
+    "note": 'say "hi"\n',
+    "face": "😀",
+    "count": 77,
+}
+
+
+def has(find: str, text: str) -> bool:
+    words = Words(find)
+    found = words.are_in(folded(readable(text)))
+    # What is found must not be skipped before.
+    assert words.may_be_in(text.encode().lower()) or not found
+    return found
+
+
+@pytest.mark.parametrize("is_escaped", [True, False])
+@pytest.mark.parametrize("separators", [(", ", ": "), (",", ":")])
+@pytest.mark.parametrize(
+    ("find", "is_found"),
+    [
+        ("Köln", True),
+        ("KÖLN", True),
+        ("Ko\u0308ln", True),
+        ("köln city", True),
+        ("a/b 😀", True),
+        ('"city": "köln"', True),
+        ('{"city":"Köln", "path"', True),
+        ('"a/b"', True),
+        ('"COUNT": 77', True),
+        ("city Bonn", False),
+        ('"köln city"', False),
+        ('köln "count": 77', True),
+        ('köln "count": 78', False),
+        ('face "Köln"', True),
+        ('"a/b', True),
+        ("u00f6", False),
+    ],
+)
+def test_words_are_found_however_a_serializer_wrote_them(
+    find: str, is_found: bool, separators: tuple[str, str], is_escaped: bool
+) -> None:
+    text = json.dumps(CITY, ensure_ascii=is_escaped, separators=separators)
+    assert has(find, text) == is_found
+    assert has(find, text.replace("/", r"\/")) == is_found
+
+
+def test_text_without_escapes_is_json_of_the_same_value() -> None:
+    for value in (CITY, "\x00\u2028\u202e\\u00f6", ["\ud800", "\\", '"ö"']):
+        text = json.dumps(value)
+        assert json.loads(readable(text)) == value
+    assert "Köln" in readable(json.dumps(CITY))
+    assert "\u202e" not in readable(json.dumps("\u202e"))
+
+
+def test_words_in_quotes_belong_together_among_others() -> None:
+    assert has('tea "out of: stock"', "Out of: stock is the green tea")
+    assert not has('tea "of out"', "Out of stock is the green tea")
+
+
+def test_greek_words_are_found_in_any_case() -> None:
+    assert has("ΟΔΟΣ", "οδος")
+    assert has("οδος", "ΟΔΟΣ ΑΘΗΝΑ")

@@ -1,0 +1,114 @@
+"""A table in memory, made by the code of the child process."""
+
+import json
+from collections.abc import Sequence
+from typing import Any
+
+import pyarrow as pa
+from pyiceberg.table import Table
+from pyiceberg.table.metadata import TableMetadataUtil
+
+from tidings.protocol.batches.record_batch import Compression
+from tidings.protocol.batches.records import Headers, RecordFields, encode_batch
+from tidings.services.iceberg.format import Names, StoredBatch
+from tidings.services.iceberg.worker.maker import Addition, Merger, files_of, without_old
+from tidings.services.iceberg.worker.schemas import Schemas
+from tidings.services.iceberg.worker.table_io import Places, TableIO
+
+PLACES = Places("s3://tidings/", ".avro")
+
+NOW_MS = 1_700_000_000_000
+
+
+class KeptTable:
+    """The table of a topic with one partition."""
+
+    def __init__(self) -> None:
+        self.files: dict[str, bytes] = {}
+        self.metadata = ""
+        self.schemas = Schemas()
+        self.end = 0
+        self.now_ms = NOW_MS
+
+    @property
+    def base(self) -> bytes | None:
+        return self.files.get(self.metadata)
+
+    def _names(self) -> Names:
+        return Names("table/a/", len(self.files))
+
+    def append(
+        self,
+        values: Sequence[bytes | None],
+        *,
+        keys: Sequence[bytes | None] = (),
+        headers: Headers = (),
+    ) -> None:
+        """Add records in one commit."""
+        records = [
+            RecordFields(self.now_ms, key, value, tuple(headers))
+            for key, value in zip(keys or [None] * len(values), values, strict=True)
+        ]
+        self.append_batches([batch_of(records, self.end)])
+
+    def append_batches(self, batches: Sequence[StoredBatch]) -> None:
+        """Add stored batches in one commit."""
+        self.end = batches[-1].last_offset + 1
+        addition = Addition(
+            "orders", bytes(16), self.base, self.schemas, places=PLACES, read=self.files.__getitem__
+        )
+        assert addition.add(batches) == len(batches)
+        self.files |= addition.close(self._names())
+        change = addition.onto(self.base, self._names(), [self.end], self.now_ms)
+        self.files |= change.files
+        self.metadata = change.metadata
+
+    def append_json(self, *values: Any) -> None:
+        self.append([json.dumps(value).encode() for value in values])
+
+    def merge(self) -> bool:
+        """Merge small files; return whether there were enough."""
+        assert self.base is not None
+        merger = Merger(self.base, self._names(), PLACES, self.files.__getitem__)
+        self.files |= merger.files
+        if not merger.files:
+            return False
+        change = merger.onto(self.base, self._names(), self.now_ms)
+        assert change is not None
+        self.files |= change.files
+        self.metadata = change.metadata
+        return True
+
+    def drop(self, before_ms: int) -> bool:
+        """Drop old files; return whether there were any."""
+        assert self.base is not None
+        source = PLACES, self.files.__getitem__
+        change = without_old(self.base, self._names(), before_ms, self.now_ms, source)
+        if change is None:
+            return False
+        self.files |= change.files
+        self.metadata = change.metadata
+        return True
+
+    def names(self) -> list[str]:
+        """Return the names of all files that are needed."""
+        assert self.base is not None
+        return files_of(self.base, PLACES, self.files.__getitem__)
+
+    def read(self) -> pa.Table:
+        """Return all rows, as PyIceberg reads them."""
+        assert self.base is not None
+        io = TableIO(PLACES, self.files.__getitem__, Names("", 0))
+        metadata = TableMetadataUtil.parse_raw(self.base.decode())
+        return (
+            Table(("topics", "orders"), metadata, "", io, None).scan().to_arrow().sort_by("offset")
+        )
+
+    def column(self, name: str) -> list[Any]:
+        found: list[Any] = self.read().column(name).to_pylist()
+        return found
+
+
+def batch_of(records: Sequence[RecordFields], base_offset: int) -> StoredBatch:
+    last = base_offset + len(records) - 1
+    return StoredBatch(0, base_offset, base_offset, last, encode_batch(records, Compression.NONE))

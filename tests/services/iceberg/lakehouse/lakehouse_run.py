@@ -1,0 +1,196 @@
+"""Writes the table of a topic while its broker is killed again and again, and lets others read it.
+
+    make lakehouse OPTIONS="--records 10000000 --kills 30 --seed 1"
+
+Records are produced over the whole time. SIGKILL ends the broker, or the process that writes the
+table, at random moments. In the end Spark and Trino count the rows: each record is there once.
+Exits with 1 if not, and names a reader that cannot be had here.
+"""
+
+import argparse
+import json
+import os
+import signal
+import sys
+import tempfile
+import threading
+import time
+import urllib.request
+from pathlib import Path
+from random import Random
+from urllib.error import HTTPError
+
+HERE = Path(__file__).parent
+TESTS = HERE.parents[2]
+sys.path[:0] = [str(TESTS / "servers"), str(TESTS / "chaos")]
+
+from chaos_broker import START_PATIENCE_S, BrokerProcess  # noqa: E402 -- the path comes first
+from chaos_command import say  # noqa: E402
+from confluent_kafka import Producer  # noqa: E402
+from confluent_kafka.admin import AdminClient, NewTopic  # noqa: E402
+from fetched import Missing  # noqa: E402
+from ports import free_port  # noqa: E402
+from readers import Row, ask_spark, ask_trino  # noqa: E402
+
+PARTITIONS = 4
+
+LIFE_S = (1.0, 12.0)
+"""How long a broker or the process that writes tables lives. A large commit takes some seconds."""
+
+TABLE_PATIENCE_S = 600.0
+"""How long the table may take for its next rows once nobody is killed any more."""
+
+QUESTION = """
+select count(*), count(distinct value.id), sum(value.id), max("offset") from tidings.topics.orders
+"""
+
+
+class Orders(threading.Thread):
+    """Produces all records, evenly over a time, and again until each is acknowledged."""
+
+    def __init__(self, address: str, count: int, duration_s: float) -> None:
+        super().__init__(daemon=True)
+        self._count = count
+        self._duration_s = duration_s
+        self._producer = Producer(
+            {
+                "bootstrap.servers": address,
+                "enable.idempotence": True,
+                "delivery.timeout.ms": 2**31 - 1,
+                "compression.type": "lz4",
+                "linger.ms": 50,
+                "log_level": 0,
+            }
+        )
+        self.failures: list[str] = []
+
+    def run(self) -> None:
+        began_s = time.perf_counter()
+        for number in range(self._count):
+            order = {"id": number, "total": number / 2, "customer": {"city": f"c{number % 100}"}}
+            value = json.dumps(order)
+            while True:
+                try:
+                    self._producer.produce("orders", value, on_delivery=self._note)
+                    break
+                except BufferError:
+                    self._producer.poll(0.1)
+            if number % 1000 == 0:
+                self._producer.poll(0)
+                ahead_s = number / self._count * self._duration_s - (time.perf_counter() - began_s)
+                time.sleep(max(ahead_s, 0))
+        self._producer.flush()
+
+    def _note(self, error: object, _message: object) -> None:
+        if error is not None:
+            self.failures.append(str(error))
+
+
+def create_topic(address: str) -> None:
+    configs = {"table.enable": "true", "table.interval": "1s"}
+    topic = NewTopic("orders", PARTITIONS, 1, config=configs)
+    client = AdminClient({"bootstrap.servers": address})
+    client.create_topics([topic])["orders"].result(START_PATIENCE_S)
+
+
+class Broker(BrokerProcess):
+    """A broker whose children are known."""
+
+    def table_writers(self) -> list[int]:
+        """Return the processes that write tables."""
+        number = self._running().pid
+        children = Path(f"/proc/{number}/task/{number}/children").read_text().split()
+        return [
+            int(child)
+            for child in children
+            if b"tidings.services.iceberg.worker.process"
+            in Path(f"/proc/{child}/cmdline").read_bytes()
+        ]
+
+
+def kill_again_and_again(broker: Broker, kills: int, rng: Random) -> None:
+    counts = {"broker": 0, "writer": 0}
+    for _ in range(kills):
+        time.sleep(rng.uniform(*LIFE_S))
+        writers = broker.table_writers()
+        if writers and rng.random() < 0.5:
+            os.kill(writers[0], signal.SIGKILL)
+            counts["writer"] += 1
+            continue
+        broker.kill()
+        broker.start()
+        assert broker.is_ready_within(START_PATIENCE_S), f"the broker hangs: {broker.log}"
+        counts["broker"] += 1
+    say(f"killed: the broker {counts['broker']} times, the writer of tables {counts['writer']}")
+
+
+def rows_of(catalog: str) -> int:
+    """Return how many rows the newest snapshot says it has; 0 without a table."""
+    try:
+        with urllib.request.urlopen(f"{catalog}/v1/namespaces/topics/tables/orders") as answer:
+            snapshots = json.load(answer)["metadata"]["snapshots"]
+    except HTTPError:
+        return 0
+    return int(snapshots[-1]["summary"]["total-records"])
+
+
+def wait_for_rows(catalog: str, count: int) -> None:
+    rows, since_s = 0, time.perf_counter()
+    while rows < count:
+        found = rows_of(catalog)
+        if found > rows:
+            rows, since_s = found, time.perf_counter()
+        assert time.perf_counter() < since_s + TABLE_PATIENCE_S, f"the table stopped at {rows} rows"
+        time.sleep(1)
+
+
+def is_right(row: Row, count: int) -> bool:
+    rows, ids, total, last = row
+    say(f"  {rows} rows, {ids} different ids, their sum {total}, last offset {last}")
+    return (rows, ids, total) == (count, count, count * (count - 1) // 2)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser.add_argument("--records", type=int, default=10_000_000)
+    parser.add_argument("--kills", type=int, default=30)
+    parser.add_argument("--seed", type=int, default=1)
+    wanted = parser.parse_args()
+    with tempfile.TemporaryDirectory(prefix="tidings-lakehouse-") as name:
+        folder = Path(name)
+        port, tables_port = free_port(), free_port()
+        catalog = f"http://127.0.0.1:{tables_port}"
+        options = [
+            *("--data", str(folder / "data"), "--port", str(port)),
+            *("--tables-port", str(tables_port), "--no-console", "--no-schema-registry"),
+        ]
+        broker = Broker(f"127.0.0.1:{port}", options, folder / "broker.log")
+        broker.start()
+        try:
+            assert broker.is_ready_within(START_PATIENCE_S), "the broker is not ready"
+            create_topic(broker.address)
+            orders = Orders(broker.address, wanted.records, wanted.kills * sum(LIFE_S) / 2)
+            orders.start()
+            kill_again_and_again(broker, wanted.kills, Random(wanted.seed))
+            orders.join()
+            assert not orders.failures, orders.failures[:3]
+            say(f"{wanted.records} records are acknowledged")
+            wait_for_rows(catalog, wanted.records)
+            say("the table has them")
+            results = []
+            for reader, ask in (
+                ("Spark", lambda: ask_spark(catalog, QUESTION.replace('"', "`"))),
+                ("Trino", lambda: ask_trino(catalog, QUESTION, folder / "trino")),
+            ):
+                try:
+                    say(f"{reader}:")
+                    results.append(is_right(ask(), wanted.records))
+                except Missing as error:
+                    say(f"  cannot be had here: {error}")
+        finally:
+            broker.terminate()
+    return 0 if results and all(results) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

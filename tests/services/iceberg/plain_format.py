@@ -1,0 +1,92 @@
+"""A format of tables whose files are JSON, for simulations: as quick as the protocol itself."""
+
+import json
+from collections.abc import Mapping, Sequence
+
+from tidings.protocol.batches.records import decode_batch
+from tidings.services.iceberg.format import Change, Names, StoredBatch
+from tidings.testing.clock import EPOCH_MS
+
+BATCHES_MAX = 7
+"""What one commit adds."""
+
+SNAPSHOTS_MAX = 3
+MERGED_MIN = 4
+
+Row = tuple[int, int, str]
+"""Partition, offset and value."""
+
+
+class PlainFormat:
+    """Metadata are the data files of some snapshots, the newest last."""
+
+    def __init__(self, read) -> None:
+        self._read = read
+
+    async def addition(self, *_: object) -> "PlainAddition":
+        return PlainAddition()
+
+    async def merge(self, base: bytes, names: Names) -> "PlainMerger | None":
+        old = json.loads(base)[-1][-MERGED_MIN:]
+        if len(old) < MERGED_MIN:
+            return None
+        rows = [row for name in old for row in json.loads(await self._read(name))]
+        return PlainMerger(old, {f"{names.origin}{names.first}": json.dumps(rows).encode()})
+
+    async def drop(self, base: bytes, names: Names, before_ms: int) -> Change | None:
+        """Take all files for as old as the run."""
+        snapshots = json.loads(base)
+        is_old = before_ms >= EPOCH_MS and snapshots[-1]
+        return change(snapshots, [], snapshots[-1], names) if is_old else None
+
+    async def files_of(self, base: bytes) -> Sequence[str]:
+        return [name for snapshot in json.loads(base) for name in snapshot]
+
+    async def close(self) -> None:
+        return
+
+
+class PlainAddition:
+    def __init__(self) -> None:
+        self._count = 0
+        self._rows: list[Row] = []
+        self._new: list[str] = []
+
+    async def add(self, batches: Sequence[StoredBatch]) -> int:
+        taken = batches[: BATCHES_MAX - self._count]
+        self._count += len(taken)
+        for batch in taken:
+            if batch.data:
+                for delta, fields in decode_batch(batch.data):
+                    offset = batch.base_offset + delta
+                    if offset >= batch.first_offset:
+                        self._rows.append((batch.partition, offset, fields.value.decode()))
+        return len(taken)
+
+    async def close(self, names: Names) -> Mapping[str, bytes]:
+        self._new = [f"{names.origin}{names.first}"] if self._rows else []
+        return {name: json.dumps(self._rows).encode() for name in self._new}
+
+    async def onto(self, base: bytes | None, names: Names, _offsets: Sequence[int]) -> Change:
+        return change(json.loads(base) if base else [[]], self._new, [], names)
+
+
+class PlainMerger:
+    def __init__(self, old: Sequence[str], files: Mapping[str, bytes]) -> None:
+        self._old = old
+        self.files = files
+
+    async def onto(self, base: bytes, names: Names) -> Change | None:
+        snapshots = json.loads(base)
+        if any(name not in snapshots[-1] for name in self._old):
+            return None
+        return change(snapshots, list(self.files), self._old, names)
+
+
+def change(
+    snapshots: list[list[str]], new: Sequence[str], old: Sequence[str], names: Names
+) -> Change:
+    newest = [name for name in snapshots[-1] if name not in old] + list(new)
+    name = f"{names.origin}{names.first}"
+    data = json.dumps([*snapshots, newest][-SNAPSHOTS_MAX:]).encode()
+    return Change({name: data}, name, 0, 0, len(newest), list(new), list(old))

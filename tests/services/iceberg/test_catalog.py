@@ -1,0 +1,325 @@
+"""Who may read a table: whoever may read its topic."""
+
+import asyncio
+import hmac
+import json
+from base64 import b64encode
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime
+from hashlib import sha256
+from random import Random
+from typing import Any, NamedTuple
+from urllib.parse import urlsplit
+
+import msgspec
+import pytest
+
+from tidings.cli.settings.tables import access_of, addresses_in
+from tidings.core.table_documents import ReservedFiles, TableDocument, reserved_name, table_name
+from tidings.engine.log import Log
+from tidings.kafka.broker import Broker
+from tidings.kafka.settings import BrokerSettings
+from tidings.ports import BlobStore
+from tidings.protocol.security.acls import (
+    Acl,
+    Operation,
+    PatternType,
+    Permission,
+    ResourceType,
+    document,
+)
+from tidings.protocol.security.principal import Client
+from tidings.services.iceberg.catalog.application import catalog_application
+from tidings.services.iceberg.catalog.objects import READS_MAX
+from tidings.services.iceberg.status import table_status
+from tidings.services.iceberg.worker.table_io import Places
+from tidings.storage.standalone import Alone
+from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
+from tidings.stores.s3 import S3BlobStore
+from tidings.testing.clock import SimClock
+from tidings.types import TopicPartition
+from tidings.web.guard import Guard
+from tidings.web.users import User
+from virtual_time import on_virtual_time
+
+TABLE = "/v1/namespaces/topics/tables/orders"
+FILE = "/tidings/table/a1/1"
+CONTENT = b"0123456789"
+
+
+class Answer(NamedTuple):
+    status: int
+    headers: Mapping[str, str]
+    body: bytes
+
+    @property
+    def json(self) -> Any:
+        return json.loads(self.body)
+
+
+class Catalog:
+    """The catalog of a broker, asked by its clients."""
+
+    def __init__(self, broker: Broker) -> None:
+        self.broker = broker
+
+        async def is_user(user: User, _address: str) -> bool:
+            return user.password == f"{user.name}'s"
+
+        application = catalog_application(broker, "s3://tidings/", "")
+        self._guarded = Guard(application, is_user, knows_logins=True)
+
+    async def ask(
+        self, path: str, *, method: str = "GET", body: bytes = b"", **headers: str
+    ) -> Answer:
+        told: list[dict[str, Any]] = []
+        path, _, query = path.partition("?")
+        names = {"host": "tables.test", **headers}
+        scope = {
+            "type": "http",
+            "method": method,
+            "path": path,
+            "raw_path": path.encode(),
+            "query_string": query.encode(),
+            "scheme": "http",
+            "server": ("127.0.0.1", 8181),
+            "client": ("127.0.0.1", 5000),
+            "headers": [
+                (name.replace("_", "-").encode(), value.encode()) for name, value in names.items()
+            ],
+        }
+
+        async def receive() -> dict[str, Any]:
+            return {"type": "http.request", "body": body}
+
+        async def send(message: dict[str, Any]) -> None:
+            told.append(message)
+
+        await self._guarded(scope, receive, send)  # type: ignore[arg-type] # plain dictionaries
+        found = {name.decode(): value.decode() for name, value in told[0]["headers"]}
+        return Answer(told[0]["status"], found, b"".join(each.get("body", b"") for each in told))
+
+    async def keys(self, user: str) -> tuple[str, str]:
+        """Return the keys with which a user may read files."""
+        config = (await self.ask(TABLE, authorization=basic(user))).json["config"]
+        return config["s3.access-key-id"], config["s3.secret-access-key"]
+
+    async def file(self, keys: tuple[str, str], path: str = FILE, **headers: str) -> Answer:
+        """Ask for a file as a client of S3 does."""
+        now = datetime.fromtimestamp(self.broker.clock.now_ms() / 1000, UTC)
+        return await self.ask(path, **signed(keys, path, now), **headers)
+
+
+class SlowBlobs:
+    """Blobs that take a while, and are counted."""
+
+    def __init__(self, inner: BlobStore) -> None:
+        self._inner = inner
+        self.reads = 0
+
+    async def get(self, name: str) -> bytes | None:
+        self.reads += 1
+        await asyncio.sleep(1)
+        return await self._inner.get(name)
+
+
+def basic(user: str, password: str | None = None) -> str:
+    return "Basic " + b64encode(f"{user}:{password or user + chr(39) + 's'}".encode()).decode()
+
+
+def signed(keys: tuple[str, str], path: str, now: datetime) -> dict[str, str]:
+    """Return the headers of a GET that AWS's signature needs, written after its documentation."""
+    at, scope = f"{now:%Y%m%dT%H%M%SZ}", f"{now:%Y%m%d}/us-east-1/s3/aws4_request"
+    payload, names = sha256(b"").hexdigest(), "host;x-amz-content-sha256;x-amz-date"
+    canonical = (
+        f"GET\n{path}\n\nhost:tables.test\nx-amz-content-sha256:{payload}\nx-amz-date:{at}\n\n"
+        f"{names}\n{payload}"
+    )
+    key = f"AWS4{keys[1]}".encode()
+    for part in scope.split("/"):
+        key = hmac.digest(key, part.encode(), "sha256")
+    text = f"AWS4-HMAC-SHA256\n{at}\n{scope}\n{sha256(canonical.encode()).hexdigest()}"
+    value = hmac.digest(key, text.encode(), "sha256").hex()
+    credential = f"Credential={keys[0]}/{scope}"
+    return {
+        "x_amz_date": at,
+        "x_amz_content_sha256": payload,
+        "authorization": (
+            f"AWS4-HMAC-SHA256 {credential}, SignedHeaders={names}, Signature={value}"
+        ),
+    }
+
+
+def reads(user: str) -> dict[str, bytes | None]:
+    acl = Acl(
+        *(ResourceType.TOPIC, "orders", PatternType.LITERAL),
+        *(f"User:{user}", "*", Operation.READ, Permission.ALLOW),
+    )
+    return dict([document(acl)])
+
+
+@asynccontextmanager
+async def serving() -> AsyncIterator[Catalog]:
+    """Serve the table `orders`, which alice may read, and another one."""
+    order, blobs = MemoryOrderStore(is_exclusive=True), MemoryBlobStore()
+    clock = SimClock(asyncio.get_running_loop().time)
+    log = Log(order, blobs, peers=Alone("0"), clock=clock, rng=Random(1))
+    settings = BrokerSettings(super_users=("User:admin",))
+    broker = Broker(log, clock, settings, "c" * 22, rng=Random(2), order=order, blobs=blobs)
+    async with asyncio.TaskGroup() as tasks:
+        running = tasks.create_task(log.run())
+        for topic, origin in (("orders", "a1"), ("others", "b1")):
+            await log.create_topic(topic)
+            topic_id = log.state.topics[topic].topic_id
+            table = TableDocument(topic_id, f"table/{origin}/0", [0])
+            names = {
+                table_name(topic): msgspec.msgpack.encode(table),
+                reserved_name(topic_id, origin): msgspec.msgpack.encode(ReservedFiles(0, [0, 1])),
+            }
+            await log.save_documents({**names, **reads("alice")})
+            await blobs.put(f"table/{origin}/0", b'{"format-version":2}')
+            await blobs.put(f"table/{origin}/1", CONTENT)
+        yield Catalog(broker)
+        running.cancel()
+
+
+@on_virtual_time
+async def test_table_is_for_those_who_may_read_its_topic() -> None:
+    async with serving() as catalog:
+        assert (await catalog.ask(TABLE)).status == 401
+        assert (await catalog.ask(TABLE, authorization=basic("alice", "no"))).status == 401
+        loaded = await catalog.ask(TABLE, authorization=basic("alice"))
+        assert loaded.json["metadata"] == {"format-version": 2}
+        assert loaded.json["config"]["s3.endpoint"] == "http://tables.test"
+        assert (await catalog.ask(TABLE, authorization=basic("carol"))).status == 403
+        listed = "/v1/namespaces/topics/tables"
+        for user, expected in (("alice", ["orders"]), ("admin", ["orders", "others"])):
+            found = (await catalog.ask(listed, authorization=basic(user))).json["identifiers"]
+            assert [each["name"] for each in found] == expected
+
+
+@on_virtual_time
+async def test_queries_of_our_own_read_what_their_user_may_read() -> None:
+    async with serving() as catalog:
+        catalog.broker.catalog = "http://tables.test"
+        file, alice = "/v1/queries/orders/table/a1/1?position=", basic("alice")
+        assert (await catalog.ask("/v1/queries")).body == b"c" * 22
+        assert (await catalog.ask(f"{file}0")).status == 401
+        assert (await catalog.ask(f"{file}7", authorization=alice)).body == CONTENT[7:]
+        assert (await catalog.ask(f"{file}10", authorization=alice)).body == b""
+        assert (await catalog.ask(f"{file}x", authorization=alice)).status == 400
+        assert (await catalog.ask(f"{file}0", authorization=basic("carol"))).status == 404
+        others = "/v1/queries/orders/table/b1/1?position=0"
+        assert (await catalog.ask(others, authorization=alice)).status == 404
+        assert (await catalog.ask("/v1/queries/orders", authorization=alice)).status == 404
+        log = catalog.broker.log
+        name, topic_id = table_name("orders"), log.state.topics["orders"].topic_id
+        known = TableDocument(topic_id, "table/a1/0", [3], data_files=["table/a1/1"])
+        version = log.state.shared.by_name[name].version
+        await log.save_documents({name: msgspec.msgpack.encode(known)}, versions={name: version})
+        for user, status in (("alice", 200), ("carol", 404)):
+            answer = await catalog.ask("/v1/queries/orders", authorization=basic(user))
+            assert answer.status == status
+            if status == 200:
+                assert answer.json == [topic_id.hex(), {"0": 3}, ["table/a1/1"]]
+
+
+@on_virtual_time
+async def test_token_stands_for_the_login_for_an_hour() -> None:
+    async with serving() as catalog:
+        form = b"grant_type=client_credentials&client_id=alice&client_secret=alice%27s"
+        login = "/v1/oauth/tokens"
+        given = (await catalog.ask(login, method="POST", body=form)).json["access_token"]
+        assert (await catalog.ask(TABLE, authorization=f"Bearer {given}")).status == 200
+        for garbled in (f"{given}x", f"{given}ä"):
+            assert (await catalog.ask(TABLE, authorization=f"Bearer {garbled}")).status == 401
+        refused = await catalog.ask(login, method="POST", body=form + b"x")
+        assert (refused.status, refused.json["error"]) == (401, "invalid_client")
+        await asyncio.sleep(3601)
+        assert (await catalog.ask(TABLE, authorization=f"Bearer {given}")).status == 401
+
+
+@on_virtual_time
+async def test_key_opens_the_files_of_one_table_while_its_user_may_read_it() -> None:
+    async with serving() as catalog:
+        keys = await catalog.keys("alice")
+        assert (await catalog.file(keys)).body == CONTENT
+        part = await catalog.file(keys, range="bytes=2-4")
+        assert (part.status, part.body, part.headers["content-range"]) == (
+            206,
+            b"234",
+            "bytes 2-4/10",
+        )
+        assert (await catalog.file(keys, range="bytes=-3")).body == b"789"
+        assert (await catalog.file(keys, range="bytes=10-")).status == 416
+        assert (await catalog.file((keys[0], keys[1] + "x"))).status == 403
+        assert (await catalog.file(keys, "/tidings/table/b1/1")).status == 404
+        assert (await catalog.file(keys, "/tidings/table/a1/7")).status == 404
+        assert (await catalog.ask(FILE)).status == 403
+        old = signed(keys, FILE, datetime.fromtimestamp(0, UTC))
+        assert (await catalog.ask(FILE, **old)).status == 403
+        await catalog.broker.log.save_documents(dict.fromkeys(reads("alice")))
+        assert (await catalog.file(keys)).status == 403
+
+
+@on_virtual_time
+async def test_file_that_many_parts_are_wanted_of_is_read_a_few_times() -> None:
+    async with serving() as catalog:
+        keys, blobs = await catalog.keys("alice"), SlowBlobs(catalog.broker.blobs)
+        catalog.broker.blobs = blobs
+        async with asyncio.TaskGroup() as tasks:
+            asked = [tasks.create_task(catalog.file(keys, range=f"bytes={n}-")) for n in range(10)]
+        assert [each.result().body for each in asked] == [CONTENT[n:] for n in range(10)]
+        assert blobs.reads <= READS_MAX
+
+
+@on_virtual_time
+async def test_key_expires() -> None:
+    async with serving() as catalog:
+        keys = await catalog.keys("alice")
+        await asyncio.sleep(3601)
+        assert (await catalog.file(keys)).status == 403
+
+
+@on_virtual_time
+async def test_status_of_a_table_is_for_those_who_may_read_its_topic() -> None:
+    async with serving() as catalog:
+        broker = catalog.broker
+        broker.catalog = "http://tables.test"
+        for user, is_told in (("alice", True), ("carol", False), ("admin", True)):
+            status = table_status(broker, Client("127.0.0.1", f"User:{user}"), "orders")
+            assert (status is not None) == is_told
+        await broker.log.append(TopicPartition("orders", 0), b"x", 3)
+        status = table_status(broker, Client("127.0.0.1", "User:alice"), "orders")
+        assert status is not None
+        assert (status.is_enabled, status.is_there, status.behind) == (False, True, 3)
+
+
+@pytest.mark.parametrize(
+    "url", ["s3://bucket", "s3://bucket/some/path/", "s3a://bucket/path?region=x"]
+)
+def test_address_of_a_file_in_s3_is_where_the_file_is(url: str) -> None:
+    prefix, suffix = addresses_in(url)
+    store = S3BlobStore("s3://bucket?region=x", "journal")
+    folder = urlsplit(url).path.strip("/")
+    key = f"{folder}/{store._key('table/a1/7')}".lstrip("/")
+    assert f"{prefix}table/a1/7{suffix}" == f"s3://bucket/{key}"
+    assert Places(prefix, suffix).name(f"{prefix}table/a1/7{suffix}") == "table/a1/7"
+    # Spark reads no manifest with another name.
+    assert suffix == ".avro"
+
+
+def test_files_elsewhere_have_addresses_that_only_the_broker_knows() -> None:
+    assert addresses_in("postgres://host/db") == addresses_in("") == ("s3://tidings/", ".avro")
+    # As after a move from there to S3.
+    assert Places("s3://bucket/journal/", ".avro").name("s3://tidings/table/a1/7") == "table/a1/7"
+
+
+def test_readers_that_get_files_from_s3_learn_where_it_is() -> None:
+    """Otherwise they look for the bucket at Amazon."""
+    url = "s3://bucket/path?endpoint=http://127.0.0.1:9000&region=here"
+    place = {"s3.endpoint": "http://127.0.0.1:9000", "s3.path-style-access": "true"}
+    assert access_of(url, {}) == place | {"s3.region": "here", "client.region": "here"}
+    assert access_of("s3://bucket", {"AWS_ENDPOINT_URL": place["s3.endpoint"]}) == place
+    assert access_of("s3://bucket", {"REGION": "x", "AWS_SECRET_ACCESS_KEY": "y"}) == {}

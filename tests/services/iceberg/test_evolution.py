@@ -1,0 +1,254 @@
+"""What becomes of a table whose records change, as people change them."""
+
+import io
+import json
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+from kept_table import PLACES, KeptTable, batch_of
+from msgspec.structs import replace
+
+from tidings.core.table_documents import TableDocument
+from tidings.protocol.batches.records import RecordFields
+from tidings.services.iceberg.format import Names
+from tidings.services.iceberg.table import changed
+from tidings.services.iceberg.worker import maker, shapes
+from tidings.topics.compaction_keys import KeyedBatches
+
+
+@pytest.fixture
+def table() -> KeptTable:
+    return KeptTable()
+
+
+def test_topic_of_a_year_loses_no_record_and_gets_all_fields(table: KeptTable) -> None:
+    months = [
+        {"id": "a", "total": 4},
+        {"id": "b", "total": 7.5},  # cents
+        {"id": "c", "total": 1, "city": {"name": "Ulm"}},  # addresses
+        {"id": "d", "total": 1, "city": {"name": "Ulm", "zip": "89073"}, "items": [{"sku": "x"}]},
+        {"id": "e", "total": "12 EUR", "city": {"name": "Ulm"}},  # a mistake
+        {"id": "f", "total": None, "items": []},
+        {"ID": "g", "total": 2},  # another team, another spelling
+        {"id": 8, "total": 2},
+        {"id": "i", "items": [{"sku": "y", "count": 2}], "account": 2**60 + 1},
+        {"id": "j", "account": 17},
+        {"id": "k", "total": 2**53 + 1},  # a double would lose a digit
+        ["no", "object"],
+    ]
+    for month in months:
+        table.append_json(month)
+    values, raw = table.column("value"), table.column("raw")
+    misfits = {place for place, each in enumerate(raw) if each is not None}
+    assert misfits == {4, 6, 7, 10, 11}
+    assert all(json.loads(raw[place]) == months[place] for place in misfits)
+    for place, month in enumerate(months):
+        value = values[place]
+        if place in misfits:
+            assert value is None
+            continue
+        for name, each in month.items():
+            assert has(value[name], each), (place, name)
+
+
+def has(found: object, sent: object) -> bool:
+    """Whether a value is what was sent, and otherwise null."""
+    match sent:
+        case dict():
+            return isinstance(found, dict) and all(has(found[name], sent[name]) for name in sent)
+        case list():
+            return isinstance(found, list) and all(map(has, found, sent))
+        case _:
+            return found == sent
+
+
+def test_misfits_among_many_new_records_do_not_change_the_others(table: KeptTable) -> None:
+    table.append_json({"n": 0})
+    lines = [b'{"n": %d}' % number for number in range(1, 200)]
+    lines[10:10] = [
+        b"",
+        b"{",
+        b'{"n":1}{"n":2}',
+        b'{"n":"1"}',
+        b'{"n":1e999}',
+        b'{"n":NaN}',
+        b'{"n":1,"n":2}',
+        b'\xff{"n":1}',
+        None,
+    ]
+    lines += [b'{"n":\n 5}', b' {"n":6} ', b'{"n":[1]}', b'{"s":"\xff"}', b'{"s":"\\ud800"}']
+    table.append(lines)
+    values, raw = table.column("value")[1:], table.column("raw")[1:]
+    kept = [each["n"] for each in values if each is not None]
+    assert kept == [*range(1, 200), 5, 6]
+    assert [each for each in raw if each is not None] == [*lines[10:18], *lines[-3:]]
+    assert (values[18], raw[18]) == (None, None)
+
+
+@pytest.mark.parametrize(
+    ("first", "then", "misfit"),
+    [
+        (b"hello", b'{"a":1}', None),
+        (b"hello", b"\xff\xfe", b"\xff\xfe"),
+        (b"\xff\xfe", b"hello", None),
+        (b"\0\0\0\5", b"\0\0\0\xff", None),  # numbers of a Java client
+        (b'{"a":1}', b"hello", b"hello"),
+    ],
+)
+def test_first_values_decide_what_a_column_is(
+    table: KeptTable, first: bytes, then: bytes, misfit: bytes | None
+) -> None:
+    table.append([first], keys=[first])
+    table.append([then], keys=[then])
+    assert table.column("raw")[1] == misfit
+    assert (table.column("value")[1] is None) == (misfit is not None)
+    if misfit is not None:
+        assert table.column("raw_key")[1] == misfit
+
+
+def test_fields_that_readers_could_confuse_are_misfits(table: KeptTable) -> None:
+    table.append_json({"a": {"b": 1}})
+    table.append_json({"a.b": 1}, {"A": 1}, {"": 1}, {"a": {"c.d": 1}})
+    assert [each is None for each in table.column("raw")] == [True, False, False, False, True]
+
+
+def test_fields_that_only_a_data_file_could_confuse_are_kept_apart(table: KeptTable) -> None:
+    first, second = {"a b": 1, "a_x20b": 2, "1": 3}, {"_1": 4, "a b": 5}
+    table.append_json(first)
+    table.append_json(second)
+    missing = dict.fromkeys((*first, *second))
+    assert table.column("value") == [missing | first, missing | second]
+
+
+def test_field_without_a_value_keeps_nothing_out(table: KeptTable) -> None:
+    table.append_json({"id": 1, "ID": None, "": None}, {"id": 2, "more": None}, {"more": "x"})
+    assert table.column("raw") == [None] * 3
+    assert [each["more"] for each in table.column("value")] == [None, None, "x"]
+
+
+def test_dictionary_by_some_key_stops_growing(
+    table: KeptTable, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(shapes, "FIELDS_MAX", 100)
+    table.append_json(*({f"user {number}": 1} for number in range(300)))
+    raw = table.column("raw")
+    assert [each is None for each in raw] == [True] * 100 + [False] * 200
+
+
+def test_tombstones_and_empty_objects_need_no_type(table: KeptTable) -> None:
+    """Yet they are not the same: an object that no column has stays visible."""
+    table.append([None])
+    assert "value" not in table.read().column_names
+    table.append([b"{}", b'{"a":{}}', None])
+    table.append([b'{"a":{"b":true}}'])
+    assert table.column("value")[4] == {"a": {"b": True}}
+    assert table.column("raw") == [None, b"{}", b'{"a":{}}', None, None]
+
+
+def test_one_commit_adds_no_more_than_memory_holds(
+    table: KeptTable, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(maker, "ROWS_MAX", 3)
+    read = table.files.__getitem__
+    addition = maker.Addition("o", bytes(16), None, table.schemas, places=PLACES, read=read)
+    batch = batch_of([RecordFields(0, None, b"{}", ())] * 2, 0)
+    assert [addition.add([batch, batch]) for _ in range(2)] == [2, 0]
+
+
+def test_batches_that_nobody_can_read_are_rows_among_the_others(table: KeptTable) -> None:
+    good = [batch_of([RecordFields(0, None, b'{"n":%d}' % n, ())], n) for n in range(6)]
+    broken = replace(good[3], data=good[3].data[:-3])
+    empty = replace(good[4], data=KeyedBatches().empty(good[4].data))
+    table.append_batches([*good[:3], broken, empty, good[5]])
+    assert table.column("offset") == [0, 1, 2, 3, 5]
+    assert table.column("raw") == [None, None, None, broken.data, None]
+
+
+def test_header_is_text_or_raw(table: KeptTable) -> None:
+    table.append([b"x"], headers=[("a", b""), ("b", b"\xff"), ("c", None)])
+    (headers,) = table.column("headers")
+    assert [tuple(each.values()) for each in headers] == [
+        ("a", "", None),
+        ("b", None, b"\xff"),
+        ("c", None, None),
+    ]
+
+
+def rows_of(table: KeptTable) -> str:
+    """Return all rows as text. PyIceberg 0.12 reads a null list of objects as an empty one."""
+    return str(table.read().to_pylist()).replace("[]", "None")
+
+
+def test_merged_files_have_the_same_rows_also_of_earlier_types(table: KeptTable) -> None:
+    for number in range(16):
+        table.append_json({"n": number, f"f{number % 3}": [{"x": str(number)}]})
+    before = rows_of(table)
+    assert table.merge()
+    assert rows_of(table) == before
+    assert not table.merge()
+    summary = json.loads(table.base or b"")["snapshots"][-1]["summary"]
+    assert (summary["operation"], summary["total-data-files"]) == ("replace", "1")
+    assert summary["total-records"] == "16"
+
+
+@pytest.mark.parametrize("drops", [False, True])
+def test_table_that_had_too_many_files_is_read_by_queries_after_merging(
+    table: KeptTable, *, drops: bool
+) -> None:
+    """Unless old records were dropped, which the topic may still have."""
+    table.append_json({"n": 0})
+    table.now_ms += 1000
+    table.append_json({"n": 1})
+    if drops:
+        assert table.drop(table.now_ms)
+    for number in range(16):
+        table.append_json({"n": number})
+    assert table.base is not None
+    merger = maker.Merger(table.base, Names("table/b/", 0), PLACES, table.files.__getitem__)
+    change = merger.onto(table.base, Names("table/c/", 0), table.now_ms)
+    assert change is not None
+    found = changed(TableDocument(b"", "", [], data_files=None), change).data_files
+    if drops:
+        assert found is None
+        return
+    assert found is not None
+    assert len(found) == change.file_count
+    files = {**table.files, **merger.files}
+    rows = [pq.read_table(io.BytesIO(files[name]), columns=["offset"]) for name in found]
+    assert sorted(pa.concat_tables(rows)["offset"].to_pylist()) == list(range(18))
+
+
+def test_old_snapshots_go_with_their_files_and_schemas(table: KeptTable) -> None:
+    table.append_json({"old": 1})
+    first = table.names()
+    table.now_ms += 25 * 60 * 60 * 1000
+    table.append_json({"new": 1})
+    metadata = json.loads(table.base or b"")
+    assert (len(metadata["snapshots"]), len(metadata["schemas"])) == (1, 1)
+    # The list of the first snapshot; its manifest and rows are still in the table.
+    assert len([name for name in first if name not in table.names()]) == 1
+    assert len(table.column("value")) == 2
+
+
+def test_retention_of_a_table_drops_files_by_their_newest_record(table: KeptTable) -> None:
+    began_ms = table.now_ms
+    for number in range(4):
+        table.append_json({"n": number}, {"n": number})
+        table.now_ms += 1000
+    assert not table.drop(began_ms)
+    assert table.drop(began_ms + 1001)
+    assert table.column("offset") == [4, 5, 6, 7]
+    table.append_json({"n": 4})
+    assert table.drop(table.now_ms + 1)
+    assert table.column("offset") == []
+    table.append_json({"n": 5})
+    assert table.column("offset") == [9]
+
+
+def test_files_are_below_the_address_of_their_table(table: KeptTable) -> None:
+    """DuckDB uses the catalog's keys only there, and otherwise looks for files at Amazon."""
+    table.append_json({"n": 1})
+    assert table.base is not None
+    metadata = json.loads(table.base)
+    assert metadata["snapshots"][0]["manifest-list"].startswith(f"{metadata['location']}/")

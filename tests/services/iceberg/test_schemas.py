@@ -1,0 +1,154 @@
+"""Types that registered schemas give to a table."""
+
+import io
+import json
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from typing import Any
+
+import fastavro
+import pytest
+from kept_table import KeptTable, batch_of
+
+from tidings.data.schemas.avro_types import AvroReader
+from tidings.data.schemas.catalog import Catalog
+from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
+from tidings.data.sql.registered.avro import is_known
+from tidings.protocol.batches.records import RecordFields
+
+AT = datetime(2026, 12, 24, 18, 0, tzinfo=UTC)
+
+
+def register(table: KeptTable, *schemas: tuple[str, str]) -> None:
+    """Register schemas with the ids 1, 2 and so on."""
+    changes = {
+        Key(SCHEMA, "orders-value", number): SchemaVersion(
+            "orders-value", number, number, text, kind
+        )
+        for number, (kind, text) in enumerate(schemas, start=1)
+    }
+    records = [RecordFields(0, *each, ()) for each in Catalog().records(changes)]
+    table.schemas.learn([batch_of(records, 0)])
+
+
+def framed(schema_id: int, payload: bytes) -> bytes:
+    return b"\0" + schema_id.to_bytes(4, "big") + payload
+
+
+def avro(*fields: tuple[str, Any]) -> str:
+    told = [{"name": name, "type": kind} for name, kind in fields]
+    return json.dumps({"type": "record", "name": "Order", "fields": told})
+
+
+def written(text: str, value: object) -> bytes:
+    stream = io.BytesIO()
+    fastavro.schemaless_writer(stream, fastavro.parse_schema(json.loads(text)), value)
+    return stream.getvalue()
+
+
+@pytest.fixture
+def table() -> KeptTable:
+    return KeptTable()
+
+
+def test_avro_values_have_the_types_of_their_schema(table: KeptTable) -> None:
+    text = avro(
+        ("id", "int"),
+        ("at", {"type": "long", "logicalType": "timestamp-millis"}),
+        ("day", ["null", {"type": "int", "logicalType": "date"}]),
+        ("price", {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}),
+        ("tags", {"type": "map", "values": "long"}),
+        ("either", ["string", "long"]),
+    )
+    register(table, ("AVRO", text))
+    value = {"id": 7, "at": AT, "day": date(2026, 12, 24), "price": Decimal("9.50")}
+    value |= {"tags": {"a": 1}, "either": 5}
+    table.append([framed(1, written(text, value)), None, framed(9, b"")])
+    found = {**value, "tags": [("a", 1)], "either": "5"}
+    assert table.column("value") == [found, None, None]
+    assert table.column("raw") == [None, None, framed(9, b"")]
+
+
+def test_next_version_of_a_schema_adds_fields_and_widens_numbers(table: KeptTable) -> None:
+    texts = [
+        avro(("id", "int")),
+        avro(("id", "long"), ("name", "string")),
+        avro(("id", "string")),
+    ]
+    register(table, *(("AVRO", text) for text in texts))
+    sent = [{"id": 1}, {"id": 2**40, "name": "b"}, {"id": "c"}]
+    values = [
+        framed(number, written(text, value))
+        for number, (text, value) in enumerate(zip(texts, sent, strict=True), start=1)
+    ]
+    for value in values:
+        table.append([value])
+    assert table.column("value") == [{"id": 1, "name": None}, {"id": 2**40, "name": "b"}, None]
+    assert table.column("raw") == [None, None, values[2]]
+
+
+def test_value_that_arrow_refuses_does_not_change_the_others(table: KeptTable) -> None:
+    price = {"type": "bytes", "logicalType": "decimal", "precision": 3, "scale": 2}
+    text = avro(("price", price))
+    register(table, ("AVRO", text))
+    good = [framed(1, written(text, {"price": Decimal(each)})) for each in ("1.50", "2.50")]
+    too_long = framed(1, b"\x06" + (123456).to_bytes(3, "big"))
+    table.append([good[0], too_long, good[1]])
+    assert table.column("value") == [{"price": Decimal("1.50")}, None, {"price": Decimal("2.50")}]
+    assert table.column("raw") == [None, too_long, None]
+
+
+def test_protobuf_values_have_the_types_of_their_message(table: KeptTable) -> None:
+    text = (
+        'syntax = "proto3"; import "google/protobuf/timestamp.proto"; enum Kind { A = 0; B = 1; } '
+        "message Order { int32 id = 1; Kind kind = 2; repeated string tags = 3; Order parent = 4; "
+        "google.protobuf.Timestamp at = 5; map<string, double> prices = 6; }"
+    )
+    register(table, ("PROTOBUF", text))
+    # id 7, kind B, tags x and y, at 1 s, prices {"a": 0.5}
+    payload = b"\x08\x07\x10\x01\x1a\x01x\x1a\x01y\x2a\x02\x08\x01" + bytes.fromhex(
+        "320c0a016111000000000000e03f"
+    )
+    table.append([framed(1, b"\0" + payload)])
+    (value,) = table.column("value")
+    assert value == {
+        "id": 7,
+        "kind": "B",
+        "tags": ["x", "y"],
+        "parent": None,
+        "at": datetime(1970, 1, 1, 0, 0, 1, tzinfo=UTC),
+        "prices": [("a", 0.5)],
+    }
+
+
+def test_json_schema_types_numbers_that_json_alone_would_not(table: KeptTable) -> None:
+    schema = {"type": "object", "properties": {"id": {"type": "integer"}, "more": {}}}
+    register(table, ("JSON", json.dumps(schema)))
+    table.append([framed(1, b'{"id": 1, "more": {"x": "y"}, "new": true}'), b'{"id": 2}'])
+    assert table.column("value") == [
+        {"id": 1, "more": {"x": "y"}, "new": True},
+        {"id": 2, "more": None, "new": None},
+    ]
+    assert table.read().schema.field("value").type.field("id").type.bit_width == 64
+
+
+def doubled(count: int) -> dict[str, Any]:
+    """Return an Avro schema of records inside each other, each with two fields of the next one."""
+    schema: dict[str, Any] = {"type": "record", "name": "R0", "fields": []}
+    for number in range(1, count):
+        fields = [("a", schema), ("b", f"R{number - 1}")]
+        schema = {
+            "type": "record",
+            "name": f"R{number}",
+            "fields": [{"name": name, "type": ["null", each]} for name, each in fields],
+        }
+    return schema
+
+
+def test_schema_with_billions_of_fields_keeps_nobody_waiting(table: KeptTable) -> None:
+    schema = doubled(40)
+    register(table, ("AVRO", json.dumps(schema)))
+    value = framed(1, b"\0\0")
+    table.append([value, value])
+    assert table.column("raw") == [value, value]
+    assert not is_known(AvroReader().read(schema)), "queries read such values one by one"

@@ -1,0 +1,184 @@
+"""The protocol of tables while writers die, answers get lost, and two write at once."""
+
+import asyncio
+from random import Random
+
+import pytest
+from plain_format import BATCHES_MAX, PlainFormat
+from table_world import CONFIGS, DAY_S, TOPIC, Archive, TableWorld
+
+from tidings.engine.write.reserve import RESERVE_BYTES
+from tidings.kafka.kept_for_tables import KeptForTables
+from tidings.services.iceberg import cleaning, files, writer
+from tidings.services.iceberg.table import Table
+from tidings.testing.loop import run
+from tidings.types import TopicPartition
+
+TROUBLE_S = 40.0
+
+TIDY_S = 30.0
+"""Enough for all steps of cleaning."""
+
+
+class SlowBlobs:
+    """Blobs of which the first is stored at once, and acknowledged when it is gone."""
+
+    def __init__(self, inner: Archive) -> None:
+        self._inner = inner
+        self._pause_s = 2 * TIDY_S
+
+    async def put(self, name: str, data: bytes) -> None:
+        await self._inner.put(name, data)
+        pause_s, self._pause_s = self._pause_s, 0
+        await asyncio.sleep(pause_s)
+
+    async def delete(self, name: str) -> None:
+        await self._inner.delete(name)
+
+
+@pytest.fixture(autouse=True)
+def impatience(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Try again soon after a failure, and delete files early: a run is short."""
+    monkeypatch.setattr(writer, "PAUSE_S", 0.5)
+    monkeypatch.setattr(files, "RESERVED_MS_MAX", 2_000)
+    monkeypatch.setattr(cleaning, "STEP_MS", 4_000)
+    monkeypatch.setattr(cleaning, "LOOK_INTERVAL_S", 1.0)
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_rows_are_the_committed_records_each_once_whatever_fails(seed: int) -> None:
+    async def scene() -> None:
+        async with asyncio.timeout(3600), asyncio.TaskGroup() as tasks:
+            world = TableWorld(seed, tasks)
+            driver = tasks.create_task(world.log.run())
+            await world.create()
+            async with asyncio.TaskGroup() as trouble:
+                trouble.create_task(world.churn(TROUBLE_S))
+                for node in ("n0", "n1"):
+                    trouble.create_task(world.keep_writing(node, 0.03, TROUBLE_S))
+            healthy = tasks.create_task(world.write("n0", 0, None, None))
+            document = await world.written()
+            assert len(document.offsets) == 2
+            await asyncio.sleep(TIDY_S)
+            world.judge()
+            assert world.files_left() == world.files_needed()
+            assert len(world.states) > 10, f"the table of {TOPIC} was hardly written"
+            healthy.cancel()
+            driver.cancel()
+
+    run(scene())
+
+
+def test_file_that_was_deleted_before_its_slow_writer_named_it_is_written_again() -> None:
+    async def scene() -> None:
+        async with asyncio.timeout(3600), asyncio.TaskGroup() as tasks:
+            world = TableWorld(0, tasks)
+            driver = tasks.create_task(world.log.run())
+            await world.create()
+            await world.produce(0, 3)
+            names = files.Files(
+                world.log, SlowBlobs(world.blobs), world.clock, Random(1), world.topic_id
+            )
+            format_ = PlainFormat(world.blobs.get)
+            table = Table(world.log, world.blobs, world.clock, names, format_, topic=TOPIC)
+            slow = tasks.create_task(table.append())
+            cleaner = cleaning.Cleaner(world.log, world.blobs, world.clock, format_)
+            for _ in range(int(TIDY_S)):
+                await asyncio.sleep(1)
+                await cleaner.look(lambda _: True)
+            assert not world.files_left()
+            await slow
+            await table.append()
+            assert (await world.written()).offsets == [3, 0]
+            world.judge()
+            driver.cancel()
+
+    run(scene())
+
+
+def test_commit_that_could_not_take_all_is_followed_by_the_next_at_once() -> None:
+    async def scene() -> None:
+        async with asyncio.timeout(600), asyncio.TaskGroup() as tasks:
+            world = TableWorld(0, tasks)
+            driver = tasks.create_task(world.log.run())
+            await world.create()
+            await world.log.alter_topic(TOPIC, {"table.interval": "1h"})
+            for _ in range(3 * BATCHES_MAX):
+                await world.produce(0, 1)
+            writing = tasks.create_task(world.write("n0", 0, None, None))
+            assert (await world.written()).offsets == [3 * BATCHES_MAX, 0]
+            writing.cancel()
+            driver.cancel()
+
+    run(scene())
+
+
+def test_table_is_written_by_another_broker_if_the_preferred_one_writes_none() -> None:
+    async def scene() -> None:
+        async with asyncio.timeout(3600), asyncio.TaskGroup() as tasks:
+            world = TableWorld(0, tasks)
+            driver = tasks.create_task(world.log.run())
+            await world.create()
+            await world.produce(0, 3)
+            writing = tasks.create_task(world.write("n0", 0, None, None, is_preferred=False))
+            assert (await world.written()).offsets == [3, 0]
+            await world.log.delete_topic(TOPIC)
+            await asyncio.sleep(TIDY_S)
+            await world.log.barrier()
+            assert not world.files_left()
+            assert not [name for name in world.log.state.shared.by_name if "table" in name]
+            writing.cancel()
+            driver.cancel()
+
+    run(scene())
+
+
+def test_table_leaves_a_nearly_full_disk_room_for_deletions() -> None:
+    async def scene() -> None:
+        async with asyncio.timeout(3600), asyncio.TaskGroup() as tasks:
+            world = TableWorld(0, tasks)
+            driver = tasks.create_task(world.log.run())
+            await world.create()
+            await world.produce(0, 3)
+            format_ = PlainFormat(world.blobs.get)
+            keeper = writer.Writer(
+                world.log, world.blobs, world.clock, format_, lambda _: True, rng=Random(1)
+            )
+            world.order.free_bytes = RESERVE_BYTES - 1
+            writing = tasks.create_task(keeper.run())
+            await asyncio.sleep(10)
+            assert not world.files_left()
+            # Retention may free space, though the table lacks the records.
+            assert KeptForTables(world.log, lambda: 0).first(TopicPartition(TOPIC, 0)) is None
+            world.order.free_bytes = 10**12
+            assert (await world.written()).offsets == [3, 0]
+            writing.cancel()
+            driver.cancel()
+
+    run(scene())
+
+
+def test_records_that_a_table_dropped_do_not_come_back(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(writer, "DROP_INTERVAL_S", TIDY_S)
+
+    async def scene() -> None:
+        async with asyncio.timeout(DAY_S), asyncio.TaskGroup() as tasks:
+            world = TableWorld(0, tasks)
+            driver = tasks.create_task(world.log.run())
+            await world.create()
+            await world.log.alter_topic(TOPIC, {**CONFIGS, "table.retention": "20s"})
+            await world.produce(0, 3)
+            writing = tasks.create_task(world.write("n0", 0, None, None))
+            assert (await world.written()).files == 1
+            await asyncio.sleep(writer.DROP_INTERVAL_S + 1)
+            await world.log.barrier()
+            dropped = world.states[-1][1]
+            # Queries of our own read the topic from now on, which still has these records.
+            assert (dropped.offsets, dropped.files, dropped.data_files) == ([3, 0], 0, None)
+            await world.produce(0, 2)
+            document = await world.written()
+            assert (document.offsets, document.files) == ([5, 0], 1)
+            writing.cancel()
+            driver.cancel()
+
+    run(scene())

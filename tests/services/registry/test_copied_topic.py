@@ -1,0 +1,55 @@
+"""The schemas of one registry, copied to another as docs/schema-registry.md says."""
+
+import json
+import re
+import subprocess
+from pathlib import Path
+
+import fetched
+import pytest
+from click.testing import CliRunner
+from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
+from obtaining import needed
+
+from tidings.cli import main
+from tidings.testing import broker
+
+pytestmark = pytest.mark.real
+
+DOCUMENT = Path(__file__).parents[3] / "docs" / "schema-registry.md"
+PATIENCE_S = 60.0
+
+
+def record(name):
+    return Schema(json.dumps({"type": "record", "name": name, "fields": []}), "AVRO")
+
+
+def test_copied_topic_has_the_same_schemas_and_ids():
+    create, copy = re.findall(
+        r"^(tidings topics create.*|kcat .*)$", DOCUMENT.read_text(), re.MULTILINE
+    )
+    with needed():
+        fetched.program("kcat")
+    with broker() as old, broker() as new:
+        with SchemaRegistryClient({"url": old.schema_registry_url}) as registry:
+            for name in ("kept", "gone", "hidden"):
+                registry.register_schema(name, record(name))
+            registry.set_compatibility("kept", "FULL")
+            registry.delete_subject("hidden")
+            registry.delete_subject("gone")
+            registry.delete_subject("gone", permanent=True)
+        options = ["--broker", new.bootstrap_servers]
+        assert CliRunner().invoke(main, [*create.split()[1:], *options]).exit_code == 0
+        command = copy.replace("old-broker:9092", old.bootstrap_servers)
+        command = command.replace("127.0.0.1:9092", new.bootstrap_servers)
+        subprocess.run(command, shell=True, check=True, timeout=PATIENCE_S)
+        with SchemaRegistryClient({"url": new.schema_registry_url}) as registry:
+            assert registry.get_subjects() == ["kept"]
+            assert registry.get_compatibility("kept") == "FULL"
+            assert registry.get_schema(1).schema_str == record("kept").schema_str.replace(" ", "")
+            assert registry.get_subjects(deleted=True) == ["hidden", "kept"]
+            assert registry.register_schema("new", record("new")) == 4
+        copied = new.records("_schemas")[: len(old.records("_schemas"))]
+        assert [(each.key, each.value) for each in copied] == [
+            (each.key, each.value) for each in old.records("_schemas")
+        ]

@@ -1,0 +1,129 @@
+"""Requests that make no sense get an error with a reason, and never one of ours."""
+
+import json
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from registry_client import RegistryClient
+
+from tidings.services.registry.requests import Refused, Request
+from tidings.services.registry.routes import ROUTES, handle
+
+SCHEMA = json.dumps({"type": "record", "name": "R", "fields": [{"name": "a", "type": "int"}]})
+MESSAGE = 'syntax = "proto3"; message A { int32 a = 1; }'
+
+words = st.sampled_from(
+    [
+        "a",
+        "b",
+        "1",
+        "2",
+        "latest",
+        "-1",
+        "0",
+        "x",
+        ":.c:a",
+        ":.c:",
+        "",
+        "\0",
+        "é",
+        "9" * 30,
+        "9" * 5000,
+        "²",
+    ]
+)
+anything = st.recursive(
+    st.none() | st.booleans() | st.integers(-2, 2**70) | st.floats() | words
+    | st.sampled_from([SCHEMA, '"int"', "{}", "BACKWARD", "FULL", "IMPORT", "JSON", "READWRITE"]),
+    lambda inner: st.lists(inner, max_size=2) | st.dictionaries(words, inner, max_size=2),
+    max_leaves=4,
+)  # fmt: skip
+references = st.lists(
+    st.fixed_dictionaries({"name": words, "subject": words, "version": st.integers(-2, 3)}),
+    max_size=2,
+)
+bodies = st.one_of(
+    anything,
+    st.fixed_dictionaries(
+        {},
+        optional={
+            "schema": st.sampled_from([SCHEMA, '"int"', '{"type":"object"}', "{", ""]) | anything,
+            "schemaType": st.sampled_from(["AVRO", "JSON", "XML"]) | anything,
+            "references": references | anything,
+            "metadata": st.just({"properties": {"a": "1"}}) | anything,
+            "ruleSet": anything,
+            "id": st.integers(-2, 5) | anything,
+            "version": st.integers(-2, 5) | anything,
+            "compatibility": anything,
+            "compatibilityGroup": anything,
+            "normalize": anything,
+            "mode": anything,
+        },
+    ),
+)
+queries = st.dictionaries(
+    st.sampled_from(
+        [
+            "permanent",
+            "deleted",
+            "deletedOnly",
+            "normalize",
+            "verbose",
+            "force",
+            "subject",
+            "limit",
+            "offset",
+            "format",
+            "latestOnly",
+            "fetchMaxId",
+            "key",
+            "value",
+            "defaultToGlobal",
+        ]
+    ),
+    st.lists(words | st.sampled_from(["true", "resolved", "serialized"]), min_size=1, max_size=2),
+    max_size=3,
+)
+
+
+@st.composite
+def requests(draw):
+    path = draw(st.sampled_from(sorted(ROUTES)))
+    names = st.sampled_from(["a", "b"]) | words
+    parts = [draw(names) if part[:1] == "{" else part for part in path.split("/")]
+    method = draw(st.sampled_from(sorted(ROUTES[path])))
+    body = draw(bodies)
+    return Request(method, parts, draw(queries), json.dumps(body).encode())
+
+
+sound = st.builds(
+    lambda subject, schema, more: Request(
+        "POST",
+        ["subjects", subject, "versions"],
+        {},
+        json.dumps({"schema": schema} | more).encode(),
+    ),
+    st.sampled_from(["a", "b"]),
+    st.sampled_from([SCHEMA, SCHEMA.replace('"a"', '"b"'), '"int"', '"long"']),
+    st.fixed_dictionaries({}, optional={"metadata": anything, "ruleSet": anything}),
+)
+
+
+@settings(max_examples=100)
+@given(st.lists(sound | requests(), min_size=5, max_size=30))
+def test_registry_answers_or_refuses_every_request(asked):
+    client = RegistryClient()
+    statuses = []
+    for request in asked:
+        try:
+            records = handle(client.registry, request).records
+        except Refused as error:
+            statuses.append(error.status)
+            continue
+        for record in records:
+            client.records.append(record)
+            client.registry.catalog.apply(*record)
+    assert all(400 <= status < 500 for status in statuses)
+    again = RegistryClient(client.records).registry.catalog
+    assert again.subjects == client.registry.catalog.subjects
+    assert again.settings == client.registry.catalog.settings

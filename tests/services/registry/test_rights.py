@@ -1,0 +1,65 @@
+"""Who may use schemas: whoever may do the same with the topic that has them."""
+
+import asyncio
+
+import pytest
+
+from tidings.kafka.serve import serving
+from tidings.kafka.server.listening import listen_as_told
+from tidings.kafka.settings import BrokerSettings
+from tidings.kafka.web.parts import listen_for, serving_parts
+from tidings.protocol.security.acls import (
+    Acl,
+    Operation,
+    PatternType,
+    Permission,
+    ResourceType,
+    document,
+)
+from tidings.protocol.security.principal import ANONYMOUS
+from tidings.services.registry.web_part import BrokerRegistry, registry_part
+from tidings.storage.standalone import new_memory
+
+pytestmark = pytest.mark.real
+
+SCHEMA = b'{"schema": "\\"int\\""}'
+
+
+async def statuses(address):
+    """Return the status of a request that reads, of one that changes, and of the same again."""
+    found = []
+    for head, body in (("GET /subjects", b""), *[("POST /subjects/a/versions", SCHEMA)] * 2):
+        reader, writer = await asyncio.open_connection(address.host, address.port)
+        writer.write(f"{head} HTTP/1.0\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body)
+        found.append(int((await reader.read()).split()[1]))
+        writer.close()
+    return found
+
+
+def test_rights_to_schemas_are_those_to_their_topic():
+    async def main():
+        settings = BrokerSettings(port=0, super_users=("User:admin",))
+        part = registry_part(BrokerRegistry(), "127.0.0.1", 0, option="", takes_any_port=True)
+        async with (
+            serving(new_memory(), settings, listen_as_told(settings)) as at_work,
+            serving_parts(listen_for([part]), at_work.broker, at_work.listening) as addresses,
+        ):
+            (address,) = addresses.values()
+            assert await statuses(address) == [403, 403, 403]
+            for operation, expected in (
+                (Operation.READ, [200, 403, 403]),
+                (Operation.WRITE, [200, 200, 200]),
+            ):
+                acl = Acl(
+                    ResourceType.TOPIC,
+                    "_schemas",
+                    PatternType.LITERAL,
+                    ANONYMOUS,
+                    "*",
+                    operation,
+                    Permission.ALLOW,
+                )
+                await at_work.broker.log.save_documents(dict([document(acl)]))
+                assert await statuses(address) == expected
+
+    asyncio.run(main())

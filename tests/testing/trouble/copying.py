@@ -1,0 +1,60 @@
+"""A right application: copies `orders` to `invoices`, each record at least once."""
+
+import asyncio
+from collections.abc import Sequence
+
+import aiokafka
+from aiokafka.errors import KafkaError
+
+from tidings.testing.real_broker import RunningBroker
+from tidings.testing.trouble.maker import Happened
+from tidings.testing.trouble.plan import Plan
+
+PATIENCE_S = 60.0
+ORDERS = [b"%d" % number for number in range(6)]
+
+
+async def copy(servers: str, count: int = len(ORDERS), **producer: object) -> None:
+    """Copy until so many different records are copied and committed."""
+    async with (
+        asyncio.timeout(PATIENCE_S),
+        aiokafka.AIOKafkaProducer(bootstrap_servers=servers, **producer) as writer,
+        aiokafka.AIOKafkaConsumer(
+            "orders",
+            bootstrap_servers=servers,
+            group_id="billing",
+            auto_offset_reset="earliest",
+            enable_auto_commit=False,
+        ) as reader,
+    ):
+        done: set[bytes] = set()
+        while len(done) < count:
+            for records in (await reader.getmany(timeout_ms=100)).values():
+                await write(writer, [record.value for record in records])
+                try:
+                    await reader.commit()
+                except KafkaError:
+                    continue  # They come again.
+                done.update(record.value for record in records)
+
+
+async def write(writer: aiokafka.AIOKafkaProducer, values: Sequence[bytes]) -> None:
+    if writer._txn_manager is None or writer._txn_manager.transactional_id is None:
+        for value in values:
+            await writer.send_and_wait("invoices", value)
+        return
+    async with writer.transaction():
+        for value in values:
+            await writer.send_and_wait("invoices", value)
+
+
+def run(kafka: RunningBroker, plan: Plan, **producer: object) -> list[Happened]:
+    """Copy the orders with the trouble of a plan; return what happened."""
+    kafka.begin_trouble(plan)
+    kafka.reset()
+    kafka.create_topic("orders")
+    for order in ORDERS:
+        kafka.append("orders", [order])
+    asyncio.run(copy(kafka.bootstrap_servers, **producer))
+    assert {record.value for record in kafka.records("invoices")} == set(ORDERS)
+    return kafka.trouble()

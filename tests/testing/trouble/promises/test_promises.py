@@ -1,0 +1,179 @@
+"""What the judge of promises finds in small histories."""
+
+import pytest
+from histories import SINK, SOURCE, History
+
+from tidings.errors import InvalidRequest
+from tidings.testing.trouble.history import Content, What
+from tidings.testing.trouble.promises import is_done, judge, promise
+
+ONCE = promise(SOURCE, SINK, "order_id", once=True)
+
+
+def _found(history: History, **fields: object) -> list[tuple[str, int]]:
+    """Return how an order's invoice is broken, and the offset of the first record named."""
+    verdict = judge(promise(SOURCE, SINK, "order_id", **{"once": True, **fields}), history.events)  # type: ignore[arg-type]
+    return [(each.kind.value, each.places[0][2]) for each in verdict.broken]
+
+
+KEPT = {
+    "in order": History().ask(1, 2).answer(1).commit(1).answer(2).commit(2),
+    "no orders": History(),
+    "equal ids on purpose": History().ask(1, 1, 1).answer(1, 1, 1),
+    "equal ids with other fields": History()
+    .ask({"order_id": 1, "n": 1}, {"order_id": 1, "n": 2})
+    .answer({"order_id": 1, "n": 1, "sum": 3}, {"order_id": 1, "n": 2, "sum": 4}),
+    "a field that the application changes": History()
+    .ask({"order_id": 1, "state": "new"}, {"order_id": 1, "state": "paid"})
+    .answer({"order_id": 1, "state": "paid"}, {"order_id": 1, "state": "sent"}),
+    "null and missing ids": History()
+    .ask(1, {"order_id": None}, {"n": 2})
+    .answer(1, {"order_id": None}, {"order_id": None}),
+    "a number as text": History().ask(7).answer("7"),
+    "orders of an aborted transaction, left out": History()
+    .ask(1, transaction="shop")
+    .add(What.ABORTED, transaction="shop")
+    .ask(1, transaction="shop")
+    .add(What.ENDED, transaction="shop")
+    .answer(1),
+    "an invoice of an aborted transaction, written again": History()
+    .ask(1)
+    .answer(1, transaction="billing")
+    .add(What.ABORTED, transaction="billing")
+    .answer(1, transaction="billing")
+    .commit(1, transaction="billing")
+    .add(What.ENDED, transaction="billing"),
+    "other writers of invoices": History().ask(1).answer(1, 99),
+    "two partitions": History().ask(1).ask(2, partition=1).answer(2, 1).commit(1, 1).commit(1),
+    "stopped amid records that had come again": History()
+    .ask(1, 2)
+    .fetch(0, 1)
+    .answer(1, 2)
+    .fetch(0, 1)
+    .commit(1),
+}
+
+
+@pytest.mark.parametrize("name", KEPT)
+def test_promise_is_kept(name):
+    assert _found(KEPT[name]) == []
+
+
+BROKEN = {
+    "lost": (History().ask(1, 2, 3).answer(1, 3), [("lost", 1)]),
+    "lost among equal ids": (History().ask(1, 1, 1).answer(1, 1), [("lost", 2)]),
+    "lost without an id": (History().ask(1, {"n": 2}).answer(1), [("lost", 1)]),
+    "one lost and another repeated": (
+        History()
+        .ask({"order_id": 1, "n": 1}, {"order_id": 1, "n": 2})
+        .answer({"order_id": 1, "n": 1}, {"order_id": 1, "n": 1}),
+        [("lost", 1), ("repeated", 0)],
+    ),
+    "repeated": (History().ask(1, 2).answer(1, 2, 2), [("repeated", 1)]),
+    "repeated among equal ids": (History().ask(1, 1).answer(1, 1, 1), [("repeated", 0)]),
+    "changed order": (
+        History().ask(1, 2, 3, key="ada").answer(1, 3, 2, key="ada"),
+        [("out of order", 1)],
+    ),
+    "changed order of equal ids": (
+        History()
+        .ask({"order_id": 1, "n": 1}, {"order_id": 1, "n": 2})
+        .answer({"order_id": 1, "n": 2}, {"order_id": 1, "n": 1}),
+        [("out of order", 0)],
+    ),
+    "an aborted order": (
+        History().ask(1, 2, transaction="shop").add(What.ABORTED, transaction="shop").answer(2),
+        [("aborted", 1)],
+    ),
+    "an order of a transaction that timed out": (
+        History()
+        .ask(1, transaction="shop")
+        .answer(1)
+        .add(What.WITHDRAWN, topic=SOURCE, first=0, last=0, producer=7),
+        [("aborted", 0)],
+    ),
+    "an aborted order that was sent again": (
+        History()
+        .ask(1, transaction="shop")
+        .add(What.ABORTED, transaction="shop")
+        .ask(1)
+        .answer(1, 1),
+        [("aborted", 0)],
+    ),
+    "committed before processing": (
+        History().ask(1, 2).commit(1).answer(1).answer(2).commit(2),
+        [("committed early", 0)],
+    ),
+    "committed in a transaction of its own": (
+        History()
+        .ask(1)
+        .commit(1, transaction="a")
+        .add(What.ENDED, transaction="a")
+        .answer(1, transaction="a")
+        .add(What.ENDED, transaction="a"),
+        [("committed early", 0)],
+    ),
+    "committed the last offset instead of the next": (
+        History().ask(1, 2).fetch(0, 1).answer(1).commit(0).answer(2).commit(1),
+        [("committed late", 1)],
+    ),
+}
+
+
+@pytest.mark.parametrize("name", BROKEN)
+def test_broken_promise_is_found_with_its_record(name):
+    history, expected = BROKEN[name]
+    assert _found(history) == expected
+
+
+def test_repeated_outputs_are_allowed_unless_exactly_one_is_promised():
+    replayed = History().ask(1, 2, 3, key="ada").answer(1, 2, 3, 2, 3, key="ada")
+    assert _found(replayed, once=False) == []
+
+
+def test_key_of_a_record_and_a_header_connect_topics():
+    history = History()
+    record = Content(key="7", value="no JSON", headers=(("id", "1"), ("id", "9")))
+    history.add(What.PRODUCED, topic=SOURCE, first=0, last=0, records=(record,))
+    history.answer(9, key="7")
+    for key, sink_key in (
+        (None, None),
+        ("header:id", "order_id"),
+        (["", "header:id"], ["", "order_id"]),
+    ):
+        judged = judge(promise(SOURCE, SINK, key, sink_key=sink_key), history.events)
+        assert judged.is_kept
+        assert judged.inputs == 1
+
+
+def test_key_that_no_record_has_is_refused_with_the_fields_there_are():
+    with pytest.raises(InvalidRequest, match="no record of orders has order: there are order_id"):
+        judge(promise(SOURCE, SINK, "order"), History().ask(1).events)
+
+
+def test_compacted_order_needs_no_invoice_unless_it_is_the_newest():
+    history = History().ask(1, 2, 3, key="ada").answer(3, key="ada")
+    history.add(What.COMPACTED, topic=SOURCE)
+    assert _found(history) == []
+    assert _found(history.ask(4, key="ada")) == [("lost", 3)]
+
+
+def test_offsets_of_several_groups_need_a_name():
+    history = History().ask(1).commit(1, group="audit").answer(1).commit(1)
+    verdict = judge(ONCE, history.events)
+    assert (verdict.is_kept, "audit, billing" in str(verdict)) == (True, True)
+    assert _found(history, group="audit") == [("committed early", 0)]
+
+
+def test_application_is_done_when_all_is_written_and_committed_or_its_members_have_left():
+    history = History().add(What.JOINED, group="billing", member="a").ask(1, 2).answer(1).commit(1)
+    assert not is_done(ONCE, history.events)
+    assert not is_done(ONCE, history.answer(2).events)
+    assert is_done(ONCE, history.commit(2).events)
+    history.ask(3).add(What.LEFT, group="billing", member="a")
+    assert not is_done(ONCE, history.events)
+    assert is_done(ONCE, history.answer(3).events)
+
+
+def test_offsets_are_not_judged_if_another_application_writes_the_output():
+    assert _found(History().ask(1).commit(1).answer(1), offsets=False) == []

@@ -1,0 +1,41 @@
+"""Clients with trouble wait for records, but not for long, and see what they may read."""
+
+import asyncio
+import random
+from datetime import timedelta
+from types import SimpleNamespace
+
+import pytest
+
+from tidings.embedded.opening import running
+from tidings.storage.standalone import in_memory
+from tidings.testing.clock import SimClock
+from tidings.testing.loop import run
+from tidings.testing.trouble import fetches
+
+ASKED = SimpleNamespace(
+    topics=[
+        SimpleNamespace(topic="orders", partitions=[SimpleNamespace(partition=0, fetch_offset=1)])
+    ],
+    max_wait=timedelta(seconds=5),
+)
+
+
+def test_client_waits_until_a_record_comes_or_the_broker_has_had_enough() -> None:
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        clock = SimClock(loop.time)
+        async with in_memory() as storage, running(storage, clock, random.Random(1)) as log:
+            await log.create_topic("orders")
+            await log.append("orders", b"apples")
+            begun_s = loop.time()
+            assert not await fetches.wait_for_records(log._log, ASKED)
+            assert loop.time() - begun_s == pytest.approx(fetches.WAIT_MAX_S)
+            async with asyncio.TaskGroup() as tasks:
+                waiting = tasks.create_task(fetches.wait_for_records(log._log, ASKED))
+                await asyncio.sleep(0)
+                await log.append("orders", b"pears")
+            assert waiting.result()
+            assert loop.time() - begun_s < 2 * fetches.WAIT_MAX_S
+
+    run(main())

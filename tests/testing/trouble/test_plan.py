@@ -1,0 +1,21 @@
+"""How the trouble of a run is written."""
+
+import pytest
+
+from tidings.errors import InvalidRequest
+from tidings.testing.trouble.plan import CALM, Plan, read_plan
+
+
+@pytest.mark.parametrize(
+    "plan", [CALM, Plan(7), Plan(7, frozenset()), Plan(7, frozenset({"4f0a", "c21e"}))]
+)
+def test_plan_is_read_as_it_is_written(plan: Plan) -> None:
+    assert read_plan(str(plan)) == plan
+
+
+@pytest.mark.parametrize(
+    "text", ["", "x", "-1", "7:x", "7:4f0a,", "7 4f0a", str(2**32), "7" * 5000]
+)
+def test_text_that_is_no_plan_is_refused(text: str) -> None:
+    with pytest.raises(InvalidRequest, match="seed"):
+        read_plan(text)

@@ -1,0 +1,54 @@
+"""`tidings serve --trouble`: a broker to develop against all day."""
+
+import asyncio
+import logging
+
+import aiokafka
+import pytest
+from click.testing import CliRunner
+
+from tidings.cli import main
+from tidings.kafka.serve import serving
+from tidings.kafka.server.listening import listen_as_told
+from tidings.kafka.settings import BrokerSettings
+from tidings.storage.standalone import in_memory
+from tidings.testing.trouble.drawing import EVENTS_MAX
+from tidings.testing.trouble.moments import At
+from tidings.testing.trouble.plan import Plan
+from tidings.testing.trouble.serving import EndlessTrouble
+
+pytestmark = pytest.mark.real
+
+PATIENCE_S = 60.0
+
+
+def test_trouble_of_a_served_broker_does_not_end(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO, "tidings.testing.trouble")
+
+    async def run() -> None:
+        settings = BrokerSettings(port=0, shutdown_patience_s=0)
+        async with (
+            asyncio.timeout(PATIENCE_S),
+            in_memory() as storage,
+            serving(
+                storage, settings, listen_as_told(settings), between=EndlessTrouble(Plan(3))
+            ) as at_work,
+            aiokafka.AIOKafkaProducer(
+                bootstrap_servers=f"127.0.0.1:{at_work.listening[0].told.port}"
+            ) as producer,
+        ):
+            while count() <= 2 * EVENTS_MAX[At.PRODUCE]:
+                await producer.send_and_wait("orders", b"apples")
+
+    def count() -> int:
+        """Return how often something happened to the producer."""
+        return sum(message.startswith("trouble: ") for message in caplog.messages)
+
+    asyncio.run(run())
+
+
+def test_trouble_of_a_cluster_is_refused() -> None:
+    words = ["serve", "--trouble", "3", "--store", "postgresql://127.0.0.1/tidings"]
+    done = CliRunner().invoke(main, words)
+    assert "--trouble is for a broker that is alone" in done.output
+    assert done.exit_code == 2
