@@ -4,7 +4,8 @@
 `options`.
 
 Each other command has a module with its name: `acls`, `challenge` (also `tidings check`),
-`cluster`, `console`, `consume`, `copy`, `cost`, `export`, `groups`, `maelstrom`, `produce`, `sim`,
+`cluster`, `console`, `consume`, `copy`, `cost`, `export`, `groups`, `health`, `maelstrom`,
+`produce`, `sim`,
 `sql`, `top`, `topics`, `transactions`, `trouble`, `users` and `verify`. Commands that talk to a
 broker share `asking`, `positions` in a topic, and `connecting` for TLS and logins; `lines` reads
 the input of `produce`, and `choosing` selects the records that `consume` prints. `sql` has
@@ -43,6 +44,7 @@ _COMMANDS = {
     "cost": "cost",
     "export": "export",
     "groups": "groups",
+    "health": "health",
     "maelstrom": "maelstrom",
     "produce": "produce",
     "serve": "serve",

@@ -3,14 +3,16 @@
 from collections.abc import Mapping, Sequence
 
 import click
+from kio.schema.errors import ErrorCode
 
 from tidings.cli.asking import Brokers, ask, broker_option, json_option
 from tidings.cli.changing_topics import alter, configs_with_units, purge
 from tidings.cli.completing import topic_argument
-from tidings.cli.output import say, say_json, say_table
+from tidings.cli.output import counted, say, say_json, say_table
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.counting import RecordCounts
+from tidings.client.errors import BrokerRefused
 from tidings.client.topics import sizes as sizes_of
 from tidings.client.topics import summary
 
@@ -100,6 +102,9 @@ async def _records(
     callback=configs_with_units,
     help="A config of the topic, such as retention.ms=7d. Can be repeated.",
 )
+@click.option(
+    "--if-not-exists", is_flag=True, help="Succeed if the topic exists, and leave it unchanged."
+)
 @broker_option
 def create(
     *,
@@ -107,13 +112,25 @@ def create(
     partitions: int | None,
     replicas: int | None,
     configs: Mapping[str, str],
+    if_not_exists: bool,
     broker: Brokers,
 ) -> None:
     """Create TOPIC."""
 
     async def act(cluster: Cluster) -> None:
-        await admin.create_topic(cluster, topic, partitions or -1, replicas or -1, configs)
-        say(f"created {topic}")
+        try:
+            await admin.create_topic(cluster, topic, partitions or -1, replicas or -1, configs)
+        except BrokerRefused as error:
+            if not if_not_exists or error.code != ErrorCode.topic_already_exists:
+                raise
+            say(f"{topic} already exists")
+            if partitions and (count := len(await cluster.leaders(topic))) != partitions:
+                say(
+                    f"Warning: {topic} has {counted(count, 'partition')}, not {partitions}.",
+                    err=True,
+                )
+        else:
+            say(f"created {topic}")
 
     ask(broker, act)
 
@@ -124,12 +141,19 @@ topics.add_command(purge)
 
 @topics.command()
 @topic_argument
+@click.option("--if-exists", is_flag=True, help="Succeed if the topic does not exist.")
 @broker_option
-def delete(*, topic: str, broker: Brokers) -> None:
+def delete(*, topic: str, if_exists: bool, broker: Brokers) -> None:
     """Delete TOPIC and its records."""
 
     async def act(cluster: Cluster) -> None:
-        await admin.delete_topic(cluster, topic)
-        say(f"deleted {topic}")
+        try:
+            await admin.delete_topic(cluster, topic)
+        except BrokerRefused as error:
+            if not if_exists or error.code != ErrorCode.unknown_topic_or_partition:
+                raise
+            say(f"{topic} does not exist")
+        else:
+            say(f"deleted {topic}")
 
     ask(broker, act)

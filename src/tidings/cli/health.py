@@ -1,0 +1,73 @@
+"""`tidings health`: a check for containers and scripts."""
+
+import asyncio
+
+import click
+
+from tidings.cli.asking import Brokers, broker_option, carry_out, json_option
+from tidings.cli.connecting import told_brokers, told_security
+from tidings.cli.output import counted, say, say_json
+from tidings.cli.settings.values import Duration
+from tidings.client.cluster import join
+from tidings.client.security import ClientSecurity
+from tidings.errors import Unavailable
+
+RETRY_PAUSE_S = 0.2
+
+
+@click.command()
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=Duration(min_open=True),
+    default="5s",
+    show_default=True,
+    help="Time limit for one attempt.",
+)
+@click.option(
+    "--wait",
+    "wait_s",
+    type=Duration(),
+    default=0,
+    help="Keep trying for this long, such as 30s. Use it while a broker starts.",
+)
+@broker_option
+@json_option
+def health(*, timeout_s: float, wait_s: float, broker: Brokers, as_json: bool) -> None:
+    """Check that a broker is serving clients.
+
+    The exit status is 0 if the broker responds to a metadata request, and 1 otherwise. The check
+    changes nothing, and does not connect to the advertised addresses.
+    """
+    security = told_security()
+    addresses = told_brokers(broker)
+
+    async def check() -> None:
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + wait_s
+        while True:
+            try:
+                address, count = await _probe(addresses, security, timeout_s)
+                break
+            except Unavailable:
+                if loop.time() >= deadline_s:
+                    raise
+            await asyncio.sleep(RETRY_PAUSE_S)
+        if as_json:
+            say_json({"healthy": True, "address": address, "brokers": count})
+        else:
+            say(f"healthy: {address} ({counted(count, 'broker')})")
+
+    carry_out(check())
+
+
+async def _probe(addresses: Brokers, security: ClientSecurity, timeout_s: float) -> tuple[str, int]:
+    """Return the address that responded, and the number of brokers in its cluster."""
+    try:
+        async with asyncio.timeout(timeout_s), join(*addresses, security=security) as cluster:
+            metadata = await cluster.metadata([])
+    except TimeoutError:
+        raise Unavailable(f"the broker did not respond within {timeout_s:g} s") from None
+    if not metadata.brokers:
+        raise Unavailable(f"{cluster.first.address} lists no brokers")
+    return cluster.first.address, len(metadata.brokers)

@@ -1,0 +1,54 @@
+"""Commands that health checks and init containers run again and again."""
+
+import socket
+
+import pytest
+from click.testing import CliRunner
+
+from tidings.cli import health, main
+from tidings.errors import Unavailable
+
+pytestmark = pytest.mark.real
+
+
+@pytest.fixture
+def kafka(shared):
+    shared.reset()
+    return shared
+
+
+def test_health_check_passes_repeatedly_and_changes_nothing(run, kafka) -> None:
+    for _ in range(2):
+        assert run("health").stdout == f"healthy: {kafka.bootstrap_servers} (1 broker)\n"
+    assert run("topics", "list", "--json").stdout == "[]\n"
+
+
+def test_health_check_fails_if_the_port_accepts_but_never_responds() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        address = f"127.0.0.1:{silent.getsockname()[1]}"
+        result = CliRunner().invoke(main, ["health", "-b", address, "--timeout", "50ms"])
+    assert result.exit_code == 1
+    assert "did not respond within 0.05 s" in result.stderr
+
+
+def test_health_check_retries_only_with_wait(run, monkeypatch) -> None:
+    probe, failures = health._probe, [Unavailable("starting")] * 2
+
+    async def probe_starting_broker(*arguments):
+        if failures:
+            raise failures.pop()
+        return await probe(*arguments)
+
+    monkeypatch.setattr(health, "_probe", probe_starting_broker)
+    assert "starting" in run("health", status=1).stderr
+    assert '"healthy":true' in run("health", "--wait", "10m", "--json").stdout
+
+
+def test_topic_is_created_and_deleted_idempotently(run) -> None:
+    run("topics", "create", "news", "--if-not-exists", "--partitions", "2")
+    again = run("topics", "create", "news", "--if-not-exists", "--partitions", "3")
+    assert again.stdout == "news already exists\n"
+    assert "has 2 partitions, not 3" in again.stderr
+    run("topics", "create", "no spaces", "--if-not-exists", status=1)
+    assert run("topics", "delete", "news", "--if-exists").stdout == "deleted news\n"
+    assert run("topics", "delete", "news", "--if-exists").stdout == "news does not exist\n"
