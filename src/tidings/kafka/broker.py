@@ -147,6 +147,7 @@ class Broker:
         self.configs = ClusterConfigs(
             self.order, settings, lambda found: self.log.set_topic_defaults(found.topic_defaults)
         )
+        self.log.set_topic_defaults(self.configs.topic_defaults)
         self.group_configs = GroupConfigs(self.log, settings)
         limits = GroupLimits(
             session_timeout_min_ms=settings.group_session_timeout_min_ms,

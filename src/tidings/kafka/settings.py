@@ -82,6 +82,9 @@ class BrokerSettings:
     retention_bytes: int = -1
     """The bytes that a partition keeps if its topic has no `retention.bytes`; -1 for no limit."""
 
+    topic_defaults: tuple[tuple[str, str], ...] = ()
+    """Defaults of other topic configs, as pairs of the topic config's name and a valid value."""
+
     retention_check_interval_ms: int = 5 * 60 * 1000
     """How often the broker looks for records to delete."""
 

@@ -449,7 +449,7 @@ def _default_of_topics(config: Config) -> BrokerConfig:
         minimum=config.minimum,
         maximum=config.maximum,
         choices=config.choices,
-        at_start=lambda start: str(getattr(start.settings, field)) if field else config.default,
+        at_start=lambda start: topic_defaults(start.settings).get(config.name, config.default),
         is_changeable=True,
         field=field,
         unit=Unit.MILLISECONDS if config.name.endswith(".ms") else Unit.BYTES,
@@ -496,4 +496,5 @@ CLUSTER_CONFIGS = {name: row for name, row in BROKER_CONFIGS.items() if row.is_c
 def topic_defaults(settings: BrokerSettings) -> dict[str, str]:
     """Return topic defaults that were set for this broker, by the topic config's name."""
     chosen = {name: str(getattr(settings, field)) for name, field in _TOPIC_FIELDS.items()}
+    chosen.update(settings.topic_defaults)
     return {name: value for name, value in chosen.items() if value != TOPIC_CONFIGS[name].default}

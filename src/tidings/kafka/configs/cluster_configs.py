@@ -74,8 +74,10 @@ class ClusterConfigs:
         self._is_read = False
         self.changed: Mapping[str, str] = {}
         """The changed configs, by the name of the broker config."""
-        self.topic_defaults: Mapping[str, str] = {}
-        """The same for configs that topics may have themselves, by the name of the topic config."""
+        self.changed_topic_defaults: Mapping[str, str] = {}
+        """The changed configs that topics can override, by the name of the topic config."""
+        self.topic_defaults: Mapping[str, str] = dict(settings.topic_defaults)
+        """The same, on top of the topic defaults that the broker was started with."""
 
     @property
     def num_partitions(self) -> int:
@@ -157,9 +159,10 @@ class ClusterConfigs:
         if known == self.changed:
             return
         self.changed = known
-        self.topic_defaults = {
+        self.changed_topic_defaults = {
             TOPIC_CONFIG_OF[name]: value for name, value in known.items() if name in TOPIC_CONFIG_OF
         }
+        self.topic_defaults = {**dict(self._settings.topic_defaults), **self.changed_topic_defaults}
         logger.info("the cluster's configs: %s", known, extra={"fields": {"configs": known}})
         self._on_change(self)
 

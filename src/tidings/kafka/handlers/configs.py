@@ -298,7 +298,7 @@ def describe_topic_configs(
     `configs` are those that were set.
     """
     at_start = topic_defaults(broker.settings)
-    changed = broker.configs.topic_defaults
+    changed = broker.configs.changed_topic_defaults
     for config in TOPIC_CONFIGS.values():
         if names and config.name not in names:
             continue
