@@ -1,0 +1,64 @@
+"""JAAS, the format in which Kafka's clients and brokers configure logins."""
+
+import re
+from typing import NamedTuple
+
+from tidings.errors import InvalidRequest
+
+_DOUBLE_QUOTED = r'"((?:[^"\\]|\\.)*)"'
+_SINGLE_QUOTED = r"'((?:[^'\\]|\\.)*)'"
+_OPTION = re.compile(
+    rf"""([\w.$@-]+)\s*=\s*(?:{_DOUBLE_QUOTED}|{_SINGLE_QUOTED}|([^\s;"']+))""", re.DOTALL
+)
+_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
+_TOKEN = re.compile(
+    rf"""{_DOUBLE_QUOTED}|{_SINGLE_QUOTED}|//[^\n]*|/\*.*?\*/|[{{}};]|[^"'/{{}};]+|.""", re.DOTALL
+)
+_MODULE = re.compile(
+    r"\s*([\w.$]+)\s+(?:required|requisite|sufficient|optional)\b(.*)", re.DOTALL | re.IGNORECASE
+)
+
+
+class LoginModule(NamedTuple):
+    """One entry of a JAAS configuration."""
+
+    section: str
+    """Such as `KafkaServer`; empty in the value of `sasl.jaas.config`."""
+    class_name: str
+    options: dict[str, str]
+
+
+def read_options(text: str) -> dict[str, str]:
+    """Return the `name="value"` options in a string. As in Java, the quotes are optional."""
+    return {name: _ESCAPE.sub(r"\1", "".join(forms)) for name, *forms in _OPTION.findall(text)}
+
+
+def read_login_modules(text: str) -> list[LoginModule]:
+    """Parse a JAAS file, or the value of `sasl.jaas.config`.
+
+    Raises:
+        InvalidRequest: An entry is malformed. The message omits it, because it may hold passwords.
+    """
+    modules = []
+    section = entry = ""
+    for match in _TOKEN.finditer(text + "\n;"):
+        token = match[0]
+        if token == "{":  # noqa: S105 -- not a password
+            section, entry = entry.strip(), ""
+        elif token in (";", "}"):
+            if entry.strip():
+                modules.append(_login_module(section, entry, len(modules) + 1))
+            entry = ""
+        elif not token.startswith(("//", "/*")):
+            entry += token
+    return modules
+
+
+def _login_module(section: str, entry: str, number: int) -> LoginModule:
+    match = _MODULE.fullmatch(entry)
+    # Values that were copied from a properties file still have its line continuations.
+    if match is None or _OPTION.sub("", match[2]).replace("\\", "").strip():
+        raise InvalidRequest(
+            f'JAAS entry {number} is malformed. Write: CLASS required name="value" ...;'
+        )
+    return LoginModule(section, match[1], read_options(match[2]))
