@@ -18,6 +18,7 @@ PROOFS = {
         "Offsets are dense": [
             "test_p1_base_offset_of_each_batch_is_the_end_offset_before_it",
             "test_p2_entries_cover_start_to_end_without_a_gap",
+            "test_quiet_topic_keeps_committed_records_and_forgets_aborted_ones",
         ],
         "A committed offset goes back only on request": [
             "test_chaos_broker_that_is_killed_five_times_loses_and_repeats_nothing",
@@ -52,6 +53,16 @@ PROOFS = {
         "A schema id is never given to another schema": [
             "test_i3_id_is_never_given_again",
             "test_i4_three_brokers_give_out_no_id_and_no_version_twice",
+        ],
+        "After a broker has refused a batch of an idempotent producer": [
+            "test_r5_second_batch_is_not_stored_after_the_first_was_refused",
+            "test_r5_producer_continues_with_any_sequence_in_a_recreated_topic",
+            "test_r5_producer_may_repair_or_drop_an_invalid_first_batch",
+        ],
+        "A consumer that waits in a fetch": [
+            "test_records_that_wake_a_session_and_do_not_fit_come_with_the_next_fetches",
+            "test_records_whose_read_outlasts_a_fetch_come_with_the_next_one",
+            "test_record_that_arrives_while_many_partitions_are_checked_ends_the_wait",
         ],
         "A record that one broker acknowledged": [
             "test_cluster_clients_spread_and_read_on_each_broker_what_was_written_on_any",

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import nullcontext, suppress
+from random import Random
 
 import pytest
 from lone_node import (
@@ -16,11 +17,13 @@ from lone_node import (
     running,
 )
 
+from entry_limit import check_entry_limit
 from tidings.core.entry import Entry, InBlob, operation_size
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
 from tidings.errors import InvalidRequest, Unavailable
-from tidings.stores.memory import MemoryOrderStore
+from tidings.stores.folder import open_folder
+from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.types import Offset, TopicPartition
 from virtual_time import on_virtual_time
 
@@ -128,6 +131,25 @@ async def test_request_that_just_fits_an_entry_is_stored_or_refused() -> None:
             with suppress(InvalidRequest):
                 stored = await log.save_group("g", stored + 1, bytes(size))
     assert 100 < stored < 500
+
+
+@pytest.mark.parametrize("spill_bytes_max", [0, 8 * 1024 * 1024])
+@on_virtual_time
+async def test_operations_at_the_entry_limit_in_memory(spill_bytes_max: int) -> None:
+    settings = Settings(spill_bytes_max=spill_bytes_max)
+    log = make_log(MemoryOrderStore(), MemoryBlobStore(), settings=settings)
+    async with running(log):
+        await check_entry_limit(log)
+
+
+def test_operations_at_the_entry_limit_in_a_data_folder(tmp_path) -> None:
+    async def main() -> None:
+        async with open_folder(tmp_path / "data", Random(1)) as folder:
+            log = make_log(folder.order, folder.blobs)
+            async with running(log):
+                await check_entry_limit(log)
+
+    asyncio.run(main())
 
 
 @on_virtual_time
@@ -246,10 +268,13 @@ async def test_batches_whose_places_alone_fill_an_entry_wait_for_the_next_submis
         )
 
 
+@pytest.mark.parametrize("spill_bytes_max", [0, 10**6])
 @on_virtual_time
-async def test_request_of_small_batches_that_fits_no_entry_is_taken_where_it_may_spill() -> None:
+async def test_request_of_small_batches_that_fits_no_entry_goes_into_a_blob(
+    spill_bytes_max: int,
+) -> None:
     order = WatchedOrder(MemoryOrderStore(entry_bytes_max=5000, inline_bytes_max=1000))
-    log = make_log(order, WatchedBlobs(order), settings=Settings(spill_bytes_max=10**6))
+    log = make_log(order, WatchedBlobs(order), settings=Settings(spill_bytes_max=spill_bytes_max))
     batches = [NewBatch(A, b"%d" % number * 900) for number in range(10)]
     async with running(log):
         await log.create_topic("a")

@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from tidings.core.entry import AddToTransaction
 from tidings.core.isolation import AbortedTransaction
 from tidings.core.partition import Partition
 from tidings.core.results import Placed, Result
@@ -33,6 +32,7 @@ class RecordsState:
         self.batches: dict[TopicPartition, list[RecordBatch]] = {}
         self.log_starts: dict[TopicPartition, Offset] = {}
         self.partitions = self
+        self.next_slot = 0
         # How often somebody asked for the end of each partition.
         self.looks: Counter[TopicPartition] = Counter()
 
@@ -95,13 +95,14 @@ class RecordsLog:
         base = self.state.end_offset(name)
         last = Offset(base + read_header(data).last_offset_delta)
         self.state.batches.setdefault(name, []).append(RecordBatch(base, last, 0, data))
+        self.state.next_slot += 1
         self.watchers.stir(name)
         return base
 
-    def append_soon(
-        self, batches: Sequence[NewBatch], additions: Sequence[AddToTransaction] = ()
-    ) -> asyncio.Future[list[Result]]:
-        assert not additions, "no test of this log has transactions"
+    def note_refused(self, *_batch: object, may_skip: bool) -> None:
+        """This log knows no producers."""
+
+    def append_soon(self, batches: Sequence[NewBatch]) -> asyncio.Future[list[Result]]:
         self.appended.append(batches)
         results: asyncio.Future[list[Result]] = asyncio.get_running_loop().create_future()
         self.waiting.append(results)

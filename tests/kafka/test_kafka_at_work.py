@@ -140,10 +140,10 @@ def test_bug_in_a_handler_closes_the_connection_alone(
     is_early: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     class Broken(RecordsLog):
-        def append_soon(self, batches: Any, additions: Any = ()) -> Any:
+        def append_soon(self, batches: Any) -> Any:
             if is_early:
                 raise AssertionError("a bug")
-            future = super().append_soon(batches, additions)
+            future = super().append_soon(batches)
             future.set_exception(AssertionError("a bug"))
             return future
 

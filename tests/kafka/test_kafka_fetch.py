@@ -301,7 +301,8 @@ def test_fetch_with_an_error_does_not_wait() -> None:
     assert (found.error_code, waited_s) == (ErrorCode.unknown_topic_or_partition, 0)
 
 
-def test_fetch_notices_what_arrives_while_it_looks() -> None:
+@pytest.mark.parametrize("look", [1, 2])
+def test_fetch_notices_what_arrives_while_it_looks(look: int) -> None:
     log = RecordsLog(a=2)
     log.add(A1, BATCH)
     looks = 0
@@ -310,8 +311,10 @@ def test_fetch_notices_what_arrives_while_it_looks() -> None:
         nonlocal looks
         looks += 1
         # The second look is the first with the watch open; partition 0 has been looked at.
-        if looks == 2:
+        if looks == look:
             log.add(A0, BATCH)
+        elif looks == 1:
+            log.state.next_slot += 1
 
     log.before_fetch = arrive
     more = {"max_wait": 500, "min_bytes": 2 * len(BATCH)}

@@ -12,6 +12,8 @@ from hypothesis import strategies as st
 from kio.schema.errors import ErrorCode
 from lone_broker import lone_broker
 
+from tidings.core.entry import Append, Entry, Inline, Submission, encode_entry
+from tidings.engine.log import NewBatch
 from tidings.kafka.broker import Broker
 from tidings.kafka.state import fetch_sessions
 from tidings.kafka.state.fetch_sessions import EPOCH_MAX, IDLE_S, LOOK_AT_ALL_S, PARTITIONS_MIN
@@ -144,6 +146,70 @@ async def test_fetch_of_a_session_waits_for_records_in_any_of_its_partitions():
         await append(broker, 7)
         assert await waiting == {7: NONE}
         assert loop.time() - begun_s < 10
+
+
+async def append_to_all(broker: Broker, after_s: float) -> None:
+    """Append one record to each partition, with one entry."""
+    await asyncio.sleep(after_s)
+    names = [TopicPartition("news", partition) for partition in range(COUNT)]
+    await broker.log.append_all([NewBatch(name, batch_of()) for name in names])
+
+
+@on_virtual_time
+async def test_records_that_wake_a_session_and_do_not_fit_come_with_the_next_fetches():
+    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+        await broker.log.create_topic("news", COUNT)
+        consumer = Consumer(broker)
+        await consumer.fetch()
+        await consumer.fetch()
+        tasks.create_task(append_to_all(broker, after_s=0.1))
+        await consumer.fetch(500, max_bytes=1)
+        for _ in range(COUNT - 1):
+            await consumer.fetch(max_bytes=1)
+        assert consumer.read == dict.fromkeys(range(COUNT), 1)
+
+
+@pytest.mark.parametrize("is_due", [False, True])
+@on_virtual_time
+async def test_records_whose_read_outlasts_a_fetch_come_with_the_next_one(is_due, monkeypatch):
+    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+        await broker.log.create_topic("news", COUNT)
+        consumer = Consumer(broker)
+        await consumer.fetch()
+        if not is_due:
+            await consumer.fetch()
+        fetch = broker.log.fetch
+
+        async def fetch_slowly(*arguments):
+            await asyncio.sleep(1)
+            return await fetch(*arguments)
+
+        monkeypatch.setattr(broker.log, "fetch", fetch_slowly)
+        tasks.create_task(append_to_all(broker, after_s=0.1))
+        assert await consumer.fetch(500) == {}
+        monkeypatch.undo()
+        await consumer.fetch()
+        assert consumer.read == dict.fromkeys(range(COUNT), 1)
+
+
+@on_virtual_time
+async def test_record_that_arrives_while_many_partitions_are_checked_ends_the_wait(monkeypatch):
+    async with lone_broker() as broker:
+        count = 2 * fetch_sessions.PARTITIONS_PER_TURN
+        await broker.log.create_topic("news", count)
+        watch, state = broker.log.watch, broker.log.state
+
+        def append_and_watch(names):
+            monkeypatch.undo()
+            append = Append(TopicPartition("news", 0), 1, Inline(batch_of()))
+            entry = Entry("other", 0, [Submission("other", 1, state.next_slot, [append])])
+            broker.log.journal.take(state.next_slot, encode_entry(entry), entry)
+            return watch(names)
+
+        monkeypatch.setattr(broker.log, "watch", append_and_watch)
+        consumer = Consumer(broker, count)
+        await consumer.fetch(500)
+        assert consumer.read == {0: 1}
 
 
 @on_virtual_time

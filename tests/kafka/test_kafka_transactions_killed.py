@@ -1,8 +1,7 @@
 """Transactions of older clients on a broker that is killed again and again, from seeds.
 
-Such a client is told that a partition is in its transaction before the journal says so
-(`tidings.topics.transactions.early_additions`). Whenever the broker dies, a producer that does
-everything right goes on, and each transaction is visible as a whole or not at all.
+Whenever the broker dies, a producer that follows the protocol continues, and each transaction is
+visible as a whole or not at all.
 """
 
 import asyncio

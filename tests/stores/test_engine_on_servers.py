@@ -14,6 +14,7 @@ import uvloop
 from obtaining import obtained
 from remote_stores import etcd_url, new_journal
 
+from entry_limit import check_entry_limit
 from tidings.clock import SystemClock
 from tidings.core.entry import ProducerStamp
 from tidings.core.pages import PageFormat
@@ -163,6 +164,14 @@ def test_engine_hears_of_records_from_the_store_without_asking(below: Below) -> 
                     offset = await writer.append(NEWS, b"news", create_topic=True)
                     while await reader.known_end_offset(NEWS) <= offset:
                         await watch.wait()
+
+    uvloop.run(main())
+
+
+def test_operations_at_the_entry_limit(below: Below) -> None:
+    async def main() -> None:
+        async with asyncio.timeout(PATIENCE_S), node(below, new_journal(), "n0") as log:
+            await check_entry_limit(log)
 
     uvloop.run(main())
 

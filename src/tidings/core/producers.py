@@ -8,7 +8,8 @@ follows the last one placed; a batch that is already there is answered with the 
     R3  an epoch never goes back;
     R4  a producer that a partition does not know may begin with any sequence, because the partition
         may be another than the one it wrote to, or may have forgotten it. In transactions that
-        number their batches from 0 it begins with 0 (`core.state`).
+        number their batches from 0 it begins with 0 (`core.state`). Otherwise the node keeps the
+        first batches in order (R5 in `engine.write.refused_batches`).
 """
 
 from collections.abc import Container

@@ -13,6 +13,7 @@ class Reason(Enum):
     UNKNOWN_TOPIC_OR_PARTITION = "there is no such topic or partition: create it first"
     FENCED = "a newer producer epoch or group document exists"
     OUT_OF_ORDER_SEQUENCE = "the producer's sequence number is not the next one"
+    EARLIER_BATCH_REFUSED = "an earlier batch of this producer was refused: resend that one first"
     INVALID = "the operation is invalid"
     OFFSET_OUT_OF_RANGE = "the offset lies beyond the end of the partition"
     BLOB_DOOMED = "its blob is not reserved any more: store the record bytes in another"

@@ -33,6 +33,7 @@ from tidings.core.entry import (
     RegisterProducer,
     SaveDocuments,
     SaveGroup,
+    operation_size,
 )
 from tidings.core.groups import NO_DETAIL
 from tidings.core.levels import (
@@ -64,6 +65,7 @@ from tidings.engine.read.reader import RecordBatch
 from tidings.engine.read.watch import Watch, Watchers
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.compaction import BatchFormat
+from tidings.engine.write.refused_batches import EarlierBatchRefused, TopicKey
 from tidings.errors import (
     Conflict,
     Fenced,
@@ -80,6 +82,9 @@ from tidings.errors import (
 from tidings.ports import BlobStore, Clock, OrderStore, Peers
 from tidings.types import Offset, TopicPartition
 
+FORGOTTEN_BYTES_MAX = 128 * 1024
+"""The size of one operation that forgets transactional ids: about 1,000 ids of usual length."""
+
 _ERRORS: dict[Reason, type[TidingsError]] = {
     Reason.UNKNOWN_TOPIC_OR_PARTITION: UnknownTopicOrPartition,
     Reason.FENCED: Fenced,
@@ -93,6 +98,7 @@ _ERRORS: dict[Reason, type[TidingsError]] = {
     Reason.TOO_MANY_DOCUMENTS: InvalidRequest,
     Reason.INVALID: InvalidRequest,
     Reason.OFFSET_OUT_OF_RANGE: OffsetOutOfRange,
+    Reason.EARLIER_BATCH_REFUSED: EarlierBatchRefused,
     # Lanes handle these two.
     Reason.BLOB_DOOMED: Unavailable,
     Reason.TOO_MANY_BLOBS: Unavailable,
@@ -366,13 +372,8 @@ class Log:
         results = await self._submitter.submit(operations)
         return [outcome(result) for result in results[len(new) : len(new) + len(batches)]]
 
-    def append_soon(
-        self, batches: Sequence[NewBatch], additions: Sequence[AddToTransaction] = ()
-    ) -> asyncio.Future[list[Result]]:
+    def append_soon(self, batches: Sequence[NewBatch]) -> asyncio.Future[list[Result]]:
         """Start an `append_all`; return a future of the results, each for `outcome`.
-
-        `additions` to the transactions of the batches take effect before these. Their results come
-        first.
 
         It needs no task of the caller. If you cancel the future, the batches may or may not be
         appended.
@@ -380,7 +381,13 @@ class Log:
         Raises:
             InvalidRequest, Unavailable: See `append_all`, if the reason is known at once.
         """
-        return self._submitter.submit_soon([*additions, *self._appends(batches)])
+        return self._submitter.submit_soon(self._appends(batches))
+
+    def note_refused(
+        self, topic: TopicKey, partition: int, stamp: ProducerStamp, *, may_skip: bool
+    ) -> None:
+        """Report a batch that a front end refused, so that no later one overtakes it (R5)."""
+        self._parts.refused_batches.note(topic, partition, stamp, may_skip=may_skip)
 
     def _appends(self, batches: Sequence[NewBatch]) -> list[Operation]:
         return [
@@ -565,7 +572,17 @@ class Log:
 
     async def forget_transactional_ids(self, producers: Sequence[tuple[str, int, int]]) -> None:
         """Forget transactional ids that still have this producer id and epoch."""
-        await self._do(ForgetTransactionalIds(list(producers)), Done)
+        parts: list[list[tuple[str, int, int]]] = []
+        room_bytes = 0
+        for producer in producers:
+            size_bytes = operation_size(ForgetTransactionalIds([producer]))
+            if size_bytes > room_bytes:
+                parts.append([])
+                room_bytes = FORGOTTEN_BYTES_MAX
+            parts[-1].append(producer)
+            room_bytes -= size_bytes
+        for part in parts:
+            await self._do(ForgetTransactionalIds(part), Done)
 
     # Shared documents ---------------------------------------------------------------------------
 

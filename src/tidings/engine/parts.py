@@ -23,6 +23,7 @@ from tidings.engine.write.gossip import Gossip, incarnation_of
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.publisher import Publisher
+from tidings.engine.write.refused_batches import RefusedBatches
 from tidings.engine.write.reserve import Reserve
 from tidings.engine.write.submitter import Submitter
 from tidings.ports import BlobStore, Clock, OrderStore, Peers
@@ -83,8 +84,14 @@ class Parts:
         lanes = [lane(f".{number}") for number in range(settings.lanes)]
         rewriting_lane, compaction_lane = lane(f".{len(lanes)}"), lane(f".{len(lanes) + 1}")
         reserve = self.reserve = Reserve(store)
+        self.refused_batches = RefusedBatches(journal, clock)
         submitter = self.submitter = Submitter(
-            journal, lanes, writer=self.blob_writer, reserve=reserve, settings=settings
+            journal,
+            lanes,
+            writer=self.blob_writer,
+            reserve=reserve,
+            refused_batches=self.refused_batches,
+            settings=settings,
         )
 
         # Upkeep.

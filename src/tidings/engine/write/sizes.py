@@ -1,12 +1,13 @@
 """The sizes of operations: in the queue, and in an entry with or without their records."""
 
 from collections.abc import Iterable
-from typing import NamedTuple
+
+import msgspec
 
 from tidings.core.entry import Append, Inline, Operation, operation_size
 
 BLOB_PLACE_BYTES = 128
-"""The approximate size of a reference to a batch in a blob."""
+"""An upper bound for the size of a reference to a batch in a blob."""
 
 ENVELOPE_BYTES = 256
 """The largest size of an entry with one submission, without its operations."""
@@ -15,8 +16,8 @@ ALL_IN_BLOB = -1
 """Instead of the largest batch that stays in an entry: every batch moves into a blob."""
 
 
-class Sizes(NamedTuple):
-    """Approximate sizes in bytes."""
+class Sizes(msgspec.Struct, frozen=True, gc=False):
+    """Upper bounds, in bytes."""
 
     total: int
     """With all record bytes."""
@@ -24,20 +25,25 @@ class Sizes(NamedTuple):
     """In an entry, once batches that are too large for it are in a blob."""
     bare: int
     """In an entry, once all batches are in a blob."""
+    has_large_batch: bool
+    """Whether any batch is too large for an entry."""
 
 
 def sizes_of(operations: Iterable[Operation], inline_bytes_max: int) -> Sizes:
-    """Return the sizes of operations. Batches above `inline_bytes_max` are too large for an entry.
-
-    `inline` does not count the references to these.
-    """
-    total = large = moved = batches = 0
+    """Return the sizes of operations. Batches above `inline_bytes_max` go into a blob."""
+    total = batches = batch_bytes = large_batches = large_bytes = 0
     for operation in operations:
         total += operation_size(operation)
-        if isinstance(operation, Append) and isinstance(operation.payload, Inline):
+        if type(operation) is Append and type(operation.payload) is Inline:
             data_bytes = len(operation.payload.data)
-            moved += data_bytes
             batches += 1
+            batch_bytes += data_bytes
             if data_bytes > inline_bytes_max:
-                large += data_bytes
-    return Sizes(total, total - large, total - moved + batches * BLOB_PLACE_BYTES)
+                large_batches += 1
+                large_bytes += data_bytes
+    return Sizes(
+        total,
+        total - large_bytes + large_batches * BLOB_PLACE_BYTES,
+        total - batch_bytes + batches * BLOB_PLACE_BYTES,
+        large_batches > 0,
+    )

@@ -6,15 +6,19 @@ publishing takes long.
 
 Requests that need a blob wait until it is stored. Every other submission has only requests that
 need none, if some are waiting behind.
+
+Every request that leaves the queue without a result from the fold is reported to `refused_batches`,
+which is consulted just before each submission (R5).
 """
 
 import asyncio
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import chain, islice, takewhile
-from typing import NamedTuple
+
+import msgspec
 
 from tidings.core.entry import (
     Append,
@@ -26,11 +30,12 @@ from tidings.core.entry import (
 )
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.needed_levels import needed_level
-from tidings.core.results import Result
+from tidings.core.results import Refused, Result
 from tidings.engine.journal import Journal
 from tidings.engine.settings import Settings
 from tidings.engine.write.blob_writer import BlobWriter, NotStored
 from tidings.engine.write.lane import GivenUp, Lane
+from tidings.engine.write.refused_batches import RefusedBatches
 from tidings.engine.write.reserve import Reserve
 from tidings.engine.write.sizes import ALL_IN_BLOB, ENVELOPE_BYTES, Sizes, sizes_of
 from tidings.errors import Indeterminate, InvalidRequest, TidingsError, Unavailable
@@ -44,7 +49,7 @@ _MAY_PASS = Append, CommitOffsets, SaveGroup
 depends on it, except for appends to the same partition."""
 
 
-class Request(NamedTuple):
+class Request(msgspec.Struct, frozen=True):
     """Operations of one caller, to be applied together."""
 
     operations: Sequence[Operation]
@@ -53,6 +58,8 @@ class Request(NamedTuple):
     sizes: Sizes
     needs_blob: bool
     """Whether they do not fit an entry without a blob."""
+    held_back: Sequence[tuple[int, Refused]] = ()
+    """Position and result of each batch that was taken out (R5), in the order of insertion."""
 
 
 class Submitter:
@@ -65,14 +72,17 @@ class Submitter:
         *,
         writer: BlobWriter,
         reserve: Reserve,
+        refused_batches: RefusedBatches,
         settings: Settings,
     ) -> None:
         self._journal = journal
         self._lanes = lanes
         self._writer = writer
         self._reserve = reserve
+        self._refused_batches = refused_batches
         self._settings = settings
         self._entry_bytes_max = journal.store.entry_bytes_max - ENVELOPE_BYTES
+        self._submission_bytes_max = min(settings.submission_bytes_max, self._entry_bytes_max)
         # Kept, for Python 3.11 asks the kernel for the process id each time it is looked up.
         self._loop = asyncio.get_running_loop()
         self._queue: deque[Request] = deque()
@@ -92,58 +102,80 @@ class Submitter:
         If the caller is cancelled, the operations may or may not take effect.
 
         Raises:
-            InvalidRequest: They do not fit one entry, or have values of wrong types.
+            InvalidRequest: They do not fit one entry even without their record bytes, are larger
+                than the queue, or have values of wrong types.
             Unavailable: Too many operations wait, their blob could not be stored, or the disk is
                 nearly full; they certainly have no effect.
             Indeterminate: It is not known whether they took effect.
         """
         for operation in operations:
             check_operation(operation)
+        if sum(map(operation_size, operations)) > self._settings.queued_bytes_max:
+            self._refused_batches.note_all(operations, may_skip=True)
+            raise InvalidRequest(
+                f"the request is too large: send at most {self._settings.queued_bytes_max} bytes "
+                "at once"
+            )
         return await self.submit_soon(operations)
 
     def submit_soon(self, operations: Sequence[Operation]) -> asyncio.Future[list[Result]]:
         """Begin what `submit` does; return a future for its results or its error.
 
-        The values of operations must have the right types: this is not checked.
+        The values of operations must have the right types: this is not checked. An empty queue
+        accepts any amount of record bytes, so the caller must bound them.
 
         If the future is cancelled, the operations may or may not take effect.
 
         Raises:
             InvalidRequest, Unavailable: See `submit`, if the reason is known at once.
         """
+        request = self._request_of(operations, self._loop.create_future())
+        try:
+            self._check(request)
+        except TidingsError as error:
+            self._refused_batches.note_all(operations, may_skip=isinstance(error, InvalidRequest))
+            raise
+        self._queued_operations += len(operations)
+        self._queued_bytes += request.sizes.total
+        self._queue.append(request)
+        self._queued_large += request.needs_blob
+        self._stirred.set()
+        if self._wanting_blobs and not request.needs_blob:
+            self._writer.note_waiting(others_wait=True)
+        return request.results
+
+    def _request_of(
+        self,
+        operations: Sequence[Operation],
+        results: asyncio.Future[list[Result]],
+        held_back: Sequence[tuple[int, Refused]] = (),
+    ) -> Request:
+        sizes = sizes_of(operations, self._journal.store.inline_bytes_max)
+        needs_blob = sizes.has_large_batch or sizes.inline > self._entry_bytes_max
+        return Request(operations, results, sizes, needs_blob, held_back)
+
+    def _check(self, request: Request) -> None:
+        """Raise InvalidRequest or Unavailable if a request cannot be queued."""
+        settings, operations, sizes = self._settings, request.operations, request.sizes
         level = self._journal.state.level
         if level < NEWEST_LEVEL and any(needed_level(each) > level for each in operations):
             raise Unavailable(
                 "a node of the cluster may run an older version of Tidings that does not know "
                 "this: upgrade it, or try again"
             )
-        settings, entry_bytes_max = self._settings, self._entry_bytes_max
-        sizes = sizes_of(operations, self._journal.store.inline_bytes_max)
-        size = sizes.total
         if (
-            (sizes.bare if settings.spill_bytes_max else sizes.inline) > entry_bytes_max
-            or size > settings.queued_bytes_max
+            sizes.inline > self._entry_bytes_max < sizes.bare
             or len(operations) > settings.queued_operations_max
         ):
             raise InvalidRequest(
-                f"the request is too large: send at most {entry_bytes_max} bytes at once, not "
-                f"counting large record batches, and {settings.queued_bytes_max} in all"
+                f"the request is too large: send at most {settings.queued_operations_max} "
+                f"operations and {self._entry_bytes_max} bytes at once, not counting record batches"
             )
-        if (
+        if self._queue and (
             self._queued_operations + len(operations) > settings.queued_operations_max
-            or self._queued_bytes + size > settings.queued_bytes_max
+            or self._queued_bytes + sizes.total > settings.queued_bytes_max
         ):
             raise Unavailable("too many operations are waiting to be published: try again later")
-        self._queued_operations += len(operations)
-        self._queued_bytes += size
-        future: asyncio.Future[list[Result]] = self._loop.create_future()
-        needs_blob = sizes.inline < size or size > entry_bytes_max
-        self._queue.append(Request(operations, future, sizes, needs_blob))
-        self._queued_large += needs_blob
-        self._stirred.set()
-        if self._wanting_blobs and not needs_blob:
-            self._writer.note_waiting(others_wait=True)
-        return future
 
     async def submit_in_parts(self, operations: Sequence[Operation]) -> list[Result]:
         """Have operations applied in order, in as few submissions as possible.
@@ -205,7 +237,7 @@ class Submitter:
             if gathered and (is_apart or not fits):
                 break
             self._take()
-            if not request.results.cancelled():
+            if self._is_wanted(request):
                 gathered.append(request)
                 count += len(request.operations)
                 total += sizes.total
@@ -239,12 +271,12 @@ class Submitter:
             count += len(request.operations)
             inline += request.sizes.inline
             is_full = (
-                count > settings.submission_operations_max or inline > settings.submission_bytes_max
+                count > settings.submission_operations_max or inline > self._submission_bytes_max
             )
             if passing and is_full:
                 break
             self._take()
-            if not request.results.cancelled():
+            if self._is_wanted(request):
                 passing.append(request)
         self._queue.extendleft(reversed(staying))
         return passing
@@ -255,6 +287,13 @@ class Submitter:
         self._queued_operations -= len(request.operations)
         self._queued_bytes -= request.sizes.total
         self._queued_large -= request.needs_blob
+
+    def _is_wanted(self, request: Request) -> bool:
+        """Whether the caller of a request still waits. If not, the request counts as refused."""
+        if request.results.cancelled():
+            self._refused_batches.note_all(request.operations)
+            return False
+        return True
 
     def _put_back(self, requests: list[Request]) -> None:
         """Have requests gathered again, before all others."""
@@ -267,7 +306,7 @@ class Submitter:
 
     def _fit(self, inline_bytes: int, bare_bytes: int) -> bool:
         """Whether requests of these sizes make one submission."""
-        bytes_max = self._settings.submission_bytes_max
+        bytes_max = self._submission_bytes_max
         if inline_bytes <= bytes_max:
             return True
         return (
@@ -285,19 +324,28 @@ class Submitter:
         """Return the size up to which record batches stay in the entry; None if all do."""
         inline_bytes = sum([request.sizes.inline for request in requests])
         needs_blob = any(request.needs_blob for request in requests)
-        is_much = inline_bytes > self._settings.submission_bytes_max
-        if is_much and self._settings.spill_bytes_max and (self._may_spill or needs_blob):
-            return ALL_IN_BLOB if any(map(_has_records, requests)) else None
-        is_all = not needs_blob or inline_bytes == sum(each.sizes.total for each in requests)
-        return None if is_all else self._journal.store.inline_bytes_max
+        may_spill = self._settings.spill_bytes_max > 0 and (self._may_spill or needs_blob)
+        bytes_max = self._submission_bytes_max if may_spill else self._entry_bytes_max
+        if (
+            inline_bytes > bytes_max
+            and sum([request.sizes.bare for request in requests]) <= self._entry_bytes_max
+            and any(map(_has_records, requests))
+        ):
+            return ALL_IN_BLOB
+        return self._journal.store.inline_bytes_max if needs_blob else None
 
     async def _submit(self, lane: Lane, requests: list[Request]) -> None:
         """Submit requests, without those whose callers give up, until all have their outcome."""
         if not self._reserve.has_room_for(sum([request.sizes.total for request in requests])):
             requests = await self._with_room(requests)
         while requests:
+            operations = _operations_of(requests)
+            if held_back := self._refused_batches.hold_back(operations):
+                requests = self._without(requests, held_back)
+                if not requests:
+                    return
+                operations = _operations_of(requests)
             self._note_waiting(requests)
-            operations = [operation for request in requests for operation in request.operations]
             inline_bytes_max = self._inline_bytes_max(requests)
             wants_blob = inline_bytes_max is not None
             self._wanting_blobs += wants_blob
@@ -309,7 +357,7 @@ class Submitter:
                     partial(_hand_over, requests),
                 )
             except GivenUp:
-                requests = [request for request in requests if not request.results.cancelled()]
+                requests = [request for request in requests if self._is_wanted(request)]
             except (Unavailable, Indeterminate) as error:
                 self._refuse(requests, error)
                 return
@@ -317,6 +365,24 @@ class Submitter:
                 return
             finally:
                 self._wanting_blobs -= wants_blob
+
+    def _without(self, requests: list[Request], results: Mapping[int, Refused]) -> list[Request]:
+        """Take out operations whose results are given; answer the requests that have none left."""
+        remaining: list[Request] = []
+        start = 0
+        for request in requests:
+            numbered = list(enumerate(request.operations, start))
+            held_back = [
+                (index - start, results[index]) for index, _ in numbered if index in results
+            ]
+            operations = [operation for index, operation in numbered if index not in results]
+            rest = self._request_of(operations, request.results, [*held_back, *request.held_back])
+            if operations:
+                remaining.append(rest)
+            else:
+                _hand_over([rest], [])
+            start += len(numbered)
+        return remaining
 
     def _note_waiting(self, requests: list[Request]) -> None:
         """Tell the writer of blobs if requests that need none wait behind some that do."""
@@ -332,6 +398,7 @@ class Submitter:
             self._put_back([request for request in requests if not request.needs_blob])
             requests = [request for request in requests if request.needs_blob]
         for request in requests:
+            self._refused_batches.note_all(request.operations)
             if not request.results.done():
                 request.results.set_exception(type(error)(str(error)))
 
@@ -344,9 +411,13 @@ class Submitter:
             refusal = self._reserve.refusal_of(request.operations)
             if refusal is None:
                 left.append(request)
-            elif not request.results.done():
-                request.results.set_exception(refusal)
+            else:
+                self._refuse([request], refusal)
         return left
+
+
+def _operations_of(requests: list[Request]) -> list[Operation]:
+    return list(chain.from_iterable([request.operations for request in requests]))
 
 
 def _may_pass(request: Request) -> bool:
@@ -368,7 +439,10 @@ def _hand_over(requests: list[Request], results: list[Result]) -> None:
     for request in requests:
         end = start + len(request.operations)
         if not request.results.done():
-            request.results.set_result(results[start:end])
+            own_results = results[start:end]
+            for position, result in request.held_back:
+                own_results.insert(position, result)
+            request.results.set_result(own_results)
         start = end
 
 

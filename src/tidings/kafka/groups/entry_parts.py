@@ -7,8 +7,8 @@ from tidings.core.entry import COMMITTED_BYTES, PARTITION_BYTES, TOPIC_BYTES
 from tidings.protocol.wire.pacing import slices
 from tidings.types import TopicPartition
 
-PART_BYTES_MAX: Final = 1_000_000
-"""About what a part takes of an entry. Every order store takes entries of 1 MiB."""
+PART_BYTES_MAX: Final = 980_000
+"""The size of a part. An entry of 1 MiB also holds a group id and a transactional id of 32 KiB."""
 
 NAMES_PER_PART: Final = 2_000
 """The most partitions in a part if there are several."""

@@ -186,14 +186,15 @@ async def _wanted(log: Log, request: Entity) -> list[Wanted]:
 
 async def _fetch_patiently(log: Log, request: Entity, turn: _Turn) -> list[FetchedPartition]:
     """Fetch until there are `min_bytes`, a partition has an error, or the time is up."""
+    next_slot = log.state.next_slot
     fetched = await _fetch_all(log, turn)
     wait_s = request.max_wait.total_seconds()
     if wait_s <= 0 or not fetched or await _has_enough(fetched, request.min_bytes):
         return fetched
     try:
         async with asyncio.timeout(wait_s), _watching(log, turn.wanted) as watch:
-            # More may have arrived during a read; without a read nothing has changed.
-            if await _were_read(turn, fetched):
+            # Records may have arrived before the watch was open.
+            if log.state.next_slot != next_slot:
                 fetched = await _fetch_all(log, turn)
             while not await _has_enough(fetched, request.min_bytes):
                 fetched = await _fetch_again(log, turn, fetched, await watch.wait())
@@ -218,15 +219,6 @@ async def _watching(log: Log, items: Sequence[Wanted]) -> AsyncIterator[Watch]:
                     watch.discard(item.name)
 
 
-async def _were_read(turn: _Turn, fetched: Sequence[FetchedPartition]) -> bool:
-    """Whether a partition had something else than its end to return."""
-    async for some in slices(zip(turn.wanted, fetched, strict=True)):
-        for item, partition in some:
-            if partition.end_offset(is_committed=turn.is_committed) != item.offset:
-                return True
-    return False
-
-
 async def _fetch_in_session(
     log: Log, request: Entity, turn: _Turn, session: Session
 ) -> list[FetchedPartition]:
@@ -235,18 +227,28 @@ async def _fetch_in_session(
     try:
         async with asyncio.timeout(request.max_wait.total_seconds()):
             while not await _has_enough(fetched, request.min_bytes):
-                stirred_by = await session.watch.wait()
-                known = {item.name for item in turn.wanted}
-                others = session.woken(name for name in stirred_by if name not in known)
-                turn.wanted.extend(others)
-                # What is said of them now is not looked at.
-                fetched += [
-                    FetchedPartition(item.name.partition, ErrorCode.none) for item in others
-                ]
-                fetched = await _fetch_again(log, turn, fetched, stirred_by)
+                fetched = await _fetch_arrivals(log, turn, fetched, session)
     except TimeoutError:
         pass
     return fetched
+
+
+async def _fetch_arrivals(
+    log: Log, turn: _Turn, fetched: list[FetchedPartition], session: Session
+) -> list[FetchedPartition]:
+    """Wait for records in a session's partitions; return the results of all that were read."""
+    stirred_by = await session.wait()
+    known = {item.name for item in turn.wanted}
+    others = session.woken(name for name in stirred_by if name not in known)
+    turn.wanted.extend(others)
+    placeholders = [FetchedPartition(item.name.partition, ErrorCode.none) for item in others]
+    try:
+        return await _fetch_again(log, turn, fetched + placeholders, stirred_by)
+    except asyncio.CancelledError:
+        # The time was up during the read. The response leaves these arrivals to the next request.
+        del turn.wanted[len(fetched) :]
+        session.watch.stir(*stirred_by)
+        raise
 
 
 async def _has_enough(fetched: Sequence[FetchedPartition], min_bytes: int) -> bool:

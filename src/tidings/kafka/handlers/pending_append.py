@@ -24,7 +24,6 @@ class PendingAppend(Generic[T]):
     """Batches that are being appended, and the function that makes a response of their outcomes."""
 
     __slots__ = (
-        "_additions",
         "_answer_of",
         "_batches",
         "_bucket",
@@ -47,15 +46,11 @@ class PendingAppend(Generic[T]):
         # The requests that time out together with this one.
         self._bucket: TimeoutBucket = {}
         self._failure: TidingsError | None = None
-        # How many results come before those of the batches.
-        self._additions = 0
         # Done when the outcomes are known, or at the time-out; cancelled if no response is wanted.
         self.results: asyncio.Future[list[Result]]
         try:
             if batches:
-                additions = broker.transactions.early.before(batches)
-                self._additions = len(additions)
-                self.results = broker.log.append_soon(batches, additions)
+                self.results = broker.log.append_soon(batches)
                 self._bucket = broker.deadlines.join(self, timeout_s)
                 return
         except TidingsError as error:
@@ -128,4 +123,4 @@ class PendingAppend(Generic[T]):
             failure = error
         if failure is not None:
             return [failure] * len(self._batches)
-        return [outcome(result) for result in self.results.result()[self._additions :]]
+        return [outcome(result) for result in self.results.result()]

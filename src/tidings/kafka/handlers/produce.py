@@ -15,11 +15,12 @@ from kio.schema.errors import ErrorCode
 
 from tidings.core.entry import InTransaction, ProducerStamp
 from tidings.engine.log import NewBatch
+from tidings.engine.write.refused_batches import EarlierBatchRefused
 from tidings.errors import InvalidRequest, NoTransaction, ProducerFenced, TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.handlers.pending_append import TAKEN_OVER, Outcome, PendingAppend
-from tidings.kafka.partitions import NO_TOPIC_ID, NamedTopic, by_topic, named_topic
+from tidings.kafka.partitions import NamedTopic, by_topic, named_topic
 from tidings.kafka.security.rights import WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
 from tidings.protocol.batches.record_batch import (
     HEADER_BYTES,
@@ -41,7 +42,7 @@ from tidings.topics.append_rules import (
     accept,
     rules_of,
 )
-from tidings.topics.transactions.refused_batches import TopicKey
+from tidings.topics.names import NAME_CHARACTERS_MAX
 from tidings.types import Offset, TopicPartition
 
 T = TypeVar("T")
@@ -60,6 +61,9 @@ BYTES_ON_LOOP_MAX = 2 * 1024 * 1024
 
 PARTITIONS_ON_LOOP_MAX = 200
 """… and so would one with more partitions."""
+
+TRANSACTIONAL_ID_BYTES_PER_ENTRY = 512 * 1024
+"""Half of an entry. A transactional id may have 32 KiB."""
 
 JOINS_FROM = 12
 """The first version that adds its partitions to the transaction (KIP-890)."""
@@ -95,11 +99,6 @@ PASSING = (
     ErrorCode.network_exception,
 )
 """After these a producer sends a batch again."""
-
-_TOO_EARLY = Refusal(
-    ErrorCode.not_leader_or_follower,
-    "an earlier batch of this producer was refused a moment ago: send that first",
-)
 
 
 class Item(NamedTuple):
@@ -149,24 +148,28 @@ def _check(broker: Broker, context: Context, request: Entity) -> list[Item]:
         accept, produce_version=context.api_version, now_ms=broker.clock.now_ms(), room=room
     )
     items: list[Item] = []
-    for topic, data, refusal, rules in wanted(broker, context, request):
-        outcome = refusal or accept_one(data.records, rules)
-        items.append(judged(broker, context, request, Item(topic, data.index, outcome)))
+    for records in wanted(broker, context, request):
+        outcome = records.refusal or accept_one(records.data.records, records.rules)
+        items.append(judged(broker, context, request, records, outcome))
     return items
+
+
+def batches_per_entry(request: Entity) -> int:
+    """Return how many batches fit one entry, where each repeats the transactional id."""
+    id_bytes = len((request.transactional_id or "").encode())
+    return max(1, TRANSACTIONAL_ID_BYTES_PER_ENTRY // (id_bytes + 1))
 
 
 def _check_size(request: Entity) -> None:
     """Raise TakesLong if a request has much to check, by the headers of its batches."""
+    partitions_max = min(PARTITIONS_ON_LOOP_MAX, batches_per_entry(request))
     partitions = compressed_bytes = 0
     for topic in request.topic_data:
         for data in topic.partition_data:
             partitions += 1
             if data.records and is_compressed(data.records):
                 compressed_bytes += len(data.records)
-            if (
-                partitions > PARTITIONS_ON_LOOP_MAX
-                or compressed_bytes > COMPRESSED_ON_LOOP_BYTES_MAX
-            ):
+            if partitions > partitions_max or compressed_bytes > COMPRESSED_ON_LOOP_BYTES_MAX:
                 raise TakesLong
 
 
@@ -195,39 +198,35 @@ def wanted(broker: Broker, context: Context, request: Entity) -> Iterator[Wanted
             name = TopicPartition(topic.name, data.index)
             if refusal is None and not broker.log.state.has_partition(name):
                 refusal = Refusal(topic.unknown, "there is no such topic or partition")
-                note_refused(broker, topic, data)
             yield Wanted(topic, data, refusal, rules or _NO_RULES)
 
 
-def note_refused(broker: Broker, topic: NamedTopic, data: Entity) -> None:
-    """Remember the batch for a partition that is refused for a passing reason."""
+def note_refused(
+    broker: Broker, topic: NamedTopic, data: Entity, *, may_skip: bool = False
+) -> None:
+    """Tell the log about a batch that does not reach it, so that no later one overtakes it (R5)."""
     records = data.records or b""
     if len(records) >= HEADER_BYTES:
         header = read_header(records)
         if header.magic == MAGIC and header.is_idempotent:
-            broker.transactions.refused.note(_key_of(topic), data.index, _stamp_of(header))
+            # The bound keeps the names of topics that cannot exist from filling memory.
+            key = topic.name[: NAME_CHARACTERS_MAX + 1] or topic.topic_id
+            broker.log.note_refused(key, data.index, _stamp_of(header), may_skip=may_skip)
 
 
-def _key_of(topic: NamedTopic) -> TopicKey:
-    return topic.name if topic.topic_id == NO_TOPIC_ID else topic.topic_id
-
-
-def judged(broker: Broker, context: Context, request: Entity, item: Item) -> Item:
+def judged(
+    broker: Broker, context: Context, request: Entity, records: Wanted, outcome: Accepted | Refusal
+) -> Item:
     """Return the outcome for a batch that its topic has accepted or refused."""
-    if isinstance(item.outcome, Refusal):
-        return item
-    header = item.outcome.header
-    refusal = None
-    if header.is_transactional:
-        refusal = _refuse_transaction(context, request)
-    elif broker.brokers.may_count_as_dead and not header.is_idempotent:
-        # If the client asked another broker as well, it would be stored twice.
-        refusal = _TAKEN_OVER
-    if refusal is None and header.is_idempotent:
-        name = TopicPartition(item.topic.name, item.partition)
-        if broker.transactions.must_wait(_key_of(item.topic), name, _stamp_of(header)):
-            refusal = _TOO_EARLY
-    return item if refusal is None else item._replace(outcome=refusal)
+    if isinstance(outcome, Accepted):
+        if outcome.header.is_transactional:
+            outcome = _refuse_transaction(context, request) or outcome
+        elif broker.brokers.may_count_as_dead and not outcome.header.is_idempotent:
+            # If the client asked another broker as well, it would be stored twice.
+            outcome = _TAKEN_OVER
+    if isinstance(outcome, Refusal):
+        note_refused(broker, records.topic, records.data, may_skip=True)
+    return Item(records.topic, records.data.index, outcome)
 
 
 def _stamp_of(header: BatchHeader) -> ProducerStamp:
@@ -310,6 +309,9 @@ def refusal_code(error: TidingsError, version: int) -> ErrorCode:
         return ErrorCode.invalid_producer_epoch
     if isinstance(error, NoTransaction) and version >= ABORTABLE_FROM:
         return ErrorCode.transaction_abortable
+    if isinstance(error, EarlierBatchRefused):
+        # Every client retries after this code, and none ends its transaction.
+        return ErrorCode.not_leader_or_follower
     return code_of(error)
 
 
@@ -318,10 +320,7 @@ def _not_appended(
 ) -> ProducedPartition:
     code = refusal_code(error, context.api_version)
     assert isinstance(item.outcome, Accepted), "the others were not given to the log"
-    stamp = _stamp_of(item.outcome.header)
-    if code in PASSING and item.outcome.header.is_idempotent:
-        broker.transactions.refused.note(_key_of(item.topic), item.partition, stamp)
-    holder = stamp.producer_id, stamp.epoch
+    holder = item.outcome.header.producer_id, item.outcome.header.producer_epoch
     text = broker.transactions.reason_of(error, request.transactional_id, holder)
     return ProducedPartition(item.partition, code, error_text=text)
 

@@ -12,8 +12,8 @@ from typing import Any
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.pending_append import PendingAppend
 from tidings.kafka.handlers.produce import (
-    Item,
     Wanted,
+    batches_per_entry,
     begin,
     judged,
     new_batches,
@@ -64,17 +64,18 @@ async def _produce_in_parts(
     room = Room(max(DECOMPRESSED_BYTES_MAX, DECOMPRESSED_RATIO_MAX * sent_bytes))
     left = wanted(broker, context, request)
     results: list[tuple[NamedTopic, ProducedPartition]] = []
-    while part := list(islice(left, BATCHES_PER_PART)):
+    part_size = min(BATCHES_PER_PART, batches_per_entry(request))
+    while part := list(islice(left, part_size)):
         accepted = await broker.workers.run(
             partial(_accept_all, part, context.api_version, broker.clock.now_ms(), room)
         )
         items = [
-            judged(broker, context, request, Item(each.topic, each.data.index, outcome))
-            for each, outcome in zip(part, accepted, strict=True)
+            judged(broker, context, request, records, outcome)
+            for records, outcome in zip(part, accepted, strict=True)
         ]
         batches = new_batches(context, request, items)
         pending = PendingAppend(broker, batches, timeout_s_of(request), list)
-        if len(part) < BATCHES_PER_PART:
+        if len(part) < part_size:
             # It is the last one, so later requests cannot overtake any.
             context.turn.end()
         outcomes = await pending.wait()

@@ -14,7 +14,6 @@ from tidings.kafka.handlers.pending_append import Outcome, PendingAppend
 from tidings.kafka.handlers.produce import (
     BYTES_ON_LOOP_MAX,
     JOINS_FROM,
-    PASSING,
     TIMEOUT_S_MIN,
     refusal_code,
 )
@@ -75,10 +74,6 @@ def begin(
     )
     if batch is None:
         return None
-    key = head.topic if prefix.api_version >= TOPIC_IDS_FROM else name.topic
-    stamp = batch.producer
-    if stamp is not None and broker.transactions.must_wait(key, name, stamp):
-        return None
     answer = partial(_answer, broker, prefix, head, batch)
     return PendingAppend(broker, [batch], max(head.timeout_ms / 1000, TIMEOUT_S_MIN), answer)
 
@@ -105,9 +100,6 @@ def _refusal(
     broker: Broker, prefix: Prefix, head: Head, batch: NewBatch, error: TidingsError
 ) -> Buffers:
     code, name = refusal_code(error, prefix.api_version), batch.partition
-    if code in PASSING and batch.producer is not None:
-        key = head.topic if prefix.api_version >= TOPIC_IDS_FROM else name.topic
-        broker.transactions.refused.note(key, name.partition, batch.producer)
     text = str(error)
     if batch.producer is not None:
         holder = batch.producer.producer_id, batch.producer.epoch

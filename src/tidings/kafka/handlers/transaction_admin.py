@@ -40,7 +40,6 @@ async def list_transactions(broker: Broker, context: Context, request: Entity) -
     """List transactional ids."""
     try:
         await broker.log.barrier()
-        await broker.transactions.early.write_all()
     except TidingsError as error:
         return {"error_code": code_of_failure(error)}
     try:
@@ -90,7 +89,6 @@ async def describe_transactions(
     """Describe the producers and transactions of transactional ids."""
     try:
         await broker.log.barrier()
-        await broker.transactions.early.write_all()
     except TidingsError as error:
         code = code_of_failure(error)
         return {

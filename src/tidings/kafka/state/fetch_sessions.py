@@ -8,7 +8,7 @@ Sessions are in memory. A client whose session is gone is told so, and lists eve
 """
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from random import Random
 from typing import NamedTuple
@@ -129,6 +129,12 @@ class Session:
                 name = TopicPartition(topic.name, item.name.partition)
                 self._change([item._replace(topic=topic, name=name)], [item.name])
         return self.woken(self._due)
+
+    async def wait(self) -> Mapping[TopicPartition, None]:
+        """Wait for records; return their partitions, which stay due until `news` finds the end."""
+        names = await self.watch.wait()
+        self._due.update({name: None for name in names if name in self.wanted})
+        return names
 
     def woken(self, names: Iterable[TopicPartition]) -> list[Wanted]:
         """Return those of these partitions that are in the session, by topic."""

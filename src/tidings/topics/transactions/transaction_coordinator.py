@@ -17,7 +17,6 @@ from tidings.core.entry import (
     EndTransaction,
     Inline,
     InTransaction,
-    ProducerStamp,
     RegisterProducer,
 )
 from tidings.core.levels import EXACT_LEVEL
@@ -39,9 +38,7 @@ from tidings.errors import (
     UnknownProducer,
 )
 from tidings.ports import Clock
-from tidings.topics.transactions.early_additions import EarlyAdditions
 from tidings.topics.transactions.markers import marker
-from tidings.topics.transactions.refused_batches import RefusedBatches, TopicKey
 from tidings.topics.transactions.time_outs import TimeOuts
 from tidings.types import TopicPartition
 
@@ -53,9 +50,6 @@ CHECK_INTERVAL_S = 1.0
 
 FORGET_INTERVAL_S = 3600.0
 """The time between two searches for unused transactional ids."""
-
-FORGOTTEN_AT_ONCE = 1000
-"""Transactional ids that one operation forgets."""
 
 ID_EXPIRATION_MS = 7 * 24 * 60 * 60 * 1000
 """Transactional ids that are idle for this time are forgotten (transactional.id.expiration.ms)."""
@@ -96,9 +90,6 @@ class TransactionCoordinator:
         self._id_expiration_ms = id_expiration_ms
         self._is_own = is_own
         self._time_outs = TimeOuts()
-        self.early = EarlyAdditions(log)
-        # Of all idempotent producers, with and without transactions.
-        self.refused = RefusedBatches(lambda: asyncio.get_running_loop().time())
 
     # Requests -----------------------------------------------------------------------------------
     #
@@ -127,9 +118,7 @@ class TransactionCoordinator:
                 abort = self._abort(transactional_id, known)
             return await self._log.register_producer(registration, abort)
 
-        found = await self._try(register)
-        self.early.begin(transactional_id)
-        return found
+        return await self._try(register)
 
     async def add(
         self,
@@ -138,8 +127,6 @@ class TransactionCoordinator:
         groups: Sequence[str] = (),
     ) -> bool:
         """Add partitions and groups to a transaction; begin one if none is open.
-
-        Partitions may be written later: see `early_additions`.
 
         Return False if nothing was added because the producer has ended the transaction that was
         meant, or because this node was behind the journal. A client that still waits asks again. If
@@ -152,8 +139,6 @@ class TransactionCoordinator:
         named = await self.name(transaction)
         if named is None:
             return False
-        if not groups and self.early.take(named, partitions):
-            return True
         try:
             await self._log.add_to_transaction(named, partitions, groups)
         except Unavailable:
@@ -207,24 +192,7 @@ class TransactionCoordinator:
             Unavailable: Also if an older client asked and this node was behind the journal. As with
                 `add`, only a client that still waits may ask again.
         """
-        if self._open_number(transactional_id, holder) is None:
-            await self.early.write(transactional_id)
-        is_all_known = self.early.end(transactional_id, holder)
-        try:
-            ended = await self._surely_end(
-                transactional_id, holder, is_commit=is_commit, raises_epoch=raises_epoch
-            )
-        except NoTransaction:
-            if is_all_known or raises_epoch:
-                raise
-            # An older client, whose transaction had no records when this broker started.
-            ended = TransactionEnded(*holder)
-        self.early.begin(transactional_id)
-        return ended
 
-    async def _surely_end(
-        self, transactional_id: str, holder: Identity, *, is_commit: bool, raises_epoch: bool
-    ) -> TransactionEnded:
         async def end() -> TransactionEnded:
             number = self._open_number(transactional_id, holder)
             request = self._end(
@@ -266,17 +234,6 @@ class TransactionCoordinator:
                 return False
             raise
         return True
-
-    def must_wait(self, topic: TopicKey, name: TopicPartition, stamp: ProducerStamp) -> bool:
-        """Whether a batch would come before one that was refused a moment ago.
-
-        A partition that knows the producer finds out by itself. `topic` is as the request has it.
-        """
-        if not self.refused.must_wait(topic, name.partition, stamp):
-            return False
-        partition = self._log.state.partitions.get(name)
-        known = partition.producers.known.get(stamp.producer_id) if partition else None
-        return known is None or known.epoch != stamp.epoch
 
     def reason_of(self, error: TidingsError, transactional_id: str | None, holder: Identity) -> str:
         """Return why a producer was refused, in words for its user."""
@@ -355,7 +312,6 @@ class TransactionCoordinator:
         loop = asyncio.get_running_loop()
         forget_s = loop.time() + FORGET_INTERVAL_S
         while True:
-            await self.early.write_all()
             await self.abort_overdue()
             if loop.time() >= forget_s:
                 await self.forget_idle()
@@ -394,12 +350,7 @@ class TransactionCoordinator:
             and known.status is not Status.OPEN
             and self._is_own(name)
         ]
-        for start in range(0, len(idle), FORGOTTEN_AT_ONCE):
-            try:
-                some = idle[start : start + FORGOTTEN_AT_ONCE]
-                await self._log.forget_transactional_ids(some)
-            except TidingsError as error:
-                logger.warning("cannot delete idle transactional ids yet: %s", error)
-                return
-            for name, _, _ in some:
-                self.early.forget(name)
+        try:
+            await self._log.forget_transactional_ids(idle)
+        except TidingsError as error:
+            logger.warning("cannot delete idle transactional ids yet: %s", error)

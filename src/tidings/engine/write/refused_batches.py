@@ -1,0 +1,167 @@
+"""Keeps the batches of an idempotent producer in order where the fold cannot.
+
+A partition rejects a batch that leaves a gap, but accepts any first sequence from a producer that
+it does not know (R4). Suppose a producer's first batch is refused while its second is in flight. If
+the second were stored, the first could never be, and librdkafka would report both as delivered.
+
+    R5  a node submits no batch after it refused an earlier batch of the same producer, epoch and
+        partition, until that batch is sent again or the partition knows the producer.
+
+The submitter checks this as it forms a submission. With one lane the previous submission has its
+outcome by then, so it does not matter where a batch was waiting, or for how long.
+
+Clients resend batches in order. So one that resends a held-back batch without its predecessor has
+given up on that one. It then gets the error of any gap, after which clients raise their epoch. But
+it may skip a batch that was invalid or whose topic was missing: clients report such a batch as
+failed and continue with the next sequence, as they must be able to in a recreated topic.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from tidings.core.entry import ANY_TOPIC, Append, Entry, Operation, ProducerStamp
+from tidings.core.producers import SEQUENCE_MODULUS
+from tidings.core.results import Placed, Reason, Refused, Result
+from tidings.core.state import PRODUCER_IDLE_MS_MAX, Applied
+from tidings.engine.journal import Journal
+from tidings.errors import Unavailable
+from tidings.ports import Clock
+from tidings.types import Slot
+
+REFUSALS_MAX: Final = 100_000
+"""The most refusals that are remembered. The oldest are forgotten first."""
+
+KNOWN_MS_MAX: Final = PRODUCER_IDLE_MS_MAX // 2
+"""A producer idle for longer counts as unknown: it may be forgotten before its batch is folded."""
+
+_NO_GAP = (Reason.BLOB_DOOMED, Reason.OUT_OF_ORDER_SEQUENCE)
+"""The lane itself retries after the first. After the second, the fold enforces the order."""
+
+_HELD_BACK = Refused(Reason.EARLIER_BATCH_REFUSED)
+_GAP = Refused(Reason.OUT_OF_ORDER_SEQUENCE)
+
+TopicKey = str | bytes
+"""A topic's name, or its id if a request names a topic that this node does not know."""
+
+_Key = tuple[int, int, TopicKey, int]
+"""Producer id, epoch, topic and partition."""
+
+
+class EarlierBatchRefused(Unavailable):
+    """A batch was not stored because the producer must first resend an earlier one."""
+
+
+class _Refusal(NamedTuple):
+    base_sequence: int
+    may_skip: bool
+    held_sequence: int | None = None
+    """The base sequence of the latest batch that was held back since."""
+
+
+class RefusedBatches:
+    """The earliest refused batch of each producer and partition that has not been stored since."""
+
+    def __init__(self, journal: Journal, clock: Clock) -> None:
+        self._journal = journal
+        self._clock = clock
+        # The least recently refused come first.
+        self._refusals: dict[_Key, _Refusal] = {}
+        journal.observers.append(self._observe)
+
+    def note(
+        self, topic: TopicKey, partition: int, stamp: ProducerStamp, *, may_skip: bool = False
+    ) -> None:
+        """Remember that a batch was not stored, or may not have been.
+
+        With `may_skip`, the next batch is held back once and then counts as the first.
+        """
+        key = stamp.producer_id, stamp.epoch, topic, partition
+        refusal = _Refusal(stamp.base_sequence, may_skip)
+        previous = self._refusals.pop(key, None)
+        if previous is not None and not previous.may_skip and _follows(stamp, previous):
+            refusal = previous
+        self._refusals[key] = refusal
+        if len(self._refusals) > REFUSALS_MAX:
+            del self._refusals[next(iter(self._refusals))]
+
+    def note_all(self, operations: Iterable[Operation], *, may_skip: bool = False) -> None:
+        """Call `note` for the batches of idempotent producers among operations."""
+        for operation in operations:
+            if isinstance(operation, Append) and operation.producer is not None:
+                self.note(*operation.partition, operation.producer, may_skip=may_skip)
+
+    def hold_back(self, operations: Sequence[Operation]) -> dict[int, Refused]:
+        """Return the results of batches that must stay out of the next submission, by position."""
+        partitions = self._journal.state.partitions
+        known_since_ms = self._clock.now_ms() - KNOWN_MS_MAX
+        held_back: dict[int, Refused] = {}
+        # Once one batch passes, the fold checks the order of those behind it.
+        passed: set[_Key] = set()
+        for position, append in enumerate(operations):
+            if type(append) is not Append or (stamp := append.producer) is None:
+                continue
+            partition = partitions.get(append.partition)
+            if partition is not None:
+                producer = partition.producers.known.get(stamp.producer_id)
+                if producer is not None and producer.placed_ms > known_since_ms:
+                    continue
+            keys = _keys_of(append, stamp)
+            if keys[0] in passed:
+                continue
+            if self._is_for_deleted_topic(append):
+                # The fold will refuse it, too late for a batch behind it that names the new topic.
+                self.note(*append.partition, stamp, may_skip=True)
+            elif result := self._hold(keys[0], stamp) or self._hold(keys[1], stamp):
+                held_back[position] = result
+            else:
+                passed.add(keys[0])
+        return held_back
+
+    def _is_for_deleted_topic(self, append: Append) -> bool:
+        return append.topic_id != ANY_TOPIC and append.topic_id not in self._journal.state.topic_ids
+
+    def _hold(self, key: _Key, stamp: ProducerStamp) -> Refused | None:
+        """Return the result of a batch that follows a refused one, else None."""
+        refusal, sequence = self._refusals.get(key), stamp.base_sequence
+        if refusal is None or not _follows(stamp, refusal):
+            return None
+        if refusal.may_skip:
+            self._refusals[key] = _Refusal(sequence, may_skip=False)
+        elif refusal.held_sequence is None or _is_later(sequence, refusal.held_sequence):
+            self._refusals[key] = refusal._replace(held_sequence=sequence)
+        else:
+            return _GAP
+        return _HELD_BACK
+
+    def _observe(self, _slot: Slot, _entry: Entry, applied: list[Applied]) -> None:
+        """Learn which batches the fold refused or stored, whichever node submitted them."""
+        for submission, results in applied:
+            if results and (self._refusals or Refused in map(type, results)):
+                for operation, result in zip(submission.operations, results, strict=True):
+                    if type(operation) is Append and operation.producer is not None:
+                        self._note_result(operation, operation.producer, result)
+
+    def _note_result(self, append: Append, stamp: ProducerStamp, result: Result) -> None:
+        if isinstance(result, Placed):
+            for key in _keys_of(append, stamp):
+                refusal = self._refusals.get(key)
+                if refusal and not _is_later(refusal.base_sequence, stamp.base_sequence):
+                    del self._refusals[key]
+        elif isinstance(result, Refused) and result.reason not in _NO_GAP:
+            self.note(*append.partition, stamp, may_skip=True)
+
+
+def _keys_of(append: Append, stamp: ProducerStamp) -> tuple[_Key, _Key]:
+    """Return the keys of a batch: by its topic's name, and by its topic's id."""
+    topic, partition = append.partition
+    producer_id, epoch = stamp.producer_id, stamp.epoch
+    return (producer_id, epoch, topic, partition), (producer_id, epoch, append.topic_id, partition)
+
+
+def _follows(stamp: ProducerStamp, refusal: _Refusal) -> bool:
+    return _is_later(stamp.base_sequence, refusal.base_sequence)
+
+
+def _is_later(sequence: int, other: int) -> bool:
+    """Whether a sequence number comes after another; they wrap around to 0."""
+    return 0 < (sequence - other) % SEQUENCE_MODULUS < SEQUENCE_MODULUS // 2
