@@ -438,12 +438,19 @@ def _hand_over(requests: list[Request], results: list[Result]) -> None:
     start = 0
     for request in requests:
         end = start + len(request.operations)
-        if not request.results.done():
-            own_results = results[start:end]
-            for position, result in request.held_back:
-                own_results.insert(position, result)
-            request.results.set_result(own_results)
+        if request.results.done():
+            pass
+        elif request.held_back:
+            request.results.set_result(_with_held_back(request, results[start:end]))
+        else:
+            request.results.set_result(results[start:end])
         start = end
+
+
+def _with_held_back(request: Request, results: list[Result]) -> list[Result]:
+    for position, result in request.held_back:
+        results.insert(position, result)
+    return results
 
 
 def _has_records(request: Request) -> bool:
