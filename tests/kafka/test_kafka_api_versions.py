@@ -6,6 +6,7 @@ from groups_log import GroupsLog
 from kio.schema.errors import ErrorCode
 
 from tidings.kafka.apis import APIS
+from tidings.kafka.handlers.api_versions import FEATURES
 from virtual_time import on_virtual_time
 
 
@@ -43,3 +44,15 @@ async def test_client_with_an_invalid_name_of_its_software_is_refused(
 async def test_client_that_names_no_software_is_served(version: int) -> None:
     answer = await call(broker_on(GroupsLog()), "api_versions", version)
     assert answer.error_code is ErrorCode.none
+
+
+@pytest.mark.parametrize(("version", "supported_count"), [(3, 0), (4, len(FEATURES))])
+@on_virtual_time
+async def test_features_that_start_at_level_0_are_listed_only_from_version_4(
+    version: int, supported_count: int
+) -> None:
+    """Java clients 3.3 to 3.7 send version 3, and cannot connect if it lists one."""
+    software = {"client_software_name": "apache-kafka-java", "client_software_version": "3.4.1"}
+    response = await call(broker_on(GroupsLog()), "api_versions", version, **software)
+    assert [feature.min_version for feature in response.supported_features] == [0] * supported_count
+    assert [feature.name for feature in response.finalized_features] == list(dict(FEATURES))

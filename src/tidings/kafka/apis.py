@@ -111,10 +111,11 @@ class Api:
 
 
 async def _api_versions(broker: Broker, context: Context, request: Entity) -> Answer:
-    del broker, context
+    del broker
     if not api_versions.has_valid_software(request):
         return api_versions.body((), ErrorCode.invalid_request)
-    return api_versions.body((api.key, advertised(api), api.highest) for api in APIS)
+    ranges = ((api.key, advertised(api), api.highest) for api in APIS)
+    return api_versions.body(ranges, version=context.api_version)
 
 
 def advertised(api: Api) -> int:

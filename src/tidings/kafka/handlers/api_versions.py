@@ -7,6 +7,9 @@ v3: the client sends the name and version of its software (KIP-511). The answer 
 the cluster (KIP-584): with `transaction.version` 2 clients need no AddPartitionsToTxn (KIP-890),
 with `group.version` 1 the broker assigns the partitions of groups that want it (KIP-848), and with
 `streams.version` 1 the tasks of Kafka Streams (KIP-1071).
+
+v4: the range of a supported feature may start at 0, as all of ours do. Java clients 3.3 to 3.7 fail
+on such a range, so v3 lists only the finalized features, as in Kafka (KAFKA-17011).
 """
 
 import re
@@ -21,6 +24,7 @@ from tidings.protocol.wire.schema import Entity
 _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?")
 """Valid names and versions of software, as in Kafka."""
 
+_FEATURE_LEVEL_0_SINCE = 4
 
 FEATURES = (
     ("group.version", 1),
@@ -32,13 +36,14 @@ FEATURES = (
 
 
 def body(
-    ranges: Iterable[tuple[int, int, int]], error: ErrorCode = ErrorCode.none
+    ranges: Iterable[tuple[int, int, int]], error: ErrorCode = ErrorCode.none, *, version: int = 0
 ) -> dict[str, Any]:
-    """Return the answer. Each range is an API's key with its lowest and highest version."""
+    """Return the response. Each range is an API key with its lowest and highest version."""
+    supported = FEATURES if version >= _FEATURE_LEVEL_0_SINCE else ()
     return {
         "error_code": error,
         "supported_features": [
-            {"name": name, "min_version": 0, "max_version": level} for name, level in FEATURES
+            {"name": name, "min_version": 0, "max_version": level} for name, level in supported
         ],
         # Java's client ignores features with an epoch below 0.
         "finalized_features_epoch": 0,
