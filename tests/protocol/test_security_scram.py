@@ -129,6 +129,8 @@ FIRST = b"n,,n=user,r=" + CLIENT_NONCE.encode()
     [
         ({"nonce": CLIENT_NONCE.encode()}, "another login"),
         ({"nonce": b"x"}, "another login"),
+        ({"nonce": 2 * CLIENT_NONCE.encode()}, "another login"),
+        ({"nonce": b"x" + CLIENT_NONCE.encode() + b64encode(b"nonce")}, "another login"),
         ({"header": b"eSws"}, "contradict"),
         ({"header": b"?"}, "not one of SCRAM"),
         ({"proof": b""}, "not one of SCRAM"),
@@ -146,6 +148,17 @@ async def test_last_message_that_was_changed_is_refused(
     assert isinstance(answer, bytes)
     with pytest.raises(LoginRefused, match=reason):
         await exchange.take(client_final(FIRST, answer, "pencil", **changes))
+
+
+@on_virtual_time
+async def test_client_that_repeats_its_own_nonce_logs_in() -> None:
+    """As librdkafka does before 2.6.1."""
+    exchange = ScramExchange(Scram.SHA_256, lambda *_: kept(Scram.SHA_256, "pencil"), b"nonce")
+    challenge = await exchange.take(FIRST)
+    assert isinstance(challenge, bytes)
+    nonce = 2 * CLIENT_NONCE.encode() + b64encode(b"nonce")
+    final = client_final(FIRST, challenge, "pencil", nonce=nonce)
+    assert isinstance(await exchange.take(final), Accepted)
 
 
 @on_virtual_time

@@ -112,6 +112,7 @@ class ScramExchange:
         self._scram = scram
         self._find = find
         self._nonce = b64encode(nonce)
+        self._client_nonce = b""
         # The messages of both sides, which they sign.
         self._said = b""
         self._header = b""
@@ -136,7 +137,8 @@ class ScramExchange:
         is_token = _TOKEN in (match["more"] or b"").lower()
         found = self._find(self._scram, self._user)
         self._credential = msgspec.structs.replace(found, stored_key=b"") if is_token else found
-        self._nonce = match["nonce"] + self._nonce
+        self._client_nonce = match["nonce"]
+        self._nonce = self._client_nonce + self._nonce
         answer = b"r=%s,s=%s,i=%d" % (self._nonce, b64encode(found.salt), found.iterations)
         self._header = match["header"]
         self._said = match["bare"] + b"," + answer
@@ -149,7 +151,10 @@ class ScramExchange:
         # Some clients send the plain header although they named a user to act for.
         if _bytes(match["header"]) not in (self._header, b"n,,"):
             raise LoginRefused("its messages contradict each other")
-        if not hmac.compare_digest(match["nonce"], self._nonce):
+        # librdkafka before 2.6.1 repeats its own part, which Kafka 3 accepts. That allows no
+        # replay, because the broker's part must still be there and the proof covers it.
+        nonces = (self._nonce, self._client_nonce + self._nonce)
+        if not any(hmac.compare_digest(match["nonce"], nonce) for nonce in nonces):
             raise LoginRefused("it answers to another login")
         said = self._said + b"," + match["bare"]
         digest = self._scram.digest
