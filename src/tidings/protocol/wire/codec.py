@@ -77,6 +77,14 @@ def read_prefix(frame: bytes | memoryview) -> Prefix:
     return Prefix(*_PREFIX.unpack_from(frame))
 
 
+def read_client_id(frame: bytes | memoryview) -> str:
+    """Return the client id of a request of any API and version; empty if it is null or invalid."""
+    try:
+        return _read_client_id(Cursor(frame, _PREFIX.size)) or ""
+    except (InvalidRequest, ValueError):
+        return ""
+
+
 def decode(
     module: str, version: int, frame: bytes | memoryview, items_max: int = ITEMS_MAX
 ) -> Request:
