@@ -54,6 +54,9 @@ class GroupsLog:
     def ids_of(self, names: Iterable[TopicPartition]) -> dict[str, bytes]:
         return {name.topic: b"" for name in names}
 
+    def set_topic_defaults(self, defaults) -> None:
+        self.topic_defaults = defaults
+
     async def barrier(self) -> None:
         await asyncio.sleep(0)
 

@@ -37,6 +37,9 @@ class TopicsLog:
         for name, partition_count in partition_counts.items():
             self._add(name, partition_count)
 
+    def set_topic_defaults(self, defaults) -> None:
+        self.topic_defaults = defaults
+
     async def barrier(self) -> None:
         self.barriers += 1
 
