@@ -2,7 +2,7 @@
 
 import pytest
 
-from tidings.core.membership.topology import StatusCode, Topology, fit, names_of
+from tidings.core.membership.topology import StatusCode, Subtopology, Topology, fit, names_of
 from tidings.core.topics import Topic
 from tidings.types import Slot
 
@@ -60,6 +60,28 @@ def test_repartition_topic_that_follows_from_another_has_its_count() -> None:
     assert counts == {"a": 2, "b": 5, "first": 5, "second": 5}
 
 
+@pytest.mark.parametrize(("orders", "customers"), [(2, 2), (2, 5), (5, 2)])
+def test_foreign_key_join_gets_the_partitions_of_its_tables(orders: int, customers: int) -> None:
+    def side(name: str, table: str, reads: str, *writes: str) -> Subtopology:
+        return part(
+            name, table, repartitioned=(internal(reads),), sinks=writes, joined=(table, reads)
+        )
+
+    topology = Topology(
+        0,
+        [
+            side("0", "orders", "responses", "subscriptions", "grouped"),
+            side("1", "customers", "subscriptions", "responses"),
+            part("2", repartitioned=(internal("grouped"),)),
+        ],
+    )
+    missing = fit(topology, there(orders=orders, customers=customers)).missing
+    counts = {topic.name: topic.partition_count for topic in missing}
+    assert counts == {"responses": orders, "subscriptions": customers, "grouped": orders}
+    ready = fit(topology, there(orders=orders, customers=customers, **counts))
+    assert ready.task_counts == {"0": orders, "1": customers, "2": orders}
+
+
 def test_repartition_topic_of_a_stated_count_keeps_it() -> None:
     topology = Topology(
         0, [part("0", "a", sinks=("r",)), part("1", repartitioned=(internal("r", 7),))]
@@ -84,7 +106,7 @@ def test_repartition_topic_of_a_stated_count_keeps_it() -> None:
         (
             Topology(0, [part("0", repartitioned=(internal("r"),), sinks=("r",))]),
             {},
-            "It is unknown how many partitions these topics need: r",
+            "no source topic feeds them: r",
         ),
         (WORDS, {"lines": 2, "counts": 3}, "counts has 3 partitions, but needs 2"),
         (WORDS, {"lines": 2, "words": 1}, "words has 1 partitions, but needs 2"),

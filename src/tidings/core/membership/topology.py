@@ -168,25 +168,28 @@ def _partition_counts(topology: Topology, sources: Mapping[str, int]) -> dict[st
 
 
 def _follow(topology: Topology, counts: dict[str, int], flexible: Iterable[str]) -> None:
-    """Give each repartition topic as many partitions as the topics from which its records come."""
-    writers: dict[str, list[Subtopology]] = {}
-    for each in topology.subtopologies:
-        for name in each.repartition_sinks:
-            writers.setdefault(name, []).append(each)
-    unknown = list(flexible)
-    while unknown:
-        left = []
-        for name in unknown:
-            read = [source for each in writers.get(name, ()) for source in each.reads]
-            if read and all(source in counts for source in read):
-                counts[name] = max(counts[source] for source in read)
-            else:
-                left.append(name)
-        if len(left) == len(unknown):
+    """Give each repartition topic as many partitions as the widest input of its writers.
+
+    Topics can feed each other, as in a foreign-key join. Only the inputs from outside such a cycle
+    count then.
+    """
+    inputs: dict[str, list[str]] = {name: [] for name in flexible}
+    for subtopology in topology.subtopologies:
+        for name in subtopology.repartition_sinks:
+            if name in inputs:
+                inputs[name] += subtopology.reads
+    while inputs:
+        partial = [name for name, read in inputs.items() if any(map(counts.__contains__, read))]
+        complete = [name for name in partial if all(map(counts.__contains__, inputs[name]))]
+        if not partial:
             raise _WronglyPartitioned(
-                f"It is unknown how many partitions these topics need: {', '.join(sorted(left))}"
+                "Cannot compute the partition count of these repartition topics, because no source "
+                f"topic feeds them: {', '.join(sorted(inputs))}"
             )
-        unknown = left
+        counts |= {
+            name: max(counts.get(source, 0) for source in inputs.pop(name))
+            for name in complete or partial
+        }
 
 
 def _align(
