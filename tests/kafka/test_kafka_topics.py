@@ -14,6 +14,7 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.topics import PARTITION_COUNT_MAX
 from tidings.kafka.known_brokers import OneBroker
 from tidings.testing.loop import run
+from tidings.topics.configs import TOPIC_CONFIGS
 
 Values = dict[str, Any]
 
@@ -69,7 +70,7 @@ def test_create_topic_in_every_version_makes_it(version: int) -> None:
         if version >= 5:
             assert (created.num_partitions, created.replication_factor) == (3, 1)
             configs = {config.name: config for config in created.configs}
-            assert len(configs) == 36
+            assert len(configs) == len(TOPIC_CONFIGS)
             assert (configs["retention.ms"].value, configs["retention.ms"].config_source) == (
                 "5",
                 1,

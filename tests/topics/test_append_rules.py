@@ -241,3 +241,18 @@ def test_good_batches_are_stored_as_they_are(made: list[MadeRecord], code: Compr
     assert isinstance(outcome, Accepted)
     assert outcome.data is data
     assert accept_plain(NAME, data, rules, NOW_MS) is not None
+
+
+@pytest.mark.parametrize("compression", [Compression.NONE, Compression.GZIP, Compression.ZSTD])
+def test_decompressed_limit_applies_to_each_record_of_a_compressed_batch(compression) -> None:
+    small = [MadeRecord(value=b"x" * 50)] * 10
+    # Its value, and one byte for each of the six other fields.
+    limit = {"max_decompressed_message_bytes": "56"}
+    taken(batch_of(small, attributes=compression), **limit)
+    large = batch_of([*small, MadeRecord(value=b"x" * 51)], attributes=compression)
+    if compression is Compression.NONE:
+        taken(large, **limit)
+    else:
+        refusal = refused(large, **limit)
+        assert refusal.error_code is ErrorCode.invalid_record
+        assert "57 bytes" in refusal.text

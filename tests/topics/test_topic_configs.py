@@ -1,4 +1,4 @@
-"""The table of topic configs against what Apache Kafka 4.2 told of itself."""
+"""The table of topic configs against those of Apache Kafka."""
 
 from pathlib import Path
 
@@ -9,7 +9,10 @@ from tidings.topics.config_type import VALUE_CHARACTERS_MAX, InvalidConfig, Trea
 from tidings.topics.configs import OWN_CONFIGS, TOPIC_CONFIGS, parse_configs
 
 RECORDED = Path(__file__).with_name("kafka_topic_configs.json")
-"""Name, type and default of each topic config, from a DescribeConfigs answer of Kafka 4.2.0."""
+"""Name, type and default of each topic config, from a DescribeConfigs response of Kafka 4.2.0.
+
+The four that Kafka 4.4.0 added are from its `LogConfig.configKeys()`.
+"""
 
 
 def test_table_of_configs_is_that_of_kafka() -> None:
@@ -70,6 +73,10 @@ def test_value_that_kafka_takes_is_stored_in_one_form(name: str, given: str, sto
         ("max.message.bytes", str(2**31)),
         ("segment.bytes", "1048575"),
         ("compression.zstd.level", "23"),
+        ("compression.gzip.level", "0"),
+        ("compression.gzip.level", "-0"),
+        ("max.decompressed.message.bytes", "0"),
+        ("remote.copy.lag.ms", "-2"),
         ("preallocate", "yes"),
         ("cleanup.policy", "shred"),
         ("message.timestamp.type", "logappendtime"),

@@ -70,6 +70,8 @@ class AppendRules(NamedTuple):
     """The compression of stored batches; None: that of the producer."""
     compression_level: int | None = None
     """None: the default of the compression."""
+    decompressed_record_bytes_max: int = 2147483639
+    """The largest record in a compressed batch, without its length prefix."""
 
     def limits(self, now_ms: int) -> Limits:
         """Return the limits for every record."""
@@ -153,6 +155,7 @@ def rules_of(configs: Mapping[str, str]) -> AppendRules:
         _COMPRESSIONS.get(compression_type),
         # gzip calls its default -1; the levels of zstd may be negative.
         None if level is None or (compression_type, level) == ("gzip", "-1") else int(level),
+        int(configs.get("max.decompressed.message.bytes", _DEFAULT.decompressed_record_bytes_max)),
     )
 
 
@@ -192,6 +195,8 @@ def accept(
     newest_ms, is_numbered, faults = walk_records(records, 0, header.record_count, base_ms, limits)
     if faults:
         return _refuse(records, header, limits, faults)
+    if header.compression_code and (oversized := _find_oversized(records, rules)):
+        return oversized
     log_append_ms = now_ms if rules.log_append_time else NO_TIMESTAMP_MS
     max_ms = now_ms if rules.log_append_time else newest_ms
     is_compressed_again = rules.compression not in (None, header.compression_code)
@@ -251,6 +256,8 @@ def accept_plain(
             records, start = (room or Room()).decompress(code, data, record_count), 0
         except InvalidRequest:
             return None
+        if len(records) > rules.decompressed_record_bytes_max:
+            return None
     walked = walk_records(records, start, record_count, base_ms, rules.limits(now_ms))
     if walked != (max_timestamp_ms, True, None):
         return None
@@ -278,6 +285,22 @@ def find_malformed(data: bytes) -> str:
     is_sound = is_numbered or all(one < other for one, other in pairwise(offsets))
     is_sound = is_sound and offsets[-1] <= header.last_offset_delta
     return "" if is_sound else "the offsets of its records are not in order"
+
+
+def _find_oversized(records: memoryview, rules: AppendRules) -> Refusal | None:
+    """Return the refusal for the first oversized record. The records must be well-formed."""
+    limit = rules.decompressed_record_bytes_max
+    position = 0
+    while len(records) - position > limit:
+        length, start = read_varint(records, position)
+        if length > limit:
+            return Refusal(
+                ErrorCode.invalid_record,
+                f"a record has {length} bytes after decompression; "
+                f"max.decompressed.message.bytes is {limit}",
+            )
+        position = start + length
+    return None
 
 
 def _refuse(

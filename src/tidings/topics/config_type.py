@@ -54,6 +54,8 @@ class Config:
     """The effect of the config, or why only its default is accepted."""
     minimum: float | None = None
     maximum: float | None = None
+    excluded: int | None = None
+    """An integer between the limits that is invalid."""
     choices: tuple[str, ...] = ()
     is_duration: bool = False
     """Whether the text is a duration, such as 10s, whose limits are in seconds."""
@@ -133,7 +135,9 @@ def _limits(config: Config, highest: int) -> str:
 def _whole_number(config: Config, value: str) -> str:
     highest = _INT_MAX if config.type is ConfigType.INT else _LONG_MAX
     wanted = "a whole " + _limits(config, highest)
-    if not _NUMBER.fullmatch(value):
+    if config.excluded is not None:
+        wanted += f", other than {config.excluded}"
+    if not _NUMBER.fullmatch(value) or int(value) == config.excluded:
         raise _refuse(config, value, wanted)
     number = int(value)
     lowest = -highest - 1 if config.minimum is None else config.minimum

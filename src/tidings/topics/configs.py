@@ -4,7 +4,7 @@ Some configs take effect. Others are accepted without an effect, because their p
 Of the rest only the default is accepted, because another value would promise something untrue.
 Lower bounds are easy to keep ("a tombstone stays at least this long"), so they are accepted where
 upper bounds are refused. Names, types, defaults and limits are those in DescribeConfigs of Apache
-Kafka 4.2.
+Kafka 4.4.
 """
 
 from collections.abc import Mapping
@@ -34,6 +34,7 @@ _ROWS = (
         meaning="The level for batches that the broker compresses with gzip.",
         minimum=-1,
         maximum=9,
+        excluded=0,
     ),
     Config(
         name="compression.lz4.level",
@@ -78,6 +79,14 @@ _ROWS = (
             " next compaction after that removes it."
         ),
         minimum=0,
+    ),
+    Config(
+        name="errors.deadletterqueue.group.enable",
+        type=ConfigType.BOOLEAN,
+        default="false",
+        treatment=Treatment.ACCEPTED,
+        broker_name=None,
+        meaning="Share groups have no dead-letter queues.",
     ),
     Config(
         name="file.delete.delay.ms",
@@ -159,6 +168,16 @@ _ROWS = (
         minimum=1,
     ),
     Config(
+        name="max.decompressed.message.bytes",
+        type=ConfigType.INT,
+        default="2147483639",
+        treatment=Treatment.OBEYED,
+        broker_name="max.decompressed.message.bytes",
+        meaning="The largest record that a compressed batch may contain, after decompression.",
+        minimum=1,
+        maximum=2147483639,
+    ),
+    Config(
         name="max.message.bytes",
         type=ConfigType.INT,
         default="1048588",
@@ -229,6 +248,24 @@ _ROWS = (
         treatment=Treatment.ACCEPTED,
         broker_name="log.preallocate",
         meaning="Partitions have no segment files.",
+    ),
+    Config(
+        name="remote.copy.lag.bytes",
+        type=ConfigType.LONG,
+        default="-1",
+        treatment=Treatment.ACCEPTED,
+        broker_name="log.remote.copy.lag.bytes",
+        meaning="There is no tiered storage.",
+        minimum=-1,
+    ),
+    Config(
+        name="remote.copy.lag.ms",
+        type=ConfigType.LONG,
+        default="0",
+        treatment=Treatment.ACCEPTED,
+        broker_name="log.remote.copy.lag.ms",
+        meaning="There is no tiered storage.",
+        minimum=-1,
     ),
     Config(
         name="remote.log.copy.disable",
