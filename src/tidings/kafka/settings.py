@@ -149,6 +149,38 @@ class BrokerSettings:
     """Which groups may change their protocol while they have members: `upgrade` to the new one,
     `downgrade` to the classic one, `bidirectional` or `disabled`."""
 
+    group_share_session_timeout_ms: int | None = None
+    group_streams_session_timeout_ms: int | None = None
+    """None for `group_consumer_session_timeout_ms`."""
+
+    group_share_heartbeat_interval_ms: int | None = None
+    group_streams_heartbeat_interval_ms: int | None = None
+    """None for `group_consumer_heartbeat_interval_ms`."""
+
+    group_streams_initial_rebalance_delay_ms: int | None = None
+    """None for `group_initial_rebalance_delay_ms`."""
+
+    group_consumer_max_size: int | None = None
+    group_share_max_size: int | None = None
+    group_streams_max_size: int | None = None
+    """None for `group_size_max`."""
+
+    group_share_record_lock_duration_ms: int = 30_000
+    group_share_delivery_count_limit: int = 5
+    group_share_partition_max_record_locks: int = 2_000
+    group_streams_num_standby_replicas: int = 0
+    """The defaults of the group configs with these names."""
+
+    group_consumer_max_session_timeout_ms: int = 60_000
+    group_consumer_max_heartbeat_interval_ms: int = 15_000
+    group_share_max_session_timeout_ms: int = 60_000
+    group_share_max_heartbeat_interval_ms: int = 15_000
+    group_share_max_record_lock_duration_ms: int = 60_000
+    group_streams_max_session_timeout_ms: int = 60_000
+    group_streams_max_heartbeat_interval_ms: int = 15_000
+    group_streams_max_standby_replicas: int = 2
+    """The highest values that clients may set for a group, unless the default is higher."""
+
     transaction_timeout_max_ms: int = 15 * 60 * 1000
     """The longest transaction timeout that a producer may ask for."""
 

@@ -58,6 +58,10 @@ class GroupLimits:
     session_timeout_max_ms: int = 1_800_000
     size_max: int = 1_000
     """The most members. As many clients again may have a member id without having joined."""
+    consumer_size_max: int | None = None
+    share_size_max: int | None = None
+    streams_size_max: int | None = None
+    """The most members of a group of each newer protocol; None for `size_max`."""
     initial_rebalance_delay_ms: int = 0
     """How long the first generation waits for more members."""
     may_upgrade: bool = True

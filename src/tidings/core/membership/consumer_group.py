@@ -119,6 +119,10 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
             is_waiting=found.is_waiting or self._epoch > self._target_epoch,
         )
 
+    @property
+    def _size_max(self) -> int | None:
+        return self._limits.consumer_size_max
+
     def _readable(self, member: ConsumerMember) -> Iterable[TopicIdPartition]:
         """Return what a member may read now."""
         return member.assigned

@@ -31,6 +31,10 @@ class ShareGroup(NoClassicMembers, ConsumerGroup):
             return GroupState.DEAD
         return GroupState.STABLE if self._members else GroupState.EMPTY
 
+    @property
+    def _size_max(self) -> int | None:
+        return self._limits.share_size_max
+
     def _readable(self, member: ConsumerMember) -> Iterable[TopicIdPartition]:
         return member.target
 

@@ -67,6 +67,10 @@ class StreamsGroup(NoClassicMembers, HeartbeatGroup[StreamsMember, Task]):
     def _new_roster(self) -> StreamsMembers:
         return StreamsMembers()
 
+    @property
+    def _size_max(self) -> int | None:
+        return self._limits.streams_size_max
+
     # What others may ask ------------------------------------------------------------------------
 
     @property

@@ -9,13 +9,20 @@ Kafka has hundreds more. They are missing here, instead of having made-up values
 
 import sys
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
+from itertools import starmap
 from typing import NamedTuple
 
 from tidings.core.membership.assignors import ASSIGNORS
 from tidings.inputs.addresses import write_address
-from tidings.kafka.configs.group_configs import GROUP_CONFIGS, defaults_of_groups
+from tidings.kafka.configs.group_configs import (
+    DEFAULT_SETTINGS,
+    GROUP_CONFIGS,
+    UPPER_BOUNDS,
+    defaults_of_groups,
+    field_of,
+)
 from tidings.kafka.known_brokers import Listener
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.security.settings import DEFAULT_RULES, MECHANISMS, OAUTHBEARER, ClientAuth
@@ -31,7 +38,7 @@ REPLICATION_FACTOR = "default.replication.factor"
 
 _INT_MAX = 2**31 - 1
 _LONG_MAX = 2**63 - 1
-_UNTOLD = BrokerSettings()
+_DEFAULTS = BrokerSettings()
 
 
 class Unit(Enum):
@@ -95,7 +102,7 @@ def _of_setting(
     return BrokerConfig(
         name=name,
         type=kind,
-        default=_text(getattr(_UNTOLD, field), unit),
+        default=_text(getattr(_DEFAULTS, field), unit),
         treatment=treatment,
         broker_name=name,
         meaning=meaning,
@@ -223,28 +230,12 @@ _ROWS = (
         "How the broker can assign partitions; the first is the default.",
     ),
     _of_setting(
-        "group.consumer.heartbeat.interval.ms",
-        "group_consumer_heartbeat_interval_ms",
-        ConfigType.INT,
-        "Time between heartbeats of members with group.protocol=consumer or streams. They learn of "
-        "changes with the next one.",
-        unit=Unit.MILLISECONDS,
-    ),
-    _of_setting(
         "group.consumer.migration.policy",
         "group_consumer_migration_policy",
         ConfigType.STRING,
         "How a group with members may change its protocol: upgrade to group.protocol=consumer, "
         "downgrade from it, or both. Groups without members always may.",
         choices=("bidirectional", "upgrade", "downgrade", "disabled"),
-    ),
-    _of_setting(
-        "group.consumer.session.timeout.ms",
-        "group_consumer_session_timeout_ms",
-        ConfigType.INT,
-        "How long a group waits for a heartbeat of a member with group.protocol=consumer or "
-        "streams.",
-        unit=Unit.MILLISECONDS,
     ),
     _of_setting(
         "group.initial.rebalance.delay.ms",
@@ -265,7 +256,7 @@ _ROWS = (
         "group.max.size",
         "group_size_max",
         ConfigType.INT,
-        "Maximum number of members in a consumer group.",
+        "Maximum number of members in a group.",
     ),
     _of_setting(
         "group.min.session.timeout.ms",
@@ -448,6 +439,7 @@ def _default_of_topics(config: Config) -> BrokerConfig:
         meaning=config.meaning,
         minimum=config.minimum,
         maximum=config.maximum,
+        excluded=config.excluded,
         choices=config.choices,
         at_start=lambda start: topic_defaults(start.settings).get(config.name, config.default),
         is_changeable=True,
@@ -459,14 +451,58 @@ def _default_of_topics(config: Config) -> BrokerConfig:
 def _default_of_groups(config: Config) -> BrokerConfig:
     """Return the broker config with the default of a group config."""
     assert config.broker_name is not None, "all have one"
-    return _computed(
+    row = _computed(
         config.broker_name,
         config.type,
         config.default,
         config.meaning,
         lambda start: defaults_of_groups(start.settings)[config.name],
     )
+    if config.name not in DEFAULT_SETTINGS:
+        return row
+    fallback, unit = DEFAULT_SETTINGS[config.name], _unit_of(config.name)
+    minimum = config.minimum
+    return replace(
+        row,
+        meaning=f"{config.meaning} Default: {fallback}." if fallback else config.meaning,
+        # An operator may choose shorter times than clients, for tests.
+        minimum=1 if minimum and unit is Unit.MILLISECONDS else minimum,
+        maximum=config.maximum or _INT_MAX,
+        field=field_of(config.broker_name),
+        unit=unit,
+    )
 
+
+def _unit_of(name: str) -> Unit:
+    return Unit.MILLISECONDS if name.endswith(".ms") else Unit.NONE
+
+
+def _upper_bound(group_config: str, name: str) -> BrokerConfig:
+    meaning = f"The highest {group_config} that clients may set for a group."
+    limits = (0, _INT_MAX)
+    return _of_setting(name, field_of(name), _INT, meaning, unit=_unit_of(name), limits=limits)
+
+
+def _max_size(group_type: str) -> BrokerConfig:
+    name = f"group.{group_type}.max.size"
+    meaning = f"Maximum number of members in a {group_type} group. Default: group.max.size."
+    return replace(
+        _of_setting(name, field_of(name), _INT, meaning),
+        default=str(_DEFAULTS.group_size_max),
+        at_start=lambda start: str(
+            getattr(start.settings, field_of(name)) or start.settings.group_size_max
+        ),
+    )
+
+
+_GROUP_ROWS = (
+    *map(_default_of_groups, GROUP_CONFIGS.values()),
+    *starmap(_upper_bound, UPPER_BOUNDS.items()),
+    *map(_max_size, ("consumer", "share", "streams")),
+)
+
+GROUP_SETTINGS = sorted(row.name for row in _GROUP_ROWS if row.field)
+"""The configs of consumer, share and streams groups that are options of `tidings serve`."""
 
 TOPIC_CONFIG_OF = {row.broker_name: name for name, row in TOPIC_CONFIGS.items() if row.broker_name}
 """The topic config whose default a broker config sets, by the name of the broker config."""
@@ -475,7 +511,7 @@ BROKER_CONFIGS: dict[str, BrokerConfig] = {
     row.name: row
     for row in sorted(
         (
-            *(_default_of_groups(config) for config in GROUP_CONFIGS.values()),
+            *_GROUP_ROWS,
             *(_default_of_topics(TOPIC_CONFIGS[name]) for name in TOPIC_CONFIG_OF.values()),
             *(
                 _without_effect(name, *found, reason)
@@ -487,7 +523,7 @@ BROKER_CONFIGS: dict[str, BrokerConfig] = {
         key=lambda row: row.name,
     )
 }
-"""Every config, by name. Rows with a setting replace those that come from the groups' configs."""
+"""Every config, by name."""
 
 CLUSTER_CONFIGS = {name: row for name, row in BROKER_CONFIGS.items() if row.is_changeable}
 """Those that clients can change while the cluster runs."""

@@ -72,7 +72,9 @@ with `group.`. Most are [settings](settings.md). Clients cannot change them, exc
 {fixed}
 ## Group configs
 
-A group has these whether it exists yet or not, and obeys a change with the next heartbeats.
+A group can have these before it exists. A change takes effect with the next heartbeats. Most
+defaults and upper limits are [settings](settings.md), such as `group.share.session.timeout.ms` and
+`group.share.max.session.timeout.ms`.
 
 ```sh
 kafka-configs --bootstrap-server 127.0.0.1:9092 --alter --entity-type groups \\

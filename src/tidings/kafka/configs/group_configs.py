@@ -72,21 +72,21 @@ def _config(
     )
 
 
-_UNTOLD = BrokerSettings()
+_DEFAULTS = BrokerSettings()
 
 GROUP_CONFIGS: dict[str, Config] = {
     config.name: config
     for config in (
         _config(
             _HEARTBEAT,
-            _UNTOLD.group_consumer_heartbeat_interval_ms,
+            _DEFAULTS.group_consumer_heartbeat_interval_ms,
             "Time between heartbeats of members with group.protocol=consumer.",
             limits=(100, None),
         ),
         _config(
             _SESSION,
-            _UNTOLD.group_consumer_session_timeout_ms,
-            "How long the group waits for the next heartbeat of such a member.",
+            _DEFAULTS.group_consumer_session_timeout_ms,
+            "The session timeout of members with group.protocol=consumer.",
             limits=(1_000, None),
         ),
         _config(
@@ -103,38 +103,38 @@ GROUP_CONFIGS: dict[str, Config] = {
         ),
         _config(
             _SHARE_HEARTBEAT,
-            _UNTOLD.group_consumer_heartbeat_interval_ms,
+            _DEFAULTS.group_consumer_heartbeat_interval_ms,
             "Time between heartbeats of share consumers.",
             limits=(100, None),
         ),
         _config(
             _SHARE_SESSION,
-            _UNTOLD.group_consumer_session_timeout_ms,
-            "How long the group waits for the next heartbeat of a share consumer.",
+            _DEFAULTS.group_consumer_session_timeout_ms,
+            "The session timeout of share consumers.",
             limits=(1_000, None),
         ),
         _config(
             _STREAMS_HEARTBEAT,
-            _UNTOLD.group_consumer_heartbeat_interval_ms,
+            _DEFAULTS.group_consumer_heartbeat_interval_ms,
             "Time between heartbeats of Kafka Streams with group.protocol=streams.",
             limits=(100, None),
         ),
         _config(
             _STREAMS_SESSION,
-            _UNTOLD.group_consumer_session_timeout_ms,
-            "How long the group waits for the next heartbeat of such a member.",
+            _DEFAULTS.group_consumer_session_timeout_ms,
+            "The session timeout of Kafka Streams with group.protocol=streams.",
             limits=(1_000, None),
         ),
         _config(
             _STANDBYS,
-            0,
-            "How many other processes follow the state of each task, to take it over soon.",
-            limits=(0, 2),
+            _DEFAULTS.group_streams_num_standby_replicas,
+            "The number of standby replicas of each stateful task.",
+            limits=(0, None),
         ),
         _config(
             _INITIAL_DELAY,
-            _UNTOLD.group_initial_rebalance_delay_ms,
-            "How long a streams group without members waits for more when one comes.",
+            _DEFAULTS.group_initial_rebalance_delay_ms,
+            "How long a streams group waits after its first member before it assigns tasks.",
             limits=(0, None),
         ),
         _config(
@@ -146,20 +146,20 @@ GROUP_CONFIGS: dict[str, Config] = {
         ),
         _config(
             _LOCK,
-            30_000,
-            "How long a share consumer may have a record before others get it.",
-            limits=(100, 3_600_000),
+            _DEFAULTS.group_share_record_lock_duration_ms,
+            "How long a record stays locked for the share consumer that acquired it.",
+            limits=(100, None),
         ),
         _config(
             _DELIVERIES,
-            5,
-            "How often a share group delivers a record that nobody accepts.",
+            _DEFAULTS.group_share_delivery_count_limit,
+            "The maximum number of delivery attempts for a record in a share group.",
             limits=(2, 10),
         ),
         _config(
             _LOCKS,
-            2_000,
-            "How many records of a partition a share group may have in progress.",
+            _DEFAULTS.group_share_partition_max_record_locks,
+            "The maximum number of in-flight records per partition in a share group.",
             limits=(100, 10_000),
         ),
         _config(
@@ -172,7 +172,7 @@ GROUP_CONFIGS: dict[str, Config] = {
         _config(
             _RENEWAL,
             "true",
-            "Whether share consumers may keep a record for longer.",
+            "Whether share consumers may renew their locks.",
             kind=ConfigType.BOOLEAN,
         ),
     )
@@ -180,20 +180,55 @@ GROUP_CONFIGS: dict[str, Config] = {
 """All configs of groups."""
 
 
+DEFAULT_SETTINGS: dict[str, str | None] = {
+    _HEARTBEAT: None,
+    _SESSION: None,
+    _SHARE_HEARTBEAT: f"group.{_HEARTBEAT}",
+    _SHARE_SESSION: f"group.{_SESSION}",
+    _LOCK: None,
+    _DELIVERIES: None,
+    _LOCKS: None,
+    _STREAMS_HEARTBEAT: f"group.{_HEARTBEAT}",
+    _STREAMS_SESSION: f"group.{_SESSION}",
+    _STANDBYS: None,
+    _INITIAL_DELAY: "group.initial.rebalance.delay.ms",
+}
+"""Group configs whose default is the setting `group.NAME`, and the setting it falls back to."""
+
+UPPER_BOUNDS = {
+    _HEARTBEAT: "group.consumer.max.heartbeat.interval.ms",
+    _SESSION: "group.consumer.max.session.timeout.ms",
+    _SHARE_HEARTBEAT: "group.share.max.heartbeat.interval.ms",
+    _SHARE_SESSION: "group.share.max.session.timeout.ms",
+    _LOCK: "group.share.max.record.lock.duration.ms",
+    _STREAMS_HEARTBEAT: "group.streams.max.heartbeat.interval.ms",
+    _STREAMS_SESSION: "group.streams.max.session.timeout.ms",
+    _STANDBYS: "group.streams.max.standby.replicas",
+}
+"""The setting that limits a group config."""
+
+SESSION_CONFIGS = (
+    (_SESSION, _HEARTBEAT),
+    (_SHARE_SESSION, _SHARE_HEARTBEAT),
+    (_STREAMS_SESSION, _STREAMS_HEARTBEAT),
+)
+"""Each session timeout, and the heartbeat interval that must be below it."""
+
+
+def field_of(broker_config: str) -> str:
+    """Return the field of `BrokerSettings` for one of the settings above."""
+    return broker_config.replace(".", "_")
+
+
 def defaults_of_groups(settings: BrokerSettings) -> dict[str, str]:
     """Return the configs of groups that have none of their own."""
-    heartbeat_ms = str(settings.group_consumer_heartbeat_interval_ms)
-    session_ms = str(settings.group_consumer_session_timeout_ms)
-    return {
-        **{name: config.default for name, config in GROUP_CONFIGS.items()},
-        _HEARTBEAT: heartbeat_ms,
-        _SHARE_HEARTBEAT: heartbeat_ms,
-        _STREAMS_HEARTBEAT: heartbeat_ms,
-        _SESSION: session_ms,
-        _SHARE_SESSION: session_ms,
-        _STREAMS_SESSION: session_ms,
-        _INITIAL_DELAY: str(settings.group_initial_rebalance_delay_ms),
-    }
+    defaults = {name: config.default for name, config in GROUP_CONFIGS.items()}
+    for name, fallback in DEFAULT_SETTINGS.items():
+        value = getattr(settings, field_of(f"group.{name}"))
+        if value is None and fallback is not None:
+            value = getattr(settings, field_of(fallback))
+        defaults[name] = str(value)
+    return defaults
 
 
 class GroupSettings(NamedTuple):
@@ -230,7 +265,11 @@ class GroupConfigs:
         """`settings` has the defaults."""
         self._log = log
         self.defaults = defaults_of_groups(settings)
-        self._untold = _settings_of(self.defaults)
+        self._maximums = {
+            name: max(getattr(settings, field_of(bound)), int(self.defaults[name]))
+            for name, bound in UPPER_BOUNDS.items()
+        }
+        self._default_settings = _settings_of(self.defaults)
 
     def own(self, group_id: str) -> dict[str, str]:
         """Return the configs that were set for a group."""
@@ -240,7 +279,22 @@ class GroupConfigs:
     def of(self, group_id: str) -> GroupSettings:
         """Return the effective settings of a group."""
         own = self.own(group_id)
-        return _settings_of({**self.defaults, **own}) if own else self._untold
+        return _settings_of({**self.defaults, **own}) if own else self._default_settings
+
+    def parse(self, configs: Mapping[str, str]) -> dict[str, str]:
+        """Return the stored form of configs that a client sets.
+
+        Raises:
+            InvalidConfig: One is unknown, invalid, or above this broker's maximum.
+        """
+        parsed = parse_group_configs(configs)
+        for name, maximum in self._maximums.items():
+            if int(parsed.get(name, 0)) > maximum:
+                raise InvalidConfig(
+                    f"{name} must be at most {maximum}. For a higher value, start the brokers with "
+                    f"a higher {UPPER_BOUNDS[name]}."
+                )
+        return parsed
 
     async def change(self, group_id: str, plan: Plan) -> None:
         """Change a group's configs; `plan` computes the changes.
@@ -271,14 +325,10 @@ class GroupConfigs:
         """Check that configs do not contradict each other.
 
         Raises:
-            InvalidConfig: They do not.
+            InvalidConfig: A heartbeat interval is not below its session timeout.
         """
         found = {**self.defaults, **configs}
-        for session, heartbeat in (
-            (_SESSION, _HEARTBEAT),
-            (_SHARE_SESSION, _SHARE_HEARTBEAT),
-            (_STREAMS_SESSION, _STREAMS_HEARTBEAT),
-        ):
+        for session, heartbeat in SESSION_CONFIGS:
             is_chosen = session in configs or heartbeat in configs
             if is_chosen and int(found[session]) <= int(found[heartbeat]):
                 raise InvalidConfig(

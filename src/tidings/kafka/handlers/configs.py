@@ -30,7 +30,7 @@ from tidings.kafka.configs.broker_configs import (
 )
 from tidings.kafka.configs.broker_loggers import change_levels, check_levels, logger_levels
 from tidings.kafka.configs.cluster_configs import parse_cluster_configs
-from tidings.kafka.configs.group_configs import GROUP_CONFIGS, parse_group_configs
+from tidings.kafka.configs.group_configs import GROUP_CONFIGS
 from tidings.kafka.handlers.refusal import REFUSALS, Refused, check_right, error_fields, repeated
 from tidings.kafka.known_brokers import broker_count
 from tidings.kafka.security.rights import (
@@ -467,7 +467,7 @@ async def _alter_cluster(
 
 async def _alter_group(broker: Broker, wanted: Entity, plan: _Plan, *, validate_only: bool) -> None:
     """Change the configs of a group."""
-    table = _Table(GROUP_CONFIGS, parse_group_configs)
+    table = _Table(GROUP_CONFIGS, broker.group_configs.parse)
     group_id, configs = _group_id(wanted), broker.group_configs
     if validate_only:
         own = configs.own(group_id)
