@@ -6,6 +6,16 @@ from collections.abc import Iterable
 NAME_CHARACTERS_MAX = 249
 """The longest name of a topic."""
 
+INTERNAL_TOPICS = frozenset(("__consumer_offsets", "__transaction_state", "__share_group_state"))
+"""The topics in which Kafka's coordinators keep their state; ours keep it in the journal.
+
+As in Kafka, an administrator may create them, and producers may not write to them. They are never
+created automatically, so that a lag monitor gets an error instead of an empty topic.
+"""
+
+METADATA_TOPIC = "__cluster_metadata"
+"""The log of Kafka's controllers. Clients cannot create it."""
+
 _NAME = re.compile(r"[A-Za-z0-9._-]+")
 
 

@@ -36,7 +36,7 @@ from tidings.protocol.wire.paced_encoding import Steps
 from tidings.protocol.wire.pacing import slices
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.configs import replication_factor, stored_configs
-from tidings.topics.names import name_refusal
+from tidings.topics.names import INTERNAL_TOPICS, METADATA_TOPIC, name_refusal
 
 LEADER_EPOCH = 0
 """Constant, because every broker can append to every partition."""
@@ -149,6 +149,7 @@ class _Topics:
             "error_code": ErrorCode.none,
             "name": name,
             "topic_id": topic.topic_id,
+            "is_internal": name in INTERNAL_TOPICS,
             "partitions": (
                 partition_row(self._broker, self._context, name, topic, partition)
                 for partition in range(topic.partition_count)
@@ -177,6 +178,8 @@ class _Topics:
         if name not in log.state.topics and self._may_create:
             if not context.shows(CREATE_ON_CLUSTER) and not context.allows(CREATE_TOPIC, name):
                 return _missing(DESCRIBE_TOPIC.refusal, name)
+            if name in INTERNAL_TOPICS or name == METADATA_TOPIC:
+                return _missing(ErrorCode.invalid_topic_exception, name)
             try:
                 await _create_topic(self._broker, name)
             except TidingsError as error:

@@ -20,7 +20,7 @@ from tidings.kafka.broker import Context
 from tidings.kafka.handlers.refusal import Refused, check_right
 from tidings.kafka.security.rights import DESCRIBE_TOPIC
 from tidings.protocol.wire.schema import Entity
-from tidings.topics.names import name_refusal
+from tidings.topics.names import INTERNAL_TOPICS, METADATA_TOPIC, name_refusal
 
 Values = dict[str, Any]
 
@@ -44,6 +44,8 @@ def read_topology(context: Context, topology: Entity) -> Topology:
     for name in names:
         if reason := name_refusal(name):
             raise _invalid(reason)
+        if name in INTERNAL_TOPICS or name == METADATA_TOPIC:
+            raise _invalid(f"a topology cannot use the internal topic {name}")
         check_right(context, DESCRIBE_TOPIC, name)
     return found
 

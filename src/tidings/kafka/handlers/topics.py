@@ -58,7 +58,7 @@ from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.configs import replication_factor, stored_configs
-from tidings.topics.names import Names, name_refusal
+from tidings.topics.names import METADATA_TOPIC, Names, name_refusal
 
 logger = logging.getLogger(__name__)
 
@@ -169,6 +169,10 @@ def _plan_topic(broker: Broker, context: Context, topic: Entity, planned: _Plans
         Refused: The topic cannot be created.
         InvalidConfig: One of its configs is refused.
     """
+    if topic.name == METADATA_TOPIC:
+        raise Refused(
+            ErrorCode.invalid_request, f"Creation of internal topic {topic.name} is prohibited."
+        )
     if not context.shows(CREATE_ON_CLUSTER):
         check_right(context, CREATE_TOPIC, topic.name)
     _check_name(broker, context, topic.name, planned.names)
@@ -202,7 +206,8 @@ def _check_name(broker: Broker, context: Context, name: str, names: Names) -> No
 
 
 def _already_exists(name: str) -> Refused:
-    return Refused(ErrorCode.topic_already_exists, f"the topic {name} exists already")
+    # Kafka's text, which scripts search for in the output of kafka-topics.
+    return Refused(ErrorCode.topic_already_exists, f"Topic '{name}' already exists.")
 
 
 def _partition_count(broker: Broker, topic: Entity) -> int:
@@ -381,22 +386,18 @@ def _resolve(
         name = state.topic_ids.get(topic_id.bytes)
         if name is None:
             raise Refused(ErrorCode.unknown_topic_id, f"there is no topic with the id {topic_id}")
-    if name is not None:
-        _check_deletion(context, name, topic_id)
-    if name is None or name not in state.topics:
+    assert name is not None, "the request has a name or a known id"
+    # A client that may not describe the topic must learn neither its name nor whether it exists.
+    shown = name if topic_id is None else str(topic_id)
+    if not context.allows(DESCRIBE_TOPIC, name):
+        raise lacking(DESCRIBE_TOPIC, shown)
+    if name not in state.topics:
         raise Refused(ErrorCode.unknown_topic_or_partition, f"there is no topic {name}")
+    if not context.allows(DELETE_TOPIC, name):
+        raise lacking(DELETE_TOPIC, shown)
     if name in resolved:
         raise Refused(ErrorCode.invalid_request, f"{name} is named by its name and by its id")
     return name
-
-
-def _check_deletion(context: Context, name: str, topic_id: uuid.UUID | None) -> None:
-    # A client that may not describe the topic must not learn its name from its id.
-    told = name if topic_id is None else str(topic_id)
-    if topic_id is not None and not context.allows(DESCRIBE_TOPIC, name):
-        raise lacking(DESCRIBE_TOPIC, told)
-    if not context.allows(DELETE_TOPIC, name):
-        raise lacking(DELETE_TOPIC, told)
 
 
 async def _delete(
