@@ -280,10 +280,14 @@ class LiveGroups:
         return self._restored(document).state
 
     def take_up(self, group_id: str) -> None:
-        """Save a group without members, unless this coordinator saved it last: fence others."""
+        """Save a group without members before it commits, unless this coordinator saved it last.
+
+        That fences other coordinators. It also gives a new group a document, so that the group
+        outlives its last offset, as in Kafka.
+        """
         version = self._stored_version(group_id)
-        is_own = version > 0 and self._taken_up.get(group_id) == version
-        if not self._has_rivals or is_own or group_id in self._live:
+        is_own = version > 0 and (not self._has_rivals or self._taken_up.get(group_id) == version)
+        if is_own or group_id in self._live:
             return
         live = self._load(group_id)
         if not live.is_saving:
