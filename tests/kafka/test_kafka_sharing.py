@@ -238,6 +238,15 @@ async def test_group_begins_with_records_of_the_last_hour(broker: Broker) -> Non
     assert await Member(broker).take() == [(2, 2, 1)]
 
 
+@sharing(auto_offset_reset="by_duration:PT1H")
+async def test_group_skips_older_records_of_the_first_batch(broker: Broker) -> None:
+    now_ms = broker.clock.now_ms()
+    records = [RecordFields(now_ms - hours * 3_600_000, None, b"x", []) for hours in (3, 2, 0)]
+    batch = encode_batch(records, Compression.NONE)
+    await broker.log.append(A, batch, record_count=3, max_timestamp_ms=now_ms)
+    assert await Member(broker).take() == [(2, 2, 1)]
+
+
 @sharing(isolation_level="read_committed")
 async def test_group_of_committed_records_sees_no_others(broker: Broker) -> None:
     producer = Producer(broker)

@@ -163,16 +163,20 @@ class Reader:
             f"the records of {name} were moved {MOVES_MAX} times during the read: read again"
         )
 
-    async def batch_for_time(self, name: TopicPartition, timestamp_ms: int) -> RecordBatch | None:
-        """Return the first batch with a record of this time or a later one; None if there is none.
+    async def batch_for_time(
+        self, name: TopicPartition, timestamp_ms: int, start: int = 0
+    ) -> RecordBatch | None:
+        """Return the first batch from offset `start` on that the index dates at or after a time.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
         """
-        return await self._surely(name, lambda: self._batch_for_time(name, timestamp_ms))
+        return await self._surely(name, lambda: self._batch_for_time(name, timestamp_ms, start))
 
-    async def _batch_for_time(self, name: TopicPartition, timestamp_ms: int) -> RecordBatch | None:
-        start = self._partition(name).log_start_offset
+    async def _batch_for_time(
+        self, name: TopicPartition, timestamp_ms: int, from_offset: int
+    ) -> RecordBatch | None:
+        start = Offset(max(from_offset, self._partition(name).log_start_offset))
         while True:
             count_max = self._settings.fetch_batches_max
             found = await self.find(name, _later(start, timestamp_ms), count_max)
@@ -184,24 +188,26 @@ class Reader:
                     return (await self._read_all([entry]))[0]
             start = Offset(found[-1].last_offset + 1)
 
-    async def newest_batch_by_time(self, name: TopicPartition) -> RecordBatch | None:
-        """Return the first batch that holds the highest timestamp of all; None if there is none.
+    async def newest_batch_by_time(
+        self, name: TopicPartition, start: int = 0
+    ) -> RecordBatch | None:
+        """Return the first batch with the highest timestamp from offset `start` on, if any.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
         """
-        return await self._surely(name, lambda: self._newest_batch_by_time(name))
+        return await self._surely(name, lambda: self._newest_batch_by_time(name, start))
 
-    async def _newest_batch_by_time(self, name: TopicPartition) -> RecordBatch | None:
+    async def _newest_batch_by_time(self, name: TopicPartition, start: int) -> RecordBatch | None:
         partition = self._partition(name)
-        found = await self._batch_for_time(name, partition.highest_ms)
+        found = await self._batch_for_time(name, partition.highest_ms, start)
         if found is not None:
             return found
         # It belonged to a deleted batch: search all that are left.
         newest: IndexEntry | None = None
-        offset = partition.log_start_offset
+        offset = Offset(max(start, partition.log_start_offset))
         while index := await self.find(name, covers(offset), self._settings.fetch_batches_max):
-            newest = max(*([newest] if newest else ()), *index, key=_timestamp)
+            newest = max([newest, *index] if newest else index, key=_timestamp)
             offset = Offset(index[-1].last_offset + 1)
         return (await self._read_all([newest]))[0] if newest else None
 

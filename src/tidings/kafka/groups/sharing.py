@@ -32,6 +32,8 @@ from tidings.ports import Clock
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.pacing import slices
+from tidings.topics.offsets_by_time import NOTHING, first_at
+from tidings.topics.workers import NO_THREADS, Workers
 from tidings.types import Offset, TopicPartition
 
 TIDY_INTERVAL_S = 600.0
@@ -85,11 +87,13 @@ class Sharing:
         clock: Clock,
         *,
         leads: Callable[[TopicPartition], bool] | None,
+        workers: Workers = NO_THREADS,
     ) -> None:
         """`leads` returns whether this broker leads a partition; without it, it leads all."""
         self._log = log
         self._configs = configs
         self._clock = clock
+        self._workers = workers
         self._leads = leads or (lambda _: True)
         self.partitions = SharePartitions(log, has_rivals=leads is not None)
         self.sessions = ShareSessions()
@@ -112,9 +116,10 @@ class Sharing:
             if back_ms is None:
                 return self._log.state.log_start_offset(place)
             if back_ms > 0:
-                batch = await self._log.batch_for_time(place, self._clock.now_ms() - back_ms)
-                if batch is not None:
-                    return batch.base_offset
+                from_ms = max(0, self._clock.now_ms() - back_ms)
+                found = await first_at(self._log, place, from_ms, self._workers)
+                if found != NOTHING:
+                    return found.offset
             return await self._log.end_offset(place)
 
         try:
