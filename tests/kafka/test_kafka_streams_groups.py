@@ -333,7 +333,8 @@ async def committed(broker: Broker, member_id: str | None, epoch: int) -> tuple[
     wanted = [{"name": "lines", "partition_indexes": [0]}]
     groups = [{"group_id": "app", "member_id": member_id, "member_epoch": epoch, "topics": wanted}]
     (found,) = (await call(broker, "offset_fetch", 9, groups=groups)).groups
-    return found.error_code, found.topics[0].partitions[0].committed_offset
+    offset = found.topics[0].partitions[0].committed_offset if found.topics else -1
+    return found.error_code, offset
 
 
 @on_virtual_time

@@ -38,7 +38,7 @@ from tidings.core.membership.messages import (
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.group_errors import code_of_failure, code_of_refusal
-from tidings.kafka.handlers.group_admin import shows_topics, with_operations
+from tidings.kafka.handlers.group_admin import not_found_text, shows_topics, with_operations
 from tidings.kafka.handlers.refusal import Refused, error_fields, lacking
 from tidings.kafka.security.rights import DESCRIBE_GROUP, DESCRIBE_TOPIC, READ_GROUP
 from tidings.protocol.wire.codec import field
@@ -194,12 +194,9 @@ async def describe(
         description = await broker.coordinator.describe(group_id)
     except TidingsError as error:
         return _undescribed(group_id, code_of_failure(error), str(error))
-    if description is None:
-        text = f"there is no group {group_id}"
-        return _undescribed(group_id, ErrorCode.group_id_not_found, text)
-    if not isinstance(description.document, kind):
-        name = "share" if kind is ShareGroupDocument else "consumer"
-        text = f"{group_id} is no {name} group whose partitions the broker assigns"
+    if description is None or not isinstance(description.document, kind):
+        group_type = "share" if kind is ShareGroupDocument else "consumer"
+        text = not_found_text(group_id, group_type, exists=description is not None)
         return _undescribed(group_id, ErrorCode.group_id_not_found, text)
     document = description.document
     names = broker.log.state.topic_ids

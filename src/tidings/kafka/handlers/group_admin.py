@@ -135,9 +135,15 @@ async def _describe(broker: Broker, context: Context, group_id: str) -> dict[str
             )
             return _described(group_id, _OLDER_STATES.get(state, state), classic)
     if knows_types:
-        text = f"there is no classic group {group_id}"
+        text = not_found_text(group_id, "classic", exists=description is not None)
         return _undescribed(group_id, ErrorCode.group_id_not_found, text)
     return _undescribed(group_id, ErrorCode.none, None)
+
+
+def not_found_text(group_id: str, group_type: str, *, exists: bool) -> str:
+    """Return Kafka's text for GROUP_ID_NOT_FOUND, which has the same code for both cases."""
+    problem = f"is not a {group_type} group" if exists else "not found"
+    return f"Group {group_id} {problem}."
 
 
 def shows_topics(

@@ -7,13 +7,17 @@ DescribeLogDirs v1 to v4
 AlterReplicaLogDirs v1 to v2 accepts only the log dir in which partitions are.
 """
 
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterable
 from typing import Any
 
 from kio.schema.errors import ErrorCode
 
+from tidings.core.topics import Topic
 from tidings.kafka.broker import Broker, Context
+from tidings.kafka.handlers.metadata import partition_row
+from tidings.kafka.known_brokers import broker_count
 from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER
+from tidings.protocol.wire.pacing import Pace, slices
 from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
 
@@ -26,7 +30,7 @@ Values = dict[str, Any]
 
 
 async def describe_log_dirs(broker: Broker, context: Context, request: Entity) -> Values:
-    """Return the sizes of all partitions, or of those in the request. Unknown ones are left out."""
+    """Return the sizes of the partitions that Metadata places on this broker."""
     if not context.allows(DESCRIBE_CLUSTER):
         return {"error_code": DESCRIBE_CLUSTER.refusal, "results": []}
     await broker.log.barrier()
@@ -36,7 +40,7 @@ async def describe_log_dirs(broker: Broker, context: Context, request: Entity) -
             {
                 "error_code": ErrorCode.none,
                 "log_dir": LOG_DIR,
-                "topics": _topics(broker, request),
+                "topics": _topics(broker, context, request),
                 "total_bytes": _UNKNOWN,
                 "usable_bytes": _UNKNOWN,
             }
@@ -76,23 +80,37 @@ def _move(broker: Broker, path: str, topic: str, partition: int) -> ErrorCode:
     return ErrorCode.none
 
 
-def _topics(broker: Broker, request: Entity) -> Iterator[Values]:
-    known = broker.log.state.topics
-    if request.topics is None:
-        for name in sorted(known):
-            if (topic := known.get(name)) is not None:
-                yield _topic(broker, name, range(topic.partition_count))
-        return
-    for wanted in request.topics:
-        topic = known.get(wanted.topic)
-        count = topic.partition_count if topic else 0
-        partitions = [index for index in wanted.partitions if 0 <= index < count]
+async def _topics(broker: Broker, context: Context, request: Entity) -> AsyncIterator[Values]:
+    topics = broker.log.state.topics
+    wanted: Iterable[tuple[str, Iterable[int] | None]] = (
+        ((name, None) for name in sorted(topics))
+        if request.topics is None
+        else ((topic.topic, topic.partitions) for topic in request.topics)
+    )
+    async for name, indexes in Pace().over(wanted):
+        if (topic := topics.get(name)) is None:
+            continue
+        partitions = [
+            index
+            async for some in slices(range(topic.partition_count) if indexes is None else indexes)
+            for index in some
+            if 0 <= index < topic.partition_count
+            and _is_replica(broker, context, name, topic, index)
+        ]
         if partitions:
-            yield _topic(broker, wanted.topic, partitions)
+            yield _topic(broker, name, partitions)
 
 
-def _topic(broker: Broker, name: str, partitions: range | list[int]) -> Values:
+def _topic(broker: Broker, name: str, partitions: list[int]) -> Values:
     return {"name": name, "partitions": (_partition(broker, name, index) for index in partitions)}
+
+
+def _is_replica(broker: Broker, context: Context, name: str, topic: Topic, index: int) -> bool:
+    """Whether to list a partition. Tools add up the brokers, so it must match Metadata."""
+    if context.is_only_asked or broker_count(broker.brokers) == 1:
+        return True
+    replicas = partition_row(broker, context, name, topic, index)["replica_nodes"]
+    return broker.settings.node_id in replicas
 
 
 def _partition(broker: Broker, topic: str, index: int) -> Values:

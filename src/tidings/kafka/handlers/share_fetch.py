@@ -27,6 +27,7 @@ from tidings.protocol.wire.schema import Entity
 
 _MILLISECOND = timedelta(milliseconds=1)
 _STRICT = 1
+_NO_RECORDS = Handed()
 _NO_LEADER = {"leader_id": -1, "leader_epoch": -1}
 
 Acknowledgements = dict[TopicIdPartition, list[Acknowledgement] | None]
@@ -44,12 +45,16 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
     session = _session(broker, context, request, who)
     if isinstance(session, ErrorCode):
         return await _answer(broker, context, request, error=session)
+    # As in Kafka, the response confirms new partitions, even if they have no records.
+    added: dict[TopicIdPartition, Handed] = {}
     async for some in slices(_each_partition(request)):
+        added |= {name: _NO_RECORDS for name, _ in some if name not in session.partitions}
         session.partitions |= dict.fromkeys([name for name, _ in some])
     # After that: a partition that is forgotten may be named for its last acknowledgements.
     for topic in request.forgotten_topics_data:
         for name in _names(topic, topic.partitions):
             session.partitions.pop(name, None)
+            added.pop(name, None)
     outcomes = await _acknowledge(broker, context, request, who, acknowledgements)
     handed: Mapping[TopicIdPartition, Handed] = {}
     if request.share_session_epoch == ENDS:
@@ -68,7 +73,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
         handed = await broker.sharing.fetch(who, _in_turn(broker, allowed), wish)
         for name in allowed:
             del refused[name]
-        handed = {**refused, **handed}
+        handed = {**added, **refused, **handed}
     return await _answer(broker, context, request, outcomes=outcomes, handed=handed)
 
 

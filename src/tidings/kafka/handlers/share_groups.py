@@ -24,7 +24,7 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.group_errors import code_of_failure, code_of_refusal
 from tidings.kafka.groups.share_partitions import STORAGE_FULL, ShareKey
 from tidings.kafka.handlers.consumer_groups import describe, heartbeat_response
-from tidings.kafka.handlers.group_admin import with_operations
+from tidings.kafka.handlers.group_admin import not_found_text, with_operations
 from tidings.kafka.handlers.refusal import REFUSALS, Refused, error_fields, lacking
 from tidings.kafka.security.rights import (
     DELETE_GROUP,
@@ -215,7 +215,8 @@ async def _check_group(broker: Broker, group_id: str, *, may_be_new: bool = Fals
     if description is None and may_be_new:
         return
     if description is None or not isinstance(description.document, ShareGroupDocument):
-        raise Refused(ErrorCode.group_id_not_found, f"there is not a share group {group_id}")
+        text = not_found_text(group_id, "share", exists=description is not None)
+        raise Refused(ErrorCode.group_id_not_found, text)
     if description.state is not GroupState.EMPTY:
         raise Refused(ErrorCode.non_empty_group, f"share group {group_id} has members: stop them")
 

@@ -36,7 +36,7 @@ from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.group_errors import code_of_failure, code_of_refusal
 from tidings.kafka.handlers.consumer_groups import REASONS, WAITING_INTERVAL_MS
-from tidings.kafka.handlers.group_admin import shows_topics, with_operations
+from tidings.kafka.handlers.group_admin import not_found_text, shows_topics, with_operations
 from tidings.kafka.handlers.refusal import Refused, check_right, error_fields
 from tidings.kafka.handlers.streams_topology import (
     read_pairs,
@@ -267,7 +267,8 @@ async def _find(
         raise Refused(ErrorCode.invalid_group_id, "GroupId is empty")
     description = await broker.coordinator.describe(group_id)
     if description is None or not isinstance(description.document, StreamsGroupDocument):
-        raise Refused(ErrorCode.group_id_not_found, f"there is no streams group {group_id}")
+        text = not_found_text(group_id, "streams", exists=description is not None)
+        raise Refused(ErrorCode.group_id_not_found, text)
     if not shows_topics(broker, context, description.document):
         text = f"the group has a topic on which you lack {DESCRIBE_TOPIC}"
         raise Refused(DESCRIBE_TOPIC.refusal, text)
