@@ -1,11 +1,11 @@
-"""DescribeConfigs v1 to v4, IncrementalAlterConfigs v0 to v1, AlterConfigs v0 to v2.
+"""DescribeConfigs v0 to v4, IncrementalAlterConfigs v0 to v1, AlterConfigs v0 to v2.
 
 Topics, groups and brokers have configs. Most configs of a broker are settings of its start and
 read-only. `tidings.kafka.configs.cluster_configs` has those that clients can change, for the whole
 cluster.
 
 DescribeConfigs
-    v1  synonyms: the possible sources of a value, in their order (KIP-226)
+    v1  the source of a value instead of `is_default`, and synonyms: all of its sources (KIP-226)
     v3  types and, if the client asks, documentation (KIP-569)
 
 The flexible versions (DescribeConfigs v4, IncrementalAlterConfigs v1, AlterConfigs v2) change the
@@ -175,7 +175,8 @@ def _wanted_of(
     for config in configs:
         if names and config["name"] not in names:
             continue
-        if not request.include_synonyms:
+        config["is_default"] = config["config_source"] == _Source.DEFAULT
+        if not field(request, "include_synonyms", default=False):
             del config["synonyms"]
         if not field(request, "include_documentation", default=False):
             config["documentation"] = None

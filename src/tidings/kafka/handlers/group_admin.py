@@ -1,4 +1,4 @@
-"""DescribeGroups v0 to v6, ListGroups v0 to v5, DeleteGroups v0 to v2.
+"""DescribeGroups v0 to v6, ListGroups v0 to v5, DeleteGroups v0 to v3.
 
 DescribeGroups
     v3  the operations that a client may do with a group
@@ -10,7 +10,8 @@ ListGroups
     v4  filters by state (KIP-518)
     v5  filters by type (KIP-848)
 
-DeleteGroups is the same in all versions but for its encoding.
+DeleteGroups
+    v3  an error message for each group; always null here
 """
 
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Mapping, Sequence

@@ -4,6 +4,9 @@ Negative timestamps have a meaning: -1 the end, -2 the beginning, -3 the record 
 timestamp, -4 the beginning of the local log (here: the whole log), -5 and -6 the end of the part in
 remote storage, and of the part to be copied there (here: none).
 
+v0 returns a list of offsets from which no record since the timestamp is missed. Kafka lists the
+starts of segments; here the list has the exact offset, or the end if all records are older.
+
 From v2 on a request has the isolation level. For `read_committed` a partition ends at the last
 stable offset.
 """
@@ -38,8 +41,8 @@ _BEGINNINGS = (EARLIEST, EARLIEST_LOCAL)
 _READ_COMMITTED = 1
 
 _VERSION_MIN = {
-    LATEST: 1,
-    EARLIEST: 1,
+    LATEST: 0,
+    EARLIEST: 0,
     MAX_TIMESTAMP: 7,
     EARLIEST_LOCAL: 8,
     LATEST_TIERED: 9,
@@ -115,11 +118,13 @@ async def _answer(asked: _Asked, topic: str, partition: Entity) -> dict[str, Any
             found = Found(stable) if partition.timestamp == LATEST else NOTHING
     except TidingsError as error:
         error_code, found = code_of(error), NOTHING
+    wants_list = field(partition, "max_num_offsets", 0) > 0
     return {
         "partition_index": partition.partition_index,
         "error_code": error_code,
         "timestamp": found.timestamp_ms,
         "offset": found.offset,
+        "old_style_offsets": [found.offset] if found != NOTHING and wants_list else [],
         "leader_epoch": NO_LEADER_EPOCH if found == NOTHING else LEADER_EPOCH,
     }
 
@@ -143,7 +148,10 @@ async def _find(asked: _Asked, topic: str, partition: Entity) -> tuple[ErrorCode
     epoch_code = check_leader_epoch(epoch)
     if epoch_code != ErrorCode.none:
         return epoch_code, NOTHING
-    return ErrorCode.none, await _offset(asked.broker, name, timestamp_ms)
+    # Taken before the search, so that v0 skips no record that arrives during it.
+    end = Found(log.state.end_offset(name))
+    found = await _offset(asked.broker, name, timestamp_ms)
+    return ErrorCode.none, end if version == 0 and found == NOTHING else found
 
 
 async def _offset(broker: Broker, name: TopicPartition, timestamp_ms: int) -> Found:

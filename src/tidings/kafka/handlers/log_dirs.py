@@ -1,8 +1,9 @@
 """DescribeLogDirs and AlterReplicaLogDirs: the sizes of partitions. There is one log dir.
 
-DescribeLogDirs v1 to v4
+DescribeLogDirs v0 to v5
     v3  an error code for the whole response
     v4  total and usable bytes of the disk; always unknown here (KIP-827)
+    v5  whether the log dir is cordoned; it never is (KIP-1066)
 
 AlterReplicaLogDirs v1 to v2 accepts only the log dir in which partitions are.
 """

@@ -1,4 +1,4 @@
-"""CreateTopics v2 to v7, DeleteTopics v1 to v6, CreatePartitions v0 to v3.
+"""CreateTopics v0 to v7, DeleteTopics v0 to v6, CreatePartitions v0 to v3.
 
 The topics of one request are independent: one may be refused while others are created.
 
@@ -7,6 +7,7 @@ factor is the number of brokers that clients see for each partition. Its limits 
 cluster with as many brokers.
 
 CreateTopics
+    v1  requests that only validate, and error messages
     v4  -1 stands for the default partition count and replication factor (KIP-464)
     v5  the answer has partition count, replication factor and configs (KIP-525)
     v7  the answer has the topic's id
@@ -82,7 +83,10 @@ async def create_topics(broker: Broker, context: Context, request: Entity) -> Va
     """Create topics, or only check them."""
     await broker.log.barrier()
     refusals, plans = await _create_all(
-        broker, context, request.topics, validate_only=request.validate_only
+        broker,
+        context,
+        request.topics,
+        validate_only=field(request, "validate_only", default=False),
     )
     return {
         "topics": (
