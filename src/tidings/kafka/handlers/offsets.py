@@ -1,10 +1,11 @@
-"""OffsetCommit v2 to v10, OffsetFetch v1 to v10, OffsetDelete v0: committed offsets.
+"""OffsetCommit v1 to v10, OffsetFetch v1 to v10, OffsetDelete v0: committed offsets.
 
 A committed offset is the next one to read. It may go back, when a client seeks back. A negative one
 has a meaning for clients only: kafkajs commits -1 for the end and -2 for the beginning. An offset
 in an open transaction is not stable yet.
 
 OffsetCommit
+    v1   the commit timestamp is ignored; v0 stored offsets in ZooKeeper
     v6   the leader epoch of the last record read
     v7   static members (KIP-345)
     v9   a missing group is GROUP_ID_NOT_FOUND; before, ILLEGAL_GENERATION. Members of consumer
@@ -85,7 +86,7 @@ async def offset_commit(broker: Broker, context: Context, request: Entity) -> di
         code = await _commit(broker, request, offsets, details)
         if context.api_version < 9:
             code = _BEFORE_EPOCHS.get(code, code)
-    return {"topics": (_committed(broker, topic, refused, code) for topic in request.topics)}
+    return {"topics": (commit_result(broker, topic, refused, code) for topic in request.topics)}
 
 
 class OffsetsToCommit(NamedTuple):
@@ -157,7 +158,8 @@ async def _commit(
     return code_of_refusal(refusal)
 
 
-def _committed(broker: Broker, topic: Entity, refused: Codes, code: ErrorCode) -> dict[str, Any]:
+def commit_result(broker: Broker, topic: Entity, refused: Codes, code: ErrorCode) -> dict[str, Any]:
+    """Return the response for one topic. Partitions that were not refused get `code`."""
     topic_name = _name_of(broker, topic)
     return {
         "name": topic_name,
