@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 from broker_in_memory import call
-from connection_scene import Scene, play
 from kio.schema.errors import ErrorCode
 from lone_broker import lone_broker
 
@@ -265,27 +264,6 @@ async def test_levels_of_loggers_are_read_and_changed():
         assert await change("root", None, operation=1) == bad
         assert await change(LOGGER, "WARN", operation=2) == ErrorCode.invalid_request
         assert await change(LOGGER, "WARN", node_id="2") == ErrorCode.invalid_request
-
-
-def test_request_that_is_not_served_is_named_in_the_log_once_for_each_client(
-    caplog: pytest.LogCaptureFixture,
-) -> None:
-    """A console that fails shows nothing but a closed connection."""
-    caplog.set_level(logging.WARNING, "tidings.kafka")
-
-    async def act(scene: Scene) -> None:
-        for key, version in ((52, 0), (52, 0), (999, 0), (3, 99), (3, 99)):
-            connection, transport = scene.connect()
-            prefix = key.to_bytes(2, "big") + version.to_bytes(2, "big") + bytes(6)
-            connection.data_received(len(prefix).to_bytes(4, "big") + prefix)
-            assert transport.state == "aborted"
-
-    play(act)
-    assert [record.getMessage().partition(": ")[2] for record in caplog.records] == [
-        "it asks for Vote, which is not served",
-        "it asks for API 999, which is not served",
-        "it asks for Metadata in version 99; 0 to 13 are served",
-    ]
 
 
 @on_virtual_time

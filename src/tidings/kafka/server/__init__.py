@@ -7,6 +7,7 @@ request, calls the handler of its API and encodes the response.
 - `entrance` receives the clients of listeners with TLS or a login. A client is a `guest` until it
   has authenticated, and `logging_in` answers it. `complaints` logs which clients were refused.
   `secure_listeners` has the certificates that each listener needs.
+- `unsupported` words the error for an API or version that the broker does not support.
 - `user_watch` logs added and deleted users, and ends the connections of deleted ones.
 - `connections` bounds the memory of all connections together.
 - `hanging_up` reads the rest from a client's socket and ends the connection.

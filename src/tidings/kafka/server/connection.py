@@ -33,13 +33,13 @@ from tidings.kafka.server.listening import plain_address
 from tidings.kafka.server.request_handler import (
     REQUEST_HANDLER,
     Begun,
-    NotServed,
     Peer,
     Pending,
     RequestHandler,
     accept,
 )
 from tidings.kafka.server.throttling import Throttled
+from tidings.kafka.server.unsupported import UnsupportedRequest
 from tidings.kafka.settings import ListenerSettings
 from tidings.protocol.security.principal import ANONYMOUS, Client
 from tidings.protocol.wire.codec import API_VERSIONS_KEY, Buffers
@@ -403,8 +403,11 @@ class Connection(asyncio.Protocol):
         self._cut_off()
 
     def _refuse(self, error: InvalidRequest) -> None:
-        is_news = isinstance(error, NotServed) and self._connections.is_new(self._host, str(error))
-        level = logging.WARNING if is_news else logging.INFO
+        level = logging.INFO
+        if isinstance(error, UnsupportedRequest):
+            # Such a client reconnects several times a second.
+            is_new = self._connections.is_new(self._host, str(error))
+            level = logging.WARNING if is_new else logging.DEBUG
         logger.log(level, "closed the connection of %s: %s", self._host, error)
         self._cut_off()
 

@@ -15,6 +15,7 @@ from tidings.kafka.handlers import api_versions, fetch_few, produce_one
 from tidings.kafka.handlers.produce import BYTES_ON_LOOP_MAX
 from tidings.kafka.known_brokers import Listener
 from tidings.kafka.server.throttling import Charging
+from tidings.kafka.server.unsupported import unsupported_request
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.state.large_responses import ITEM_BYTES, AnswerSize, Held
 from tidings.kafka.state.loop_holds import Timed
@@ -99,38 +100,17 @@ class RequestHandler(NamedTuple):
     """Begins a request; returns None if it needs a task."""
 
 
-class NotServed(InvalidRequest):
-    """A request for an API, or a version of it, that this broker does not have."""
-
-
-def _name_of(key: int) -> str:
-    """Return Kafka's name of an API."""
-    # Imported late: it is large, and only needed for this.
-    from kio.schema.index import api_key_map  # noqa: PLC0415
-
-    module = api_key_map.get(key)
-    if module is None:
-        return f"API {key}"
-    return "".join(word.capitalize() for word in module.split("_"))
-
-
 def accept(frame: bytes | memoryview, settings: BrokerSettings) -> Pending:
     """Return the request in a frame, of which only the first bytes are read.
 
     Raises:
-        NotServed: The broker does not serve the API or version. Kafka's protocol has no response
-            for that, so brokers close the connection.
+        UnsupportedRequest: The broker does not support the API or version.
         InvalidRequest: The request is too large.
     """
     prefix = read_prefix(frame)
     api = API_OF_KEY.get(prefix.api_key)
-    if api is None:
-        raise NotServed(f"it asks for {_name_of(prefix.api_key)}, which is not served")
-    if not api.serves(prefix.api_version) and api.key != API_VERSIONS_KEY:
-        raise NotServed(
-            f"it asks for {_name_of(api.key)} in version {prefix.api_version}; "
-            f"{api.lowest} to {api.highest} are served"
-        )
+    if api is None or not (api.serves(prefix.api_version) or api.key == API_VERSIONS_KEY):
+        raise unsupported_request(prefix, frame)
     if len(frame) > settings.other_request_bytes_max and not api.carries_records:
         raise InvalidRequest(
             f"a {api.module} request of {len(frame)} bytes; "
