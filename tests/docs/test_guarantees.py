@@ -40,7 +40,7 @@ PROOFS = {
         "A transaction that its producer does not end": [
             "test_transaction_is_aborted_when_its_time_is_up_and_its_producer_goes_on",
         ],
-        "[Compaction](broker.md#compaction) keeps the latest record of each key": [
+        "[Compaction](retention.md#compaction) keeps the latest record of each key": [
             "test_what_stays_is_what_kafka_keeps",
         ],
         "With `group.protocol=consumer`, a partition goes to the next member": [

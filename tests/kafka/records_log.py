@@ -5,6 +5,8 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+from msgspec.structs import replace
+
 from tidings.core.isolation import AbortedTransaction
 from tidings.core.partition import Partition
 from tidings.core.results import Placed, Result
@@ -119,6 +121,9 @@ class RecordsLog:
             return self.refusals.pop(0)
         return Placed(self.add(batch.partition, batch.data))
 
+    def set_topic_defaults(self, defaults) -> None:
+        self.topic_defaults = defaults
+
     async def fetch(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int
     ) -> list[RecordBatch]:
@@ -149,19 +154,25 @@ class RecordsLog:
             self.fetches -= 1
         return None
 
-    async def batch_for_time(self, name: TopicPartition, timestamp_ms: int) -> RecordBatch | None:
-        start = self.state.log_start_offset(name)
-        for batch in self.state.batches.get(name, []):
-            late = read_header(batch.data).max_timestamp_ms >= timestamp_ms
-            if late and batch.last_offset >= start:
-                return batch
-        return None
+    async def batch_for_time(
+        self, name: TopicPartition, timestamp_ms: int, start: int = 0
+    ) -> RecordBatch | None:
+        batches = self._batches_from(name, start)
+        return next((batch for batch in batches if batch.max_timestamp_ms >= timestamp_ms), None)
 
-    async def newest_batch_by_time(self, name: TopicPartition) -> RecordBatch | None:
-        batches = self.state.batches.get(name, [])
-        return max(
-            batches, key=lambda batch: read_header(batch.data).max_timestamp_ms, default=None
-        )
+    async def newest_batch_by_time(
+        self, name: TopicPartition, start: int = 0
+    ) -> RecordBatch | None:
+        batches = self._batches_from(name, start)
+        return max(batches, key=lambda batch: batch.max_timestamp_ms, default=None)
+
+    def _batches_from(self, name: TopicPartition, start: int) -> list[RecordBatch]:
+        start = max(start, self.state.log_start_offset(name))
+        return [
+            replace(batch, max_timestamp_ms=read_header(batch.data).max_timestamp_ms)
+            for batch in self.state.batches.get(name, [])
+            if batch.last_offset >= start
+        ]
 
     def watch(self, names: Sequence[TopicPartition]) -> Watch:
         return Watch(self.watchers, names)

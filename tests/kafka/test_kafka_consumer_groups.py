@@ -181,8 +181,7 @@ async def test_member_commits_in_its_epoch_only(version: int) -> None:
             answer = await commit(
                 broker, version, member_id=MEMBER, generation_id_or_member_epoch=epoch
             )
-            is_old = version < 9 and expected is not ErrorCode.none
-            code = ErrorCode.unsupported_version if is_old else expected
+            code = ErrorCode.unsupported_version if version < 9 else expected
             assert answer.topics[0].partitions[0].error_code is code
 
 

@@ -83,7 +83,7 @@ async def test_group_waits_for_more_members_between_two_assignments() -> None:
         # One assignment for both.
         assert partitions_of(await beat(broker, member_epoch=1)) == {T_ID: (0,)}
         answer = await beat(broker, member_id="m2", member_epoch=1)
-        assert answer.member_epoch == 2
+        assert answer.member_epoch == 3
         # Who subscribes to something else need not wait.
         owned = [{"topic_id": T_ID, "partitions": [0]}]
         wanted = {"subscribed_topic_names": ["other"], "topic_partitions": owned}
@@ -116,3 +116,60 @@ def test_invalid_config_of_a_group_is_refused_with_the_reason(
 def test_invalid_start_of_a_share_group_is_refused(value: str) -> None:
     with pytest.raises(InvalidConfig, match=r"share\.auto\.offset\.reset"):
         parse_group_configs({"share.auto.offset.reset": value})
+
+
+@once
+async def test_each_group_type_has_its_own_defaults_or_those_of_consumers() -> None:
+    settings = {
+        "group_consumer_heartbeat_interval_ms": 700,
+        "group_share_heartbeat_interval_ms": 800,
+        "group_share_record_lock_duration_ms": 900,
+        "group_share_delivery_count_limit": 3,
+        "group_share_partition_max_record_locks": 100,
+        "group_initial_rebalance_delay_ms": 3000,
+        "group_streams_initial_rebalance_delay_ms": 0,
+        "group_streams_num_standby_replicas": 1,
+    }
+    async with serving(**settings) as broker:
+        group = broker.group_configs.of("g")
+        assert (group.share_heartbeat_interval_ms, group.sharing) == (800, (900, 3, 100))
+        assert (group.streams_heartbeat_interval_ms, group.streams_initial_delay_ms) == (700, 0)
+        assert (await described(broker))["streams.num.standby.replicas"] == ("1", 4)
+
+
+@pytest.mark.parametrize(
+    ("settings", "maximum"),
+    [
+        ({}, 60_000),
+        ({"group_consumer_max_session_timeout_ms": 70_000}, 70_000),
+        ({"group_consumer_session_timeout_ms": 80_000}, 80_000),
+    ],
+)
+def test_session_timeout_of_a_group_is_limited_by_the_broker(settings, maximum) -> None:
+    async def test() -> None:
+        async with serving(**settings) as broker:
+            refused = await alter(broker, **{"session.timeout.ms": str(maximum + 1)})
+            assert refused.error_code is ErrorCode.invalid_config
+            assert "group.consumer.max.session.timeout.ms" in refused.error_message
+            accepted = await alter(broker, **{"session.timeout.ms": str(maximum)})
+            assert accepted.error_code is ErrorCode.none
+
+    run(test())
+
+
+@pytest.mark.parametrize(
+    ("settings", "code"),
+    [
+        ({"group_size_max": 1}, ErrorCode.group_max_size_reached),
+        ({"group_consumer_max_size": 1}, ErrorCode.group_max_size_reached),
+        ({"group_size_max": 1, "group_consumer_max_size": 2}, ErrorCode.none),
+        ({"group_share_max_size": 1, "group_streams_max_size": 1}, ErrorCode.none),
+    ],
+)
+def test_member_limit_of_a_group_type_overrides_the_general_one(settings, code) -> None:
+    async def test() -> None:
+        async with serving(**settings) as broker:
+            await beat(broker)
+            assert (await beat(broker, member_id="m2")).error_code is code
+
+    run(test())

@@ -20,7 +20,7 @@ from test_kafka_transactions import Client, with_broker
 
 from tidings.errors import Unavailable
 from tidings.kafka.broker import Broker
-from tidings.kafka.handlers.offsets import METADATA_BYTES_MAX, offset_fetch
+from tidings.kafka.handlers.offsets import METADATA_CHARACTERS_MAX, offset_fetch
 
 
 @in_every_version(8)
@@ -74,7 +74,7 @@ async def test_offset_commit_may_go_back_also_below_zero() -> None:
 async def test_offset_commit_with_a_text_that_is_too_long_is_refused() -> None:
     async with serving() as broker:
         for size, code in ((0, ErrorCode.none), (1, ErrorCode.offset_metadata_too_large)):
-            answer = await commit(broker, 9, metadata="x" * (METADATA_BYTES_MAX + size))
+            answer = await commit(broker, 9, metadata="x" * (METADATA_CHARACTERS_MAX + size))
             assert answer.topics[0].partitions[0].error_code is code
         answer = await commit(broker, 9, metadata=None)
         assert answer.topics[0].partitions[0].error_code is ErrorCode.none
@@ -205,3 +205,14 @@ def test_only_commits_outside_transactions_may_leave_the_group_empty() -> None:
         assert answer.error_code is ErrorCode.invalid_group_id
 
     with_broker(scenario)
+
+
+@once
+async def test_metadata_is_measured_in_utf16_code_units_as_in_kafka() -> None:
+    async with serving() as broker:
+        for character, count_max in (("é", 4096), ("€", 4096), ("😀", 2048)):
+            codes = []
+            for count in (count_max, count_max + 1):
+                response = await commit(broker, 9, metadata=character * count)
+                codes.append(response.topics[0].partitions[0].error_code)
+            assert codes == [ErrorCode.none, ErrorCode.offset_metadata_too_large]

@@ -651,25 +651,29 @@ class Log:
         """Return what `fetch` would return at once; None if it would have to wait, or fail."""
         return self._reader.held(name, offset, size_bytes_max) if self.has_recovered else None
 
-    async def batch_for_time(self, name: TopicPartition, timestamp_ms: int) -> RecordBatch | None:
-        """Return the first batch with a record at or after a time; None if there is none.
+    async def batch_for_time(
+        self, name: TopicPartition, timestamp_ms: int, start: int = 0
+    ) -> RecordBatch | None:
+        """Return the first batch from offset `start` on that the index dates at or after a time.
 
         Call `barrier` before, so that no record is missing.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
         """
-        return await self._reader.batch_for_time(name, timestamp_ms)
+        return await self._reader.batch_for_time(name, timestamp_ms, start)
 
-    async def newest_batch_by_time(self, name: TopicPartition) -> RecordBatch | None:
-        """Return the batch with the highest timestamp of a partition; None if empty.
+    async def newest_batch_by_time(
+        self, name: TopicPartition, start: int = 0
+    ) -> RecordBatch | None:
+        """Return the batch with the highest timestamp from offset `start` on; None if empty.
 
         Call `barrier` before, so that no record is missing.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
         """
-        return await self._reader.newest_batch_by_time(name)
+        return await self._reader.newest_batch_by_time(name, start)
 
     def watch(self, partitions: Sequence[TopicPartition]) -> Watch:
         """Watch partitions for new records: `with log.watch(…) as watch: … await watch.wait()`.

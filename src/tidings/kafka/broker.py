@@ -153,6 +153,9 @@ class Broker:
             session_timeout_min_ms=settings.group_session_timeout_min_ms,
             session_timeout_max_ms=settings.group_session_timeout_max_ms,
             size_max=settings.group_size_max,
+            consumer_size_max=settings.group_consumer_max_size,
+            share_size_max=settings.group_share_max_size,
+            streams_size_max=settings.group_streams_max_size,
             initial_rebalance_delay_ms=settings.group_initial_rebalance_delay_ms,
             may_upgrade=settings.group_consumer_migration_policy in ("bidirectional", "upgrade"),
             may_downgrade=(
@@ -169,7 +172,11 @@ class Broker:
         )
 
         self.sharing = Sharing(
-            self.log, self.group_configs, self.clock, leads=self._leads if self.known else None
+            self.log,
+            self.group_configs,
+            self.clock,
+            leads=self._leads if self.known else None,
+            workers=self.workers,
         )
         self.transactions = TransactionCoordinator(
             self.log,

@@ -1,20 +1,24 @@
 """Finds offsets by timestamp: the first record at or after a time, and the newest record.
 
-The index has the highest timestamp of each batch. Only the batch that may hold the record is read,
-and its records are looked at on a thread.
+The index has an upper bound for the timestamps of each batch. Only batches that may contain the
+record are read, and they are searched on a worker thread. The bound is too high if the batch's
+newest record was deleted or compacted away, or if its records have no timestamp.
 """
 
 from collections.abc import Iterator
 from functools import partial
+from operator import attrgetter
 from typing import NamedTuple
 
 from tidings.engine.log import Log
 from tidings.engine.read.reader import RecordBatch
 from tidings.errors import InvalidRequest
-from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.batches.record_times import record_times
 from tidings.topics.workers import NO_THREADS, Workers
 from tidings.types import Offset, TopicPartition
+
+SEARCHED_BATCHES_MAX = 1000
+"""The most batches that one lookup reads."""
 
 
 class Found(NamedTuple):
@@ -26,62 +30,74 @@ class Found(NamedTuple):
 
 NOTHING = Found()
 
+_timestamp = attrgetter("timestamp_ms")
+
 
 async def newest(log: Log, workers: Workers, name: TopicPartition) -> Found:
     """Return the first of the records with the highest timestamp."""
-    batch = await log.newest_batch_by_time(name)
-    if batch is None:
-        return NOTHING
-    start = log.state.log_start_offset(name)
-    return await workers.run(partial(_newest_in, batch, start))
+    best, start = NOTHING, 0
+    for _ in range(SEARCHED_BATCHES_MAX):
+        batch = await log.newest_batch_by_time(name, start)
+        if batch is None:
+            break
+        found = await workers.run(partial(_newest_in, batch, log.state.log_start_offset(name)))
+        if best == NOTHING or found.timestamp_ms > best.timestamp_ms:
+            best = found
+        if best.timestamp_ms >= batch.max_timestamp_ms:
+            break
+        start = batch.last_offset + 1
+    return best
 
 
 async def first_at(
     log: Log, name: TopicPartition, timestamp_ms: int, workers: Workers = NO_THREADS
 ) -> Found:
-    """Return the first record at or after a time.
+    """Return the first record at or after a time, or NOTHING.
 
-    If the batch whose header promises one has none, because the header is wrong or the record was
-    deleted, return the start of the batch. A consumer that starts there misses nothing.
+    At a malformed batch, or after `SEARCHED_BATCHES_MAX` batches, return the offset that the search
+    has reached, without a timestamp. A consumer that starts there misses nothing.
     """
-    batch = await log.batch_for_time(name, timestamp_ms)
-    if batch is None:
-        return NOTHING
-    start = log.state.log_start_offset(name)
-    return await workers.run(partial(_first_in, batch, start, timestamp_ms))
+    start = 0
+    for _ in range(SEARCHED_BATCHES_MAX):
+        batch = await log.batch_for_time(name, timestamp_ms, start)
+        if batch is None:
+            return NOTHING
+        log_start = log.state.log_start_offset(name)
+        found = await workers.run(partial(_first_in, batch, log_start, timestamp_ms))
+        if found is not None:
+            return found
+        start = batch.last_offset + 1
+    return Found(start)
 
 
 def _newest_in(batch: RecordBatch, log_start_offset: Offset) -> Found:
-    newest_ms = read_header(batch.data).max_timestamp_ms
-    found = next(_readable(batch, log_start_offset, newest_ms), None)
+    found = _first_in(batch, log_start_offset, batch.max_timestamp_ms)
     if found is not None:
         return found
-    # The record with that time was deleted, or never existed.
-    records = _readable(batch, log_start_offset)
-    beginning = _beginning(batch, log_start_offset)
-    return max(records, key=lambda record: record.timestamp_ms, default=beginning)
-
-
-def _first_in(batch: RecordBatch, log_start_offset: Offset, timestamp_ms: int) -> Found:
-    found = next(_readable(batch, log_start_offset, timestamp_ms), None)
-    return found or next(_readable(batch, log_start_offset), _beginning(batch, log_start_offset))
-
-
-def _beginning(batch: RecordBatch, log_start_offset: Offset) -> Found:
-    """Return where a batch begins of which no record can be read."""
-    return Found(max(batch.base_offset, log_start_offset))
-
-
-def _readable(
-    batch: RecordBatch, log_start_offset: Offset, from_ms: int | None = None
-) -> Iterator[Found]:
-    """Yield the records of a batch that were not deleted; with `from_ms`, from that time on."""
     try:
-        for delta, timestamp_ms in record_times(batch.data, from_ms):
-            offset = batch.base_offset + delta
-            is_late_enough = from_ms is None or timestamp_ms >= from_ms
-            if is_late_enough and log_start_offset <= offset <= batch.last_offset:
-                yield Found(offset, timestamp_ms)
+        return max(_records(batch, log_start_offset), key=_timestamp, default=NOTHING)
+    except InvalidRequest:
+        return NOTHING
+
+
+def _first_in(batch: RecordBatch, log_start_offset: Offset, timestamp_ms: int) -> Found | None:
+    try:
+        return next(_records(batch, log_start_offset, timestamp_ms), None)
     except InvalidRequest:
         # Earlier versions stored malformed batches, too.
-        pass
+        return Found(max(batch.base_offset, log_start_offset))
+
+
+def _records(
+    batch: RecordBatch, log_start_offset: Offset, from_ms: int | None = None
+) -> Iterator[Found]:
+    """Yield the records of a batch that were not deleted; with `from_ms`, from that time on.
+
+    Raises:
+        InvalidRequest: The batch is malformed.
+    """
+    for delta, timestamp_ms in record_times(batch.data, from_ms):
+        offset = batch.base_offset + delta
+        is_late_enough = from_ms is None or timestamp_ms >= from_ms
+        if is_late_enough and log_start_offset <= offset <= batch.last_offset:
+            yield Found(offset, timestamp_ms)

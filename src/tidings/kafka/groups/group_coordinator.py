@@ -21,6 +21,7 @@ from typing import NamedTuple, TypeAlias, TypeVar
 
 from tidings.core.entry import InTransaction
 from tidings.core.membership.classic_group import Group, GroupLimits, GroupState
+from tidings.core.membership.consumer_members import ConsumerMember
 from tidings.core.membership.document import AnyGroupDocument
 from tidings.core.membership.messages import (
     JOINS,
@@ -355,6 +356,14 @@ class GroupCoordinator:
         is_known = group_id in self._log.state.groups
         return GroupError.UNKNOWN_MEMBER_ID if is_known else GroupError.GROUP_ID_NOT_FOUND
 
+    def has_member_epoch(self, group_id: str, member_id: str) -> bool:
+        """Whether a client is a member that uses the consumer or the streams protocol."""
+        live = self._groups.find(group_id) if self._groups.is_own(group_id) else None
+        if live is None or isinstance(live.group, Group | ShareGroup):
+            return False
+        member = live.group.members.by_id.get(member_id)
+        return member is not None and not (isinstance(member, ConsumerMember) and member.is_classic)
+
     async def check_fetch(self, group_id: str, member_id: str, epoch: int) -> GroupError:
         """Check whether a member may fetch committed offsets now, if the broker assigns.
 
@@ -364,7 +373,8 @@ class GroupCoordinator:
             return GroupError.NONE
         live = self._groups.find(group_id)
         if live is None:
-            return GroupError.NONE if epoch < 0 else GroupError.UNKNOWN_MEMBER_ID
+            is_member_missing = epoch >= 0 and group_id in self._log.state.groups
+            return GroupError.UNKNOWN_MEMBER_ID if is_member_missing else GroupError.NONE
         if isinstance(live.group, Group | ShareGroup):
             return GroupError.NONE
         return live.group.check_fetch(member_id, epoch)
@@ -447,7 +457,8 @@ class GroupCoordinator:
             return GroupError.NOT_COORDINATOR
         await self._groups.settled(group_id)
         live = self._groups.find(group_id)
-        if live is not None and not live.group.is_idle:
+        # Clients that only have a member id do not count: they join a new group.
+        if live is not None and live.group.state not in (GroupState.EMPTY, GroupState.DEAD):
             return GroupError.NON_EMPTY_GROUP
         if live is None and group_id not in self._log.state.groups:
             return GroupError.GROUP_ID_NOT_FOUND

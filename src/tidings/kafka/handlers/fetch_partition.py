@@ -22,7 +22,8 @@ from tidings.types import Offset, TopicPartition
 
 def check_topic(state: State, context: Context, topic: NamedTopic) -> ErrorCode | None:
     """Return the error for all partitions of a topic, if there is one."""
-    if topic.topic_id != NO_TOPIC_ID and state.topic_ids.get(topic.topic_id) != topic.name:
+    is_by_id = topic.topic_id != NO_TOPIC_ID or topic.unknown is ErrorCode.unknown_topic_id
+    if is_by_id and state.topic_ids.get(topic.topic_id) != topic.name:
         # Ids are no secret, so clients without rights also learn that this one is unknown.
         return ErrorCode.unknown_topic_id
     if not context.allows(READ_TOPIC, topic.name):

@@ -47,8 +47,9 @@ from tidings.protocol.wire.pacing import slices
 from tidings.protocol.wire.schema import Entity
 from tidings.types import Offset, TopicPartition
 
-METADATA_BYTES_MAX = 4096
-"""The longest metadata of a committed offset (offset.metadata.max.bytes)."""
+METADATA_CHARACTERS_MAX = 4096
+"""The longest metadata of a committed offset. Kafka's offset.metadata.max.bytes counts the UTF-16
+code units of a Java string, despite its name."""
 
 NO_OFFSET = {"committed_offset": -1, "committed_leader_epoch": -1, "metadata": ""}
 """The offset in the response for a partition without a committed one."""
@@ -82,7 +83,10 @@ async def offset_commit(broker: Broker, context: Context, request: Entity) -> di
     refusal = None if context.allows(READ_GROUP, request.group_id) else READ_GROUP.refusal
     refused, offsets, details = await offsets_to_commit(broker, context, request, refusal)
     code = ErrorCode.none
-    if offsets:
+    member_id = field(request, "member_id", "")
+    if context.api_version < 9 and broker.coordinator.has_member_epoch(request.group_id, member_id):
+        code = ErrorCode.unsupported_version
+    elif offsets:
         code = await _commit(broker, request, offsets, details)
         if context.api_version < 9:
             code = _BEFORE_EPOCHS.get(code, code)
@@ -134,7 +138,8 @@ def _partitions_of(broker: Broker, request: Entity) -> Iterator[tuple[TopicParti
 def _check_commit(broker: Broker, name: TopicPartition, partition: Entity) -> ErrorCode:
     if not broker.log.state.has_partition(name):
         return ErrorCode.unknown_topic_or_partition
-    if len((partition.committed_metadata or "").encode()) > METADATA_BYTES_MAX:
+    metadata = partition.committed_metadata
+    if metadata and len(metadata.encode("utf-16-le")) > 2 * METADATA_CHARACTERS_MAX:
         return ErrorCode.offset_metadata_too_large
     return ErrorCode.none
 
@@ -190,7 +195,7 @@ async def offset_fetch(broker: Broker, context: Context, request: Entity) -> dic
             "groups": (
                 _fetch(broker, context, group, must_be_stable=request.require_stable)
                 if (code := await _check_member(broker, group)) is ErrorCode.none
-                else _failed(group, code)
+                else _failed(context, group, code)
                 for group in request.groups
             )
         }
@@ -214,12 +219,13 @@ async def _check_member(broker: Broker, group: Entity) -> ErrorCode:
 
 def _not_fetched(context: Context, request: Entity, code: ErrorCode) -> dict[str, Any]:
     if context.api_version >= 8:
-        return {"groups": (_failed(group, code) for group in request.groups)}
-    return _failed(request, code)
+        return {"groups": (_failed(context, group, code) for group in request.groups)}
+    return _failed(context, request, code)
 
 
-def _failed(group: Entity, code: ErrorCode) -> dict[str, Any]:
-    """Return an error for every partition; v1 has no other place for it."""
+def _failed(context: Context, group: Entity, code: ErrorCode) -> dict[str, Any]:
+    """Return the error of a group. v1 has no field for it, so there each partition has it."""
+    topics = group.topics if context.api_version < 2 else ()
     return {
         "group_id": group.group_id,
         "error_code": code,
@@ -229,7 +235,7 @@ def _failed(group: Entity, code: ErrorCode) -> dict[str, Any]:
                 "topic_id": field(topic, "topic_id", None),
                 "partitions": (_offset(index, None, code) for index in topic.partition_indexes),
             }
-            for topic in group.topics or ()
+            for topic in topics
         ),
     }
 
@@ -238,7 +244,7 @@ def _fetch(
     broker: Broker, context: Context, group: Entity, *, must_be_stable: bool
 ) -> dict[str, Any]:
     if not context.allows(DESCRIBE_GROUP, group.group_id):
-        return _failed(group, DESCRIBE_GROUP.refusal)
+        return _failed(context, group, DESCRIBE_GROUP.refusal)
     stored = broker.log.state.groups.get(group.group_id)
     # A large answer is encoded in steps, between which the group may commit.
     committed: dict[TopicPartition, Committed | None] = {**stored.committed} if stored else {}

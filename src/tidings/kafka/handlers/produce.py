@@ -42,7 +42,7 @@ from tidings.topics.append_rules import (
     accept,
     rules_of,
 )
-from tidings.topics.names import NAME_CHARACTERS_MAX
+from tidings.topics.names import INTERNAL_TOPICS, NAME_CHARACTERS_MAX
 from tidings.types import Offset, TopicPartition
 
 T = TypeVar("T")
@@ -82,6 +82,10 @@ _MAY_NOT_USE_ID = Refusal(WRITE_TRANSACTIONAL_ID.refusal, f"you need {WRITE_TRAN
 _MAY_NOT_WRITE = Refusal(WRITE_TOPIC.refusal, f"you need {WRITE_TOPIC}")
 
 _NO_RULES = AppendRules()
+
+_INTERNAL_TOPIC = Refusal(
+    ErrorCode.invalid_topic_exception, "producers cannot write to an internal topic"
+)
 
 _TAKEN_OVER = Refusal(ErrorCode.not_leader_or_follower, TAKEN_OVER)
 
@@ -193,8 +197,11 @@ def wanted(broker: Broker, context: Context, request: Entity) -> Iterator[Wanted
         rules = rules_of(broker.configs.of_topic(known.configs)) if known else None
         for data in topic_data.partition_data:
             refusal = refused
-            if refusal is None and topic.name and not context.allows(WRITE_TOPIC, topic.name):
+            is_named = topic.unknown is not ErrorCode.unknown_topic_id
+            if refusal is None and is_named and not context.allows(WRITE_TOPIC, topic.name):
                 refusal = _MAY_NOT_WRITE
+            if refusal is None and known and topic.name in INTERNAL_TOPICS:
+                refusal = _INTERNAL_TOPIC
             name = TopicPartition(topic.name, data.index)
             if refusal is None and not broker.log.state.has_partition(name):
                 refusal = Refusal(topic.unknown, "there is no such topic or partition")

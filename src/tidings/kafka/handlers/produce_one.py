@@ -28,6 +28,7 @@ from tidings.protocol.wire.produce_response import (
     one_appended,
 )
 from tidings.topics.append_rules import Room, accept_plain, rules_of
+from tidings.topics.names import INTERNAL_TOPICS
 from tidings.types import TopicPartition
 
 _WANTS_ANSWER = (-1, 1)
@@ -56,7 +57,9 @@ def begin(
     topic = state.topics.get(name.topic)
     if topic is None or head.acks not in _WANTS_ANSWER or not state.has_partition(name):
         return None
-    if not broker.authorizer.allows(client, WRITE_TOPIC, name.topic):
+    if name.topic in INTERNAL_TOPICS or not broker.authorizer.allows(
+        client, WRITE_TOPIC, name.topic
+    ):
         return None
     transactional_id = head.transactional_id
     if transactional_id is not None and not broker.authorizer.allows(
