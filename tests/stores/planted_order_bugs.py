@@ -73,6 +73,13 @@ class LoadsOverAnything(Planted):
         self._slots.update(zip(map(Slot, range(start, self._end)), entries, strict=False))
 
 
+@caught_by("loaded_slots_follow_or_begin_anew")
+class SkipsLoadThatOverlaps(Planted):
+    async def load(self, start: Slot, entries: Sequence[bytes]) -> None:
+        if start >= self._end:
+            await super().load(start, entries)
+
+
 @caught_by("exclusive_store_has_one_client")
 class TakesItselfForAlone(Planted):
     @classmethod

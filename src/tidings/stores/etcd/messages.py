@@ -89,6 +89,11 @@ def transaction(
     return b"".join(parts)
 
 
+def put_if_absent(key: bytes, value: bytes) -> bytes:
+    """A step of a transaction: a nested transaction that creates a key, and never overwrites it."""
+    return _bytes(4, transaction([is_absent(key)], [put(key, value)]))
+
+
 def range_request(key: bytes, end: bytes = b"", *, count_max: int = 0) -> bytes:
     """A request: read a key, or keys before `end`, linearizably."""
     request = _bytes(1, key)

@@ -41,6 +41,7 @@ from tidings.stores.etcd.messages import (
     is_present,
     keys_only,
     put,
+    put_if_absent,
     range_request,
     transaction,
 )
@@ -220,18 +221,16 @@ class EtcdOrderStore:
             is_gap = [is_absent(self._slot_key(start - 1)), is_below(self._boundary, here)]
             await self._ask(TXN, transaction(is_gap, [put(self._boundary, here)]))
         steps: list[bytes] = []
-        first, size = start, 0
+        size = 0
         for slot, entry in enumerate(entries, start):
             if steps and (len(steps) == LOAD_SLOTS_MAX or size + len(entry) > ENTRY_BYTES_MAX):
-                await self._load(first, steps)
-                steps, first, size = [], Slot(slot), 0
-            steps.append(put(self._slot_key(slot), entry))
+                await self._ask(TXN, transaction([], steps))
+                steps, size = [], 0
+            # Each slot has its own condition: an earlier load may have filled only some of them.
+            steps.append(put_if_absent(self._slot_key(slot), entry))
             size += len(entry)
         if steps:
-            await self._load(first, steps)
-
-    async def _load(self, first: Slot, steps: list[bytes]) -> None:
-        await self._ask(TXN, transaction([is_absent(self._slot_key(first))], steps))
+            await self._ask(TXN, transaction([], steps))
 
     async def read_cell(self, name: str) -> bytes | None:
         """See `OrderStore`."""

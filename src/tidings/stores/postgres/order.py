@@ -94,14 +94,16 @@ FROM tidings.journal WHERE name = $1
 _LOAD = f"""
 WITH head AS (
   UPDATE tidings.journal
-  SET below = CASE WHEN end_slot = $2 THEN below ELSE $2 END,
+  SET below = CASE WHEN end_slot >= $2 THEN below ELSE $2 END,
     end_slot = $2 + cardinality($3::bytea[])
-  WHERE name = $1 AND end_slot <= $2 AND {IS_SAFE.format(trusted="$4::boolean")}
+  WHERE name = $1 AND end_slot < $2 + cardinality($3::bytea[])
+    AND {IS_SAFE.format(trusted="$4::boolean")}
   RETURNING name
 )
 INSERT INTO tidings.slot (journal, slot, entry)
 SELECT head.name, $2 + place - 1, entry
 FROM head, unnest($3::bytea[]) WITH ORDINALITY AS each (entry, place)
+ON CONFLICT DO NOTHING
 """  # noqa: S608 -- no value of a caller's is in it
 
 _READ = """

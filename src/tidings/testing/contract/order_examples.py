@@ -175,6 +175,10 @@ async def loaded_slots_follow_or_begin_anew(trial: OrderTrial) -> None:
         require_equal(found, Trimmed(), OrderPromise.LOAD_GAP, of=f"read({slot}, 9) after a gap")
     await require_appended(reader, Slot(301), b"appended")
     await require_read(reader, Slot(300), 9, [b"far", b"appended"], OrderPromise.LOAD)
+    # A resumed copy repeats some slots and adds others, in more than one request to the store.
+    await writer.load(Slot(300), entries)
+    expected = [b"far", b"appended", *entries[2:]]
+    await require_read(reader, Slot(300), 999, expected, OrderPromise.LOAD)
 
 
 # Appends without an answer -----------------------------------------------------------------------
