@@ -287,15 +287,20 @@ def test_etcd_that_is_full_refuses_definitely_and_can_be_read() -> None:
     async def main(url: str) -> None:
         async with etcd_stores(url, 1) as (store,):
             entry = bytes(1024 * 1024)
+            # How many fit depends on timing: the quota applies to the size of etcd's file, which
+            # also holds the pages that each of its periodic commits has copied.
+            stored: list[bytes] = []
 
             async def append_on() -> None:
                 for slot in range(200):
                     # The one that exceeds the quota is carried out, though etcd says otherwise.
                     assert await store.append(Slot(slot), entry) in (Appended(), Occupied(entry))
+                    stored.append(entry)
 
             with pytest.raises(Unavailable, match="defragment"):
                 await append_on()
-            assert await store.read(Slot(0), 3) == [entry] * 3
+            assert stored
+            assert await store.read(Slot(0), 200) == stored
 
     with obtained(lambda: databases.etcd("--quota-backend-bytes=4000000")) as server:
         run_real(main(f"etcd://{server.address}"))
