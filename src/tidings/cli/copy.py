@@ -1,4 +1,4 @@
-"""`tidings copy`: moves the data of a broker or a cluster to other stores."""
+"""`tidings copy`: backs up, restores or moves the data of a broker or a cluster."""
 
 import asyncio
 import sys
@@ -10,6 +10,7 @@ from random import SystemRandom
 import click
 
 from tidings.cli.asking import INTERRUPTED
+from tidings.cli.confirming import confirm
 from tidings.cli.logs import logs
 from tidings.cli.output import say, show_progress
 from tidings.cli.settings.values import EnvironmentOption
@@ -27,11 +28,11 @@ from tidings.storage.shared import ETCD, check_urls
 
 Place = Path | ClusterPlace
 
-LINE_S = 10.0
-"""How often a line says how far the copy is, if there is no terminal."""
+LOG_INTERVAL_S = 10.0
+"""How often progress is printed without a terminal."""
 
-STEP_S = 0.2
-"""How often the line on a terminal changes."""
+REFRESH_INTERVAL_S = 0.2
+"""How often the progress line on a terminal is updated."""
 
 MEGABYTE = 1_000_000
 
@@ -45,8 +46,8 @@ MEGABYTE = 1_000_000
     envvar="TIDINGS_COPY_FROM",
     show_envvar=True,
     metavar="PLACE",
-    help="Where the data is: a data folder, or the URL of an order store as `tidings serve` takes "
-    "it, postgres://HOST/DATABASE or etcd://HOST:PORT,….",
+    help="The source: a data folder, or the URL of an order store as for `tidings serve` "
+    "(postgres://HOST/DATABASE or etcd://HOST:PORT,…).",
 )
 @click.option(
     "--from-blobs",
@@ -55,8 +56,8 @@ MEGABYTE = 1_000_000
     envvar="TIDINGS_COPY_FROM_BLOBS",
     show_envvar=True,
     metavar="URL",
-    help="The blob store that belongs to it, s3://BUCKET/PATH, gs://… or az://…. PostgreSQL can "
-    "have both.",
+    help="The source's blob store: s3://BUCKET/PATH, gs://… or az://…. Omit it if PostgreSQL also "
+    "holds the blobs.",
 )
 @click.option(
     "--to",
@@ -66,8 +67,8 @@ MEGABYTE = 1_000_000
     envvar="TIDINGS_COPY_TO",
     show_envvar=True,
     metavar="PLACE",
-    help="Where to put it, in the same form. The place must be empty, or have the beginning of "
-    "this copy.",
+    help="The destination, in the same form. It must be empty, or hold an interrupted copy of the "
+    "same source.",
 )
 @click.option(
     "--to-blobs",
@@ -76,14 +77,14 @@ MEGABYTE = 1_000_000
     envvar="TIDINGS_COPY_TO_BLOBS",
     show_envvar=True,
     metavar="URL",
-    help="The blob store that belongs to it.",
+    help="The destination's blob store.",
 )
 @click.option(
     "--keep-source",
     is_flag=True,
-    help="Copy what is there now, and let the brokers of the source go on: for a backup, or to "
-    "restore one.",
+    help="Copy a snapshot and leave the source in service. Use this to create or restore a backup.",
 )
+@click.option("--yes", is_flag=True, help="Move the data without asking for confirmation.")
 def copy(
     *,
     source: str,
@@ -91,39 +92,55 @@ def copy(
     destination: str,
     destination_blobs: str | None,
     keep_source: bool,
+    yes: bool,
 ) -> None:
-    """Move all data to other stores, while clients go on.
+    """Back up, restore or move data while clients keep running.
 
-    The brokers of the source serve until nearly everything is copied. Then they stop for good, and
-    brokers that were started on the destination meanwhile take over. Topics, records with their
-    offsets, groups, users, schemas and open transactions are the same there.
+    Without --keep-source this is a move. The source's brokers serve until nearly everything is
+    copied. Then they stop permanently, and brokers that were started on the destination take over.
+    On a terminal, the command asks for confirmation first.
 
-    The command can be stopped at any time. Start it again, and it goes on.
+    The copy includes topics, records with their offsets, groups, users, schemas and open
+    transactions. If it is interrupted, run the same command again to resume.
 
-    URLs with passwords are safer in the environment, where no list of processes shows them.
+    Pass URLs with passwords in environment variables, which process listings do not show.
     """
     try:
         places = (
             _place("--from", source, source_blobs),
             _place("--to", destination, destination_blobs),
         )
-        _check_apart(*places)
+        _check_not_nested(*places)
+        if not keep_source and not yes and _is_interactive():
+            _confirm_move(*places)
         with logs("text", "warning"), asyncio.Runner(loop_factory=loop_factory()) as runner:
-            runner.run(_alone(_copy(*places, keeps_source=keep_source)))
+            runner.run(_without_groups(_copy(*places, keeps_source=keep_source)))
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     except TidingsError as error:
         raise click.ClickException(str(error)) from error
     except KeyboardInterrupt:
-        say("Stopped. Start the same command again, and it goes on.", err=True)
+        say("Interrupted. Run the same command again to resume.", err=True)
         sys.exit(INTERRUPTED)
 
 
+def _is_interactive() -> bool:
+    """Whether a user can both see a question and answer it. Scripts move without being asked."""
+    return sys.stdin.isatty() and sys.stderr.isatty()
+
+
+def _confirm_move(source: Place, destination: Place) -> None:
+    confirm(
+        f"This moves the data to {destination} and permanently retires {source}: its brokers stop "
+        "and cannot start there again. For a backup or a restore, use --keep-source. Continue?"
+    )
+
+
 def _place(option: str, text: str, blobs: str | None) -> Place:
-    """Return a place that an option names.
+    """Parse the value of an option, and that of its companion for blobs.
 
     Raises:
-        InvalidRequest: It names none. The message has no password.
+        InvalidRequest: They are invalid. The message contains no password.
     """
     url, blobs_url = without_quotes(text), without_quotes(blobs or "")
     check_password(url, option)
@@ -131,7 +148,7 @@ def _place(option: str, text: str, blobs: str | None) -> Place:
     scheme, mark, rest = url.partition("://")
     if not mark or scheme.lower() == "file":
         if blobs_url:
-            raise InvalidRequest(f"{option} is a folder, which has its blobs. Omit {option}-blobs.")
+            raise InvalidRequest(f"{option} is a folder with its own blobs. Omit {option}-blobs.")
         folder = read_place(url)
         if folder is None:
             raise InvalidRequest(f"{option} must be a folder or a URL: memory cannot be copied.")
@@ -140,7 +157,7 @@ def _place(option: str, text: str, blobs: str | None) -> Place:
     if not blobs_url:
         if scheme.lower() in ETCD:
             raise InvalidRequest(
-                f"{option} needs a blob store beside it. Add {option}-blobs, for example "
+                f"{option} needs a blob store. Add {option}-blobs, for example "
                 f"{option}-blobs s3://BUCKET/PATH."
             )
         blobs_url = url
@@ -148,8 +165,8 @@ def _place(option: str, text: str, blobs: str | None) -> Place:
     return ClusterPlace(order=url, blobs=blobs_url)
 
 
-def _check_apart(source: Place, destination: Place) -> None:
-    """Check that nobody deletes a copy together with its source.
+def _check_not_nested(source: Place, destination: Place) -> None:
+    """Reject a destination that would be deleted together with its source.
 
     Raises:
         InvalidRequest: The new folder would be inside the old one.
@@ -157,27 +174,27 @@ def _check_apart(source: Place, destination: Place) -> None:
     if not isinstance(source, Path) or not isinstance(destination, Path):
         return
     if source.resolve() in destination.resolve().parents:
-        raise InvalidRequest(f"--to must not be inside {source}, which it is a copy of.")
+        raise InvalidRequest(f"--to must not be inside the source, {source}.")
 
 
 async def _copy(source: Place, destination: Place, *, keeps_source: bool) -> None:
     async with AsyncExitStack() as stack:
-        found = await stack.enter_async_context(_open_source(source))
-        new = await stack.enter_async_context(_open_destination(destination, found))
-        copier = Copier(found, new, SystemRandom(), _report)
+        old = await stack.enter_async_context(_open_source(source))
+        new = await stack.enter_async_context(_open_destination(destination, old))
+        copier = Copier(old, new, SystemRandom(), _report)
         async with asyncio.TaskGroup() as tasks:
-            showing = tasks.create_task(_show(copier))
+            progress = tasks.create_task(_show_progress(copier))
             await (copier.back_up() if keeps_source else copier.move())
-            showing.cancel()
+            progress.cancel()
         _report(f"Copied {_progress(copier)}.")
         if keeps_source:
-            say(f"{new.place} has all data up to now.")
+            say(f"{new.place} holds a complete copy.")
         else:
-            say(f"All data is in {new.place} now. Brokers that are started there go on.")
+            say(f"All data has moved to {new.place}. Brokers can now start there.")
 
 
-async def _alone(work: Coroutine[None, None, None]) -> None:
-    """Do some work; raise its first error by itself, not in a group."""
+async def _without_groups(work: Coroutine[None, None, None]) -> None:
+    """Run a coroutine; unwrap the first error of an exception group."""
     try:
         await work
     except BaseExceptionGroup as group:
@@ -209,11 +226,11 @@ def _report(text: str) -> None:
     say(text, err=True)
 
 
-async def _show(copier: Copier) -> None:
-    """Say how far a copy is, until cancelled."""
+async def _show_progress(copier: Copier) -> None:
+    """Print the progress of a copy until cancelled."""
     has_terminal = sys.stderr.isatty()
     while True:
-        await asyncio.sleep(STEP_S if has_terminal else LINE_S)
+        await asyncio.sleep(REFRESH_INTERVAL_S if has_terminal else LOG_INTERVAL_S)
         text = f"Copied {_progress(copier)}"
         if has_terminal:
             show_progress(text)

@@ -1,4 +1,4 @@
-"""Checks a data folder."""
+"""`tidings verify`: checks a data folder for damage."""
 
 import sys
 from pathlib import Path
@@ -16,7 +16,7 @@ from tidings.topics.append_rules import find_malformed
 def verify(folder: Path) -> None:
     """Check the data folder of a stopped broker.
 
-    Shows what is damaged. The exit status is 0 for a sound folder, 1 for a damaged one, and 2 if it
-    could not be checked.
+    Lists damaged files and lost records. The exit status is 0 for a sound folder, 1 for a damaged
+    one, and 2 if it could not be checked.
     """
     sys.exit(run(folder, say=say, find_malformed=find_malformed))

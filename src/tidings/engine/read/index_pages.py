@@ -19,6 +19,16 @@ def page_blob(number: int) -> str:
     return f"index/{number}"
 
 
+def decode_stored_page(data: bytes, blob: str) -> Page:
+    """Decode a page that was read from a blob, and resolve its references to that blob.
+
+    Raises:
+        Corrupt: The page is damaged.
+    """
+    page = decode_page(data)
+    return page if blob == page_blob(page.number) else call_own_blob_in_page(page, blob)
+
+
 class IndexPages:
     """Reads pages."""
 
@@ -35,8 +45,7 @@ class IndexPages:
         data = await self._get(number, document)
         if data is None:
             return None
-        page = decode_page(data)
-        return call_own_blob_in_page(page, document.name) if document else page
+        return decode_stored_page(data, document.name if document else page_blob(number))
 
     async def load_parts(self, key: PageKey) -> tuple[dict[TopicPartition, msgspec.Raw], int]:
         """Return a page's sections, as `split_page` does, and their size for the cache.

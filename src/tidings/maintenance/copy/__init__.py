@@ -1,8 +1,8 @@
-"""`tidings copy`: moves the data of a broker or a cluster to other stores, while clients go on.
+"""`tidings copy`: backs up, restores or moves a log while its clients keep running.
 
-- `copier` does it, in the right order.
-- `slots` copies the journal, and folds it to know which blobs are needed; `blobs` copies these.
-- `claim` keeps a command out of the destination when another has gone on with its copy.
-- `stores` says what a copy needs of its ends: `folders` for the data folder of one broker, and
-  `shared` for the stores of a cluster.
+- `copier` runs the steps of a copy in order.
+- `slots` copies the journal, and folds it to learn which blobs are needed. `blobs` copies those.
+- `claim` records which process fills the destination, and from which source.
+- `stores` defines the interfaces of a source and a destination. `folders` implements them for a
+  data folder, and `shared` for the stores of a cluster.
 """

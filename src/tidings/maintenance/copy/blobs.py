@@ -1,11 +1,11 @@
 """Copies the blobs that a state needs.
 
-While a copy runs, brokers go on: they store blobs, rewrite pages, and delete what is not needed any
-more. So blobs are copied in rounds, each for a newer state. What a later state does not need is
-deleted from the destination in the end.
+Brokers keep running during a copy: they store blobs, rewrite pages and delete garbage. Blobs are
+therefore copied in rounds, each for a newer state. Blobs that the last state does not need are
+deleted from the destination.
 
-Stores cannot list blobs. So the destination also gets lists of those that were copied and checked,
-for a copier that goes on after another was killed.
+Stores cannot list their blobs. So that a copy can be resumed, the destination also gets lists of
+the blobs that were copied and verified.
 """
 
 import asyncio
@@ -14,27 +14,32 @@ from typing import NamedTuple, TypeVar
 
 import msgspec
 
+from tidings.core.blob_numbers import DATA_BLOBS
 from tidings.core.entry import InBlob
-from tidings.core.pages import PageSection, decode_page
-from tidings.core.rewriting import call_own_blob_in_page
+from tidings.core.pages import PageSection
 from tidings.core.state import State
+from tidings.core.table_documents import FOLDER as TABLE_BLOBS
 from tidings.core.table_documents import reserved_files
-from tidings.engine.read.index_pages import page_blob
+from tidings.engine.read.index_pages import PageKey, decode_stored_page, page_blob
 from tidings.errors import Conflict, Corrupt
-from tidings.maintenance.copy.stores import ReadableBlobs, patiently
+from tidings.maintenance.copy.stores import ReadableBlobs, with_retries
 from tidings.ports import BlobStore
 from tidings.types import Offset, TopicPartition
 
 T = TypeVar("T")
 
-AT_ONCE = 4
-"""Blobs that are copied at the same time. Each is in memory, and may have some hundred MiB."""
+CONCURRENT_BLOBS_MAX = 4
+"""Blobs that are copied concurrently. Each is held in memory, and may have hundreds of MiB."""
 
-LISTED_AT_ONCE = 200
-"""Copied blobs that one list names."""
+LIST_NAMES_MAX = 200
+"""A list is stored whenever this many more blobs have been copied."""
 
-PageKey = tuple[int, InBlob | None]
-"""A page's number, and where its document is if it was rewritten."""
+UNIQUE_NAMES = (DATA_BLOBS, TABLE_BLOBS)
+"""Prefixes of names with a random part. Other blobs are numbered by page or slot, so two histories
+that diverged after a restore store different bytes under the same name."""
+
+Failures = dict[str, str]
+"""Why blobs could not be read, by blob name."""
 
 
 def list_blob(number: int) -> str:
@@ -42,231 +47,250 @@ def list_blob(number: int) -> str:
     return f"copied/{number}"
 
 
-class _Part(NamedTuple):
-    """A section of a page."""
+class _Section(NamedTuple):
+    """The blobs that one section of a page refers to."""
 
     page: int
-    name: TopicPartition
-    blobs: dict[str, Offset]
-    """The blobs with its records, and the last offset in each."""
+    partition: TopicPartition
+    last_offsets: dict[str, Offset]
+    """The section's last offset in each blob, by blob name."""
 
     @classmethod
-    def of(cls, page: int, part: PageSection) -> "_Part":
-        """Return what a copy needs to know of a section."""
-        blobs: dict[str, Offset] = {}
-        for entry in part.section.entries:
-            if isinstance(entry.where, InBlob):
-                blobs[entry.where.name] = entry.last_offset
-        return cls(page, part.partition, blobs)
+    def of(cls, page: int, part: PageSection) -> "_Section":
+        """Summarize a section."""
+        last_offsets = {
+            entry.where.name: entry.last_offset
+            for entry in part.section.entries
+            if isinstance(entry.where, InBlob)
+        }
+        return cls(page, part.partition, last_offsets)
 
 
 class BlobCopier:
     """Copies the blobs of one journal."""
 
-    def __init__(self, destination: BlobStore, check: Callable[[], Awaitable[None]]) -> None:
-        """`check` raises an error if this copier may not change the destination any more."""
+    def __init__(self, destination: BlobStore, check_claim: Callable[[], Awaitable[None]]) -> None:
+        """`check_claim` raises an error if this process may no longer write to the destination."""
         self._destination = destination
-        self._check = check
-        # All that were copied and checked, and those of them that no list names yet.
-        self._copied: dict[str, None] = {}
+        self._check_claim = check_claim
+        # The blobs in the destination, and whether each is known to equal the source's.
+        self._is_verified: dict[str, bool] = {}
+        # Verified blobs that are in no list yet.
         self._unlisted: list[str] = []
-        self._lists = 0
-        # The sections of each page that was looked at.
-        self._pages: dict[PageKey, list[_Part]] = {}
+        self._listing = asyncio.Lock()
+        self.list_count = 0
+        self._sections: dict[PageKey, list[_Section]] = {}
+        # The blobs that the state of the current round needs.
         self._needed: dict[str, None] = {}
+        # The blobs that this process has copied.
         self.count = 0
         self.size_bytes = 0
-        # How much of the pages was copied in this round, and how much there is.
+        # The progress of the current round, by the sizes of pages.
         self.done_bytes = 0
         self.total_bytes = 0
 
-    async def resume(self) -> None:
-        """Learn what an earlier copier has copied.
+    async def resume(self, unverified_lists: int | None) -> None:
+        """Read the lists of an interrupted copy.
+
+        Args:
+            unverified_lists: How many of the first lists may stem from another history; None for
+                all. Their numbered blobs are compared with the source again.
 
         Raises:
-            Unavailable: The destination did not answer.
+            Unavailable: The destination did not respond.
         """
-        while (found := await patiently(self._next_list)) is not None:
-            self._copied.update(dict.fromkeys(msgspec.msgpack.decode(found, type=list[str])))
-            self._lists += 1
+        while data := await with_retries(self._destination.get, list_blob(self.list_count)):
+            is_trusted = unverified_lists is not None and self.list_count >= unverified_lists
+            for name in msgspec.msgpack.decode(data, type=list[str]):
+                self._is_verified[name] = is_trusted or name.startswith(UNIQUE_NAMES)
+            self.list_count += 1
 
-    async def _next_list(self) -> bytes | None:
-        return await self._destination.get(list_blob(self._lists))
+    async def copy(self, source: ReadableBlobs, state: State) -> Failures:
+        """Copy the blobs that a state needs; return those that are missing or damaged.
 
-    async def copy(self, source: ReadableBlobs, state: State) -> dict[str, str]:
-        """Copy what a state needs; return why blobs could not be read, by their names.
-
-        The state must not change meanwhile.
+        The state must not change meanwhile, and must hold no index entries of durable pages.
 
         Raises:
-            Unavailable: A store did not answer.
-            Conflict: The destination holds other bytes under a name.
+            Unavailable: A store did not respond.
+            Conflict: The destination has different bytes under the same name.
         """
         self._needed.clear()
-        lost: dict[str, str] = {}
+        failures: Failures = {}
         sizes = state.collection.sizes
         self.done_bytes, self.total_bytes = 0, sum(size.stored for size in sizes.values())
 
-        async def copy(job: PageKey | str) -> None:
-            if isinstance(job, str):
-                await self._copy(source, job, lost)
-                return
-            for part in await self._page(source, job, lost):
-                await self._copy_part(source, state, part, lost)
-            number, _ = job
+        async def copy_page(key: PageKey) -> None:
+            for section in await self._copy_page(source, key, failures):
+                await self._copy_section(source, state, section, failures)
+            number, _ = key
             self.done_bytes += sizes[number].stored if number in sizes else 0
 
-        jobs: list[PageKey | str] = [*_pages(state), *_loose_blobs(state)]
-        await _do_all(jobs, copy)
-        # Names of files are reserved, and many are never used.
-        unused: dict[str, str] = {}
-        await _do_all(
-            list(reserved_files(state)), lambda name: self._copy_file(source, name, unused)
+        await _for_each(list(_live_pages(state)), copy_page)
+        await _for_each(
+            list(dict.fromkeys(_blobs_outside_pages(state))),
+            lambda name: self._copy(source, name, failures),
         )
-        await self._list()
-        return lost
+        # Most reserved names of table files are never used, so a missing one is not a failure.
+        await _for_each(list(reserved_files(state)), lambda name: self._copy(source, name, {}))
+        await self._store_list()
+        return failures
 
-    async def _copy_file(self, source: ReadableBlobs, name: str, unused: dict[str, str]) -> None:
-        await self._copy(source, name, unused)
-
-    async def copy_one(self, source: ReadableBlobs, name: str) -> dict[str, str]:
-        """Copy one more blob that the state needs; return what `copy` returns.
+    async def copy_one(self, source: ReadableBlobs, name: str) -> Failures:
+        """Copy one more blob that the state needs.
 
         Raises:
             Unavailable, Conflict: See `copy`.
         """
-        lost: dict[str, str] = {}
-        await self._copy(source, name, lost)
-        return lost
+        failures: Failures = {}
+        await self._copy(source, name, failures)
+        return failures
 
-    async def _copy_part(
-        self, source: ReadableBlobs, state: State, part: "_Part", lost: dict[str, str]
-    ) -> None:
-        """Copy the blobs of one section, unless all of it is dead."""
-        topic = state.topics.get(part.name.topic)
-        partition = state.partitions.get(part.name)
-        if topic is None or partition is None or part.page < topic.created_page:
-            return
-        if max(part.blobs.values()) < partition.dead_offset:
-            return
-        for name, last_offset in part.blobs.items():
-            is_read = last_offset >= partition.dead_offset
-            await self._copy(source, name, lost if is_read else {})
-
-    def need(self, name: str) -> None:
-        """Keep a blob in the destination that was copied."""
+    def keep(self, name: str) -> None:
+        """Protect a copied blob from `delete_unneeded`."""
         self._needed[name] = None
 
-    async def _page(
-        self, source: ReadableBlobs, key: PageKey, lost: dict[str, str]
-    ) -> list["_Part"]:
-        """Copy the blob with a page; return what is in its sections."""
+    async def _copy_page(
+        self, source: ReadableBlobs, key: PageKey, failures: Failures
+    ) -> list[_Section]:
+        """Copy the blob that holds a page; return the page's sections."""
         number, document = key
         name = document.name if document else page_blob(number)
-        if key in self._pages:
-            self._needed[name] = None
-            return self._pages[key]
-        data = await self._copy(source, name, lost)
-        if data is None and name in self._copied:
-            data = await patiently(self._destination.get, name)
+        data = await self._copy(source, name, failures)
+        if key in self._sections:
+            return self._sections[key]
+        if data is None and self._is_verified.get(name):
+            data = await with_retries(self._destination.get, name)
+            if data is None:
+                raise Conflict(
+                    f"blob {name} was deleted from the destination. Copy to an empty destination"
+                )
         if data is None:
             return []
         if document is not None:
             data = data[document.position : document.position + document.size_bytes]
-        page = call_own_blob_in_page(decode_page(data), name)
-        self._pages[key] = [_Part.of(page.number, each) for each in page.sections]
-        return self._pages[key]
+        page = decode_stored_page(data, name)
+        self._sections[key] = [_Section.of(page.number, part) for part in page.sections]
+        return self._sections[key]
 
-    async def _copy(self, source: ReadableBlobs, name: str, lost: dict[str, str]) -> bytes | None:
-        """Copy and check a blob, unless that was done; return its bytes if it was copied now."""
+    async def _copy_section(
+        self, source: ReadableBlobs, state: State, section: _Section, failures: Failures
+    ) -> None:
+        """Copy the blobs of a section, unless all its records are deleted."""
+        topic = state.topics.get(section.partition.topic)
+        partition = state.partitions.get(section.partition)
+        if topic is None or partition is None or section.page < topic.created_page:
+            return
+        if all(offset < partition.dead_offset for offset in section.last_offsets.values()):
+            return
+        for name, last_offset in section.last_offsets.items():
+            is_readable = last_offset >= partition.dead_offset
+            await self._copy(source, name, failures if is_readable else {})
+
+    async def _copy(self, source: ReadableBlobs, name: str, failures: Failures) -> bytes | None:
+        """Copy and verify a blob; return its bytes, unless it was copied before or failed."""
         self._needed[name] = None
-        if name in self._copied:
+        if self._is_verified.get(name):
             return None
         try:
-            data = await patiently(source.get, name)
+            data = await with_retries(source.get, name)
         except Corrupt as error:
-            lost[name] = str(error)
+            failures[name] = str(error)
             return None
         if data is None:
-            lost[name] = f"blob {name} is missing"
+            failures[name] = f"blob {name} is missing"
             return None
-        await patiently(self._put, name, data)
-        if await patiently(self._destination.get, name) != data:
-            raise Conflict(f"blob {name} of the destination holds something else than the source's")
-        self._copied[name] = None
+        stored = None
+        if name in self._is_verified:
+            stored = await with_retries(self._destination.get, name)
+        if stored is None:
+            await with_retries(self._put, name, data)
+            stored = await with_retries(self._destination.get, name)
+        if stored != data:
+            raise Conflict(
+                f"blob {name} differs between source and destination, which holds part of another "
+                "copy. Copy to an empty destination"
+            )
+        self._is_verified[name] = True
         self._unlisted.append(name)
         self.count += 1
         self.size_bytes += len(data)
-        if len(self._unlisted) >= LISTED_AT_ONCE:
-            await self._list()
+        if len(self._unlisted) >= LIST_NAMES_MAX:
+            await self._store_list()
         return data
 
-    async def _list(self) -> None:
-        """Store a list of what was copied since the last one."""
-        if not self._unlisted:
-            return
-        names, self._unlisted = self._unlisted, []
-        number, self._lists = self._lists, self._lists + 1
-        await patiently(self._put, list_blob(number), msgspec.msgpack.encode(names))
+    async def _store_list(self) -> None:
+        """Store the names of the blobs that were copied since the last list."""
+        # One at a time, because `resume` stops at the first list that is missing.
+        async with self._listing:
+            names, self._unlisted = self._unlisted, []
+            if names:
+                data = msgspec.msgpack.encode(names)
+                await with_retries(self._put, list_blob(self.list_count), data)
+                self.list_count += 1
 
     async def _put(self, name: str, data: bytes) -> None:
-        await self._check()
+        await self._check_claim()
         await self._destination.put(name, data)
 
-    async def tidy(self) -> None:
-        """Delete what the last state did not need, if nothing was lost then: no later one needs it.
+    async def delete_unneeded(self) -> None:
+        """Delete the blobs that the last round did not need. No later round needs them either.
 
-        Otherwise a page may be missing here that still names some of it.
+        Call this only after a round without failures: a page that could not be read may still refer
+        to them.
 
         Raises:
-            Unavailable: The destination did not answer.
+            Unavailable: The destination did not respond.
         """
-        await patiently(self._check)
-        unneeded = [name for name in self._copied if name not in self._needed]
-        await _do_all(unneeded, self._delete)
+        await with_retries(self._check_claim)
+        unneeded = [name for name in self._is_verified if name not in self._needed]
+        await _for_each(unneeded, self._delete)
         for name in unneeded:
-            del self._copied[name]
+            del self._is_verified[name]
 
-    async def forget(self) -> None:
-        """Delete the lists, once no command will go on with this copy.
+    async def delete_lists(self) -> None:
+        """Delete the lists, once the copy is complete.
 
         Raises:
-            Unavailable: The destination did not answer. They are harmless.
+            Unavailable: The destination did not respond. The remaining lists are harmless.
         """
-        await _do_all([list_blob(number) for number in range(self._lists)], self._delete)
+        await _for_each([list_blob(number) for number in range(self.list_count)], self._delete)
 
     async def _delete(self, name: str) -> None:
-        await patiently(self._destination.delete, name)
+        await with_retries(self._destination.delete, name)
 
 
-async def _do_all(jobs: Sequence[T], do: Callable[[T], Awaitable[None]]) -> None:
-    """Do all jobs, a few at the same time; raise the first error by itself."""
-    left = iter(jobs)
+async def _for_each(items: Sequence[T], action: Callable[[T], Awaitable[object]]) -> None:
+    """Process items with bounded concurrency; raise the first error without its group."""
+    remaining = iter(items)
 
-    async def do_some() -> None:
-        for job in left:
-            await do(job)
+    async def work() -> None:
+        for item in remaining:
+            await action(item)
 
     try:
         async with asyncio.TaskGroup() as tasks:
-            for _ in range(AT_ONCE):
-                tasks.create_task(do_some())
+            for _ in range(min(CONCURRENT_BLOBS_MAX, len(items))):
+                tasks.create_task(work())
     except ExceptionGroup as group:
         raise group.exceptions[0] from None
 
 
-def _pages(state: State) -> Iterator[PageKey]:
-    """Yield the durable pages with sections that are not released."""
-    for number in state.collection.live_sections:
+def _live_pages(state: State) -> Iterator[PageKey]:
+    """Yield the durable pages that are not garbage. Without segments, none ever is."""
+    collection = state.collection
+    is_collected = state.page_format.has_segments
+    for number in collection.live_sections if is_collected else range(state.durable_pages):
         if number < state.durable_pages:
-            yield number, state.collection.rewritten.get(number)
+            yield number, collection.rewritten.get(number)
 
 
-def _loose_blobs(state: State) -> Iterator[str]:
-    """Yield the blobs with records that no durable page names; some of them twice."""
+def _blobs_outside_pages(state: State) -> Iterator[str]:
+    """Yield the blobs of extents, and of records whose pages are not durable yet."""
     for partition in state.partitions.values():
         start = partition.log_start_offset
-        yield from (each.document.name for each in partition.extents if each.last_offset >= start)
+        for extent in partition.extents:
+            if extent.last_offset >= start:
+                yield extent.document.name
         for entry in partition.entries:
             if isinstance(entry.where, InBlob) and entry.last_offset >= start:
                 yield entry.where.name

@@ -1,69 +1,101 @@
-"""Which running command fills the stores that a copy goes to.
+"""A process's exclusive claim on the destination of a copy.
 
-A command that seems dead may still run when it is started again. It must not go on: once the other
-has finished, brokers serve there, and what it writes would be taken for theirs.
+A process that seems dead may still be running when the command is started again. It must stop: once
+the new process has finished, brokers use the destination and would mistake its writes for theirs.
 
-    A command changes the destination only while the cell `cluster` there has its mark.
+    A process writes to the destination only while the cell `cluster` there holds its mark.
 """
 
 import msgspec
 
 from tidings.errors import Fenced, InvalidRequest, Unavailable
-from tidings.maintenance.copy.stores import patiently
+from tidings.maintenance.copy.stores import with_retries
 from tidings.ports import OrderStore
-from tidings.stores.transfer import CELL, Transfer, encode_cell
+from tidings.stores.transfer import CELL, Transfer, decode_cell, encode_cell
 
 
-class _Marked(Transfer, frozen=True):
-    """A transfer with the name of the command that works on it."""
+class Mark(Transfer, frozen=True):
+    """The value of the cell `cluster` in a destination that is being filled."""
 
     run: str = ""
+    """The random id of the process that fills it."""
+    durable_pages: int = 0
+    """No page or segment with this number or a higher one has been copied."""
+    unverified_lists: int = 0
+    """How many of the first lists of copied blobs may stem from another history of the source."""
+
+
+def decode_mark(cell: bytes | None) -> Mark | None:
+    """Return the mark in the cell `cluster`; None if it is empty or holds an identity."""
+    if cell is None or decode_cell(cell) is None:
+        return None
+    return msgspec.msgpack.decode(cell, type=Mark)
 
 
 class Claim:
-    """The claim of one command on a destination."""
+    """The claim of one process on a destination."""
+
+    mark: Mark
+    """Set by `take`."""
 
     def __init__(self, order: OrderStore, place: str) -> None:
         self._order = order
         self._place = place
-        self._mark = b""
 
-    async def take(self, held: bytes | None, transfer: Transfer, run: str) -> None:
-        """Mark the destination, whose cell `cluster` has held this.
+    async def take(self, cell: bytes | None, mark: Mark) -> None:
+        """Claim the destination, whose cell `cluster` was last seen with the value `cell`.
 
         Raises:
-            InvalidRequest: Something else was first.
-            Unavailable: The store did not answer.
+            InvalidRequest: Another process was faster.
+            Unavailable: The store did not respond.
         """
-        self._mark = encode_cell(_Marked(**msgspec.structs.asdict(transfer), run=run))
-        await patiently(self._swap, held, self._mark)
+        if not await with_retries(self._swap, cell, encode_cell(mark)):
+            raise InvalidRequest(f"another process has started to use {self._place}")
+        self.mark = mark
 
     async def check(self) -> None:
-        """Check that no other command has gone on with this copy.
+        """Check that this process still holds the claim.
 
         Raises:
-            Fenced: One has.
-            Unavailable: The store did not answer.
+            Fenced: Another process has taken over.
+            Unavailable: The store did not respond.
         """
-        if await self._order.read_cell(CELL) != self._mark:
-            raise Fenced(
-                f"another `tidings copy` has gone on with the copy to {self._place}: let it finish"
-            )
+        if await self._order.read_cell(CELL) != encode_cell(self.mark):
+            raise self._fenced()
 
-    async def end(self, identity: bytes) -> None:
-        """Let brokers start there.
+    async def update(self, **fields: int) -> None:
+        """Change fields of the mark. No `check` may run concurrently.
 
         Raises:
-            InvalidRequest, Unavailable: See `take`.
+            Fenced, Unavailable: See `check`.
         """
-        await patiently(self._swap, self._mark, identity)
+        mark = msgspec.structs.replace(self.mark, **fields)
+        if mark != self.mark:
+            await self._replace(encode_cell(mark))
+            self.mark = mark
 
-    async def _swap(self, old: bytes | None, new: bytes) -> None:
-        # An earlier try may have succeeded without an answer.
-        held = await self._order.read_cell(CELL)
-        if held == new:
-            return
-        if held != old:
-            raise InvalidRequest(f"something else has begun to use {self._place}")
+    async def release(self) -> None:
+        """Replace the mark with the cluster's identity, which lets brokers start.
+
+        Raises:
+            Fenced, Unavailable: See `check`.
+        """
+        await self._replace(self.mark.identity)
+
+    async def _replace(self, value: bytes) -> None:
+        if not await with_retries(self._swap, encode_cell(self.mark), value):
+            raise self._fenced()
+
+    async def _swap(self, old: bytes | None, new: bytes) -> bool:
+        # An earlier attempt may have succeeded although its response was lost.
+        current = await self._order.read_cell(CELL)
+        if current != old:
+            return current == new
         if not await self._order.swap_cell(CELL, old, new):
-            raise Unavailable(f"another process changes the cell {CELL} of {self._place}")
+            raise Unavailable(f"another process is changing the cell {CELL} of {self._place}")
+        return True
+
+    def _fenced(self) -> Fenced:
+        return Fenced(
+            f"another `tidings copy` has taken over the copy to {self._place}: let it finish"
+        )

@@ -1,51 +1,59 @@
-"""Copies a journal with its blobs to other stores, and lets brokers go on there.
+"""Copies a journal and its blobs to other stores.
 
-Brokers of the source serve until nearly everything is copied. Then the source ends: a slot is
-filled that is no entry, so no node folds what may come after it, and nothing more is acknowledged.
-The rest is copied, and the destination is opened.
+A backup leaves the source as it is. In a move, the source's brokers serve until nearly everything
+is copied. Then the source is ended: its next slot gets an end marker, beyond which no node folds,
+so nothing more is acknowledged. The rest is copied, and the destination is opened.
 
     The source ends before the destination is opened.
-    Until then no broker starts on the destination, and a copier can be killed at any moment and
-    begun again.
-    The destination is opened only if it has every slot before the end, and every blob that the
-    state needs there. Each was read back and compared.
+    Until then no broker starts on the destination, and the copy can be killed and resumed.
+    A copy resumes only if the destination holds a prefix of the same source.
+    The destination is opened only when it has every slot before the end, and every blob that the
+    state at the end needs. Each was read back and compared.
 
-docs/decisions/0037-copying.md says why.
+docs/decisions/0037-copying.md gives the reasons.
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from random import Random
 
 import msgspec
 
 from tidings.core.pages import IN_SEGMENTS, PageFormat
 from tidings.engine.journal import CHECKPOINT_CELL, checkpoint_blob, checkpoint_slot
-from tidings.errors import Corrupt, InvalidRequest, Unavailable
-from tidings.maintenance.copy.blobs import BlobCopier
-from tidings.maintenance.copy.claim import Claim
-from tidings.maintenance.copy.slots import SlotCopier
-from tidings.maintenance.copy.stores import Destination, Held, Source, View, patiently, set_cell
+from tidings.errors import Conflict, Corrupt, InvalidRequest, Unavailable
+from tidings.maintenance.copy.blobs import BlobCopier, Failures
+from tidings.maintenance.copy.claim import Claim, Mark, decode_mark
+from tidings.maintenance.copy.slots import SlotCopier, find_end
+from tidings.maintenance.copy.stores import (
+    Destination,
+    ReadOnlyStores,
+    Source,
+    WritableStores,
+    set_cell,
+    with_retries,
+)
+from tidings.ports import Trimmed
 from tidings.storage.cells import CONFIGS_CELL
 from tidings.storage.identity import decode_identity
 from tidings.stores.transfer import CELL, Transfer, decode_cell, encode_cell, encode_end
 from tidings.types import Slot
 
-FIRST = Slot(0)
+FIRST_SLOT = Slot(0)
 
-SHORT_S = 1.0
-"""Once a round takes less, the rest is copied while no broker serves."""
+SHORT_ROUND_S = 1.0
+"""Once a round takes less than this, a move copies the rest while no broker serves."""
 
-LOSING_ROUNDS_MAX = 50
-"""Rounds of a backup in which the source deleted something just before it was copied. After so many
-in a row the backup ends: usually the first or second finds everything."""
+INCOMPLETE_ROUNDS_MAX = 50
+"""A backup gives up after this many consecutive rounds in which the source deleted a blob just
+before it was copied. Usually the first or second round is complete."""
 
-OWN_CELLS = (CELL, CHECKPOINT_CELL, CONFIGS_CELL, "brokers")
-"""Cells that brokers have set in used stores."""
+BROKER_CELLS = (CELL, CHECKPOINT_CELL, CONFIGS_CELL, "brokers")
+"""The cells that brokers set. An empty destination has none of them."""
 
 
 class Copier:
-    """One copy, from its beginning or from where an earlier copier ended."""
+    """Runs one copy, from the beginning or from where an earlier process stopped."""
 
     def __init__(
         self,
@@ -56,12 +64,12 @@ class Copier:
         *,
         page_format: PageFormat = IN_SEGMENTS,
     ) -> None:
-        """`report` is told, for people, what begins now. `rng` must be hard to guess."""
+        """`report` receives messages for the user. `rng` must differ between processes."""
         self._source = source
         self._destination = destination
         self._rng = rng
         self._report = report
-        # The newest checkpoint that was copied; 0 if there is none.
+        # The slot of the newest checkpoint that was copied; 0 if there is none.
         self._checkpoint = 0
         self._claim = Claim(destination.order, destination.place)
         self.blobs = BlobCopier(destination.blobs, self._claim.check)
@@ -71,196 +79,240 @@ class Copier:
         """Copy everything, end the source and open the destination.
 
         Raises:
-            InvalidRequest: The destination is in use, or the source has moved elsewhere. Nothing
-                was changed.
-            Unavailable: A store did not answer. Another copier can go on.
-            Corrupt: The source cannot be read.
-            Conflict: Something else writes to the destination.
-            Fenced: Another copier has gone on with this copy.
+            InvalidRequest: The destination holds other data, or the source has already moved.
+                Nothing was changed.
+            Unavailable: A store did not respond. The copy can be resumed.
+            Corrupt: The source is unreadable.
+            Conflict: The destination turned out to hold other data.
+            Fenced: Another process has taken over this copy.
         """
-        transfer = await self._begin(may_have_moved=False)
-        await self._copy_in_rounds(self._source.view)
+        await self._begin(may_have_moved=False)
+        await self._copy_in_rounds(self._source.stores)
         self._report("Nearly everything is copied. The source ends now.")
-        async with self._source.hold() as held:
-            await self._copy_in_rounds(held)
-            await self._end(held, transfer)
-            # A checkpoint may have taken the place of another one before it was copied.
-            lost = await self._copy(held) and await self._copy(held)
-            if not lost:
-                await self.blobs.tidy()
-            for reason in lost.values():
-                self._report(
-                    f"The source has lost data, which is missing in the copy too: {reason}"
-                )
-            moved = msgspec.structs.replace(transfer, is_source=True, place=self._destination.place)
-            await set_cell(held.order, CELL, encode_cell(moved))
-            await self._open(held, transfer)
+        async with self._source.acquire() as source:
+            await self._copy_in_rounds(source)
+            await self._end_source(source)
+            # A newer checkpoint may replace the one that the first round tries to copy.
+            failures = await self._copy_round(source) and await self._copy_round(source)
+            if not failures:
+                await self.blobs.delete_unneeded()
+            for reason in failures.values():
+                self._report(f"The source has lost data, which the copy lacks too: {reason}")
+            await set_cell(source.order, CELL, encode_cell(self._forwarding_note()))
+            await self._open_destination(source)
 
     async def back_up(self) -> None:
-        """Copy everything that is there now, open the destination, and leave the source as it is.
+        """Copy a consistent snapshot and open the destination. The source is not changed.
 
         Raises:
             InvalidRequest, Unavailable, Corrupt, Conflict, Fenced: See `move`. Also Unavailable if
-                the source always deletes something that is about to be copied.
+                the source keeps deleting blobs before they are copied.
         """
-        transfer = await self._begin(may_have_moved=True)
-        view = self._source.view
-        await self._copy_in_rounds(view)
-        await self._copy_moment(view)
-        await self.blobs.tidy()
-        await self._open(view, transfer)
+        await self._begin(may_have_moved=True)
+        source = self._source.stores
+        await self._copy_in_rounds(source)
+        await self._copy_until_complete(source)
+        await self.blobs.delete_unneeded()
+        await self._open_destination(source)
 
-    async def _copy_moment(self, view: View) -> None:
-        """Copy until there is all that one state needs.
+    # Beginning ----------------------------------------------------------------------------------
 
-        What was deleted meanwhile is missing. A later state does not need it.
-        """
-        before: dict[str, str] = {}
-        for _ in range(LOSING_ROUNDS_MAX):
-            lost = await self._copy(view)
-            if not lost:
-                return
-            self._refuse_lost(lost, before)
-            before = lost
-        raise Unavailable(
-            f"{self._source.place} deletes records faster than they can be copied. Start the same "
-            "command again when less is deleted: it goes on where it ended"
-        )
-
-    async def _begin(self, *, may_have_moved: bool) -> Transfer:
-        """Mark the destination, or find out that a copy of this source was begun there."""
+    async def _begin(self, *, may_have_moved: bool) -> None:
+        """Claim the destination, which must be empty or hold a prefix of the source."""
         source = self._source
-        held = await patiently(self._destination.order.read_cell, CELL)
-        transfer = decode_cell(held)
-        moved = decode_cell(await patiently(source.view.order.read_cell, CELL))
-        if moved is not None and not moved.is_source:
-            # A folder whose copier was killed in its last step. All data is there.
-            moved = None
-        is_ours = moved is None or (transfer is not None and moved.copy == transfer.copy)
-        if moved is not None and not is_ours and not may_have_moved:
-            raise _moved(source, moved)
-        if transfer is None:
+        cell = await with_retries(self._destination.order.read_cell, CELL)
+        mark = decode_mark(cell)
+        # A transfer with `is_source` unset is left in a folder whose copy was killed in its last
+        # step. Such a folder is complete.
+        moved = decode_cell(await with_retries(source.stores.order.read_cell, CELL))
+        is_this_move = moved and mark and moved.copy == mark.copy
+        if moved and moved.is_source and not is_this_move and not may_have_moved:
+            raise _already_moved(source, moved)
+        if mark is None:
             await self._check_empty()
+            await self.slots.start(source.stores)
             identity = msgspec.msgpack.encode(source.identity)
-            transfer = Transfer(self._name(), source.place, identity, is_source=False)
-        elif (
-            transfer.is_source
-            or decode_identity(transfer.identity).cluster_id != source.identity.cluster_id
-        ):
-            raise InvalidRequest(
-                f"{self._destination.place} has a part of the data of {transfer.place}, or had it: "
-                "choose an empty place"
-            )
-        await self.slots.start(source.view)
-        await self._claim.take(held, transfer, self._name())
-        await self.blobs.resume()
+            mark = Mark(self._random_id(), source.place, identity, is_source=False)
+            is_proven = True
+        else:
+            is_proven = await self._check_prefix(mark)
+        mark = msgspec.structs.replace(mark, place=source.place, run=self._random_id())
+        await self._claim.take(cell, mark)
+        await self.blobs.resume(mark.unverified_lists if is_proven else None)
+        if not is_proven:
+            await self._claim.update(unverified_lists=self.blobs.list_count)
         self._report(f"Copying {source.place} to {self._destination.place}.")
-        return transfer
 
-    def _name(self) -> str:
+    def _random_id(self) -> str:
         return f"{self._rng.getrandbits(64):016x}"
-
-    def _in_use(self) -> InvalidRequest:
-        return InvalidRequest(
-            f"{self._destination.place} has other data already: choose an empty place"
-        )
 
     async def _check_empty(self) -> None:
         order, blobs = self._destination.order, self._destination.blobs
-        cells = [await patiently(order.read_cell, name) for name in OWN_CELLS]
+        cells = [await with_retries(order.read_cell, name) for name in BROKER_CELLS]
         has_cells = any(cell is not None for cell in cells)
-        is_begun = await patiently(order.read, FIRST, 1) != []
-        if has_cells or is_begun or not await patiently(blobs.is_empty):
-            raise self._in_use()
+        has_slots = await with_retries(order.read, FIRST_SLOT, 1) != []
+        if has_cells or has_slots or not await with_retries(blobs.is_empty):
+            raise InvalidRequest(
+                f"{self._destination.place} already holds other data: choose an empty destination"
+            )
 
-    async def _copy_in_rounds(self, source: View | Held) -> None:
-        """Copy until a round is short, or no shorter than half of the one before.
+    async def _check_prefix(self, mark: Mark) -> bool:
+        """Check that an interrupted copy can continue from the source; return whether it is proven.
+
+        Backups of one cluster share its id, but one may be shorter than another, or diverge after a
+        restore. An entry contains its publisher's random id and a timestamp, so if the last copied
+        entry equals the source's, all earlier ones do.
+
+        A busy source may have trimmed that entry. Then it must be in the same place as before, and
+        the blobs that depend on its history are compared again.
 
         Raises:
-            Corrupt: The source has lost something.
+            InvalidRequest: The destination holds other data.
+        """
+        source, destination = self._source, self._destination
+        if mark.is_source:
+            raise InvalidRequest(
+                f"{destination.place} holds data that has moved to {mark.place}: choose an empty "
+                "destination"
+            )
+        mismatch = InvalidRequest(
+            f"{destination.place} holds an interrupted copy of {mark.place}, which does not match "
+            f"the data that is in {source.place} now: finish that copy, or choose an empty "
+            "destination"
+        )
+        if decode_identity(mark.identity).cluster_id != source.identity.cluster_id:
+            raise mismatch
+        is_proven = True
+        if end := await find_end(destination.order, FIRST_SLOT):
+            last = Slot(end - 1)
+            original = await with_retries(source.stores.order.read, last, 1)
+            is_proven = not isinstance(original, Trimmed)
+            if is_proven and original != await with_retries(destination.order.read, last, 1):
+                raise mismatch
+        await self.slots.start(source.stores)
+        # With fewer pages, the source would later write some that the destination already has.
+        has_all_pages = self.slots.state.durable_pages >= mark.durable_pages
+        if not is_proven and not (mark.place == source.place and has_all_pages):
+            raise mismatch
+        return is_proven
+
+    # Rounds -------------------------------------------------------------------------------------
+
+    async def _copy_in_rounds(self, source: ReadOnlyStores | WritableStores) -> None:
+        """Copy until a round is short, or takes more than half as long as the previous one.
+
+        Raises:
+            Corrupt: The source has lost data.
         """
         loop = asyncio.get_running_loop()
-        before_s = float("inf")
-        before = await self._copy(source)
+        previous_s = float("inf")
+        previous = await self._copy_round(source)
         while True:
-            started = loop.time()
-            lost = await self._copy(source)
+            started_s = loop.time()
+            failures = await self._copy_round(source)
             if self.slots.ended is None:
-                # Otherwise no broker serves until this copy ends.
-                self._refuse_lost(lost, before)
-            took_s = loop.time() - started
-            if took_s < SHORT_S or took_s > before_s / 2:
-                if not lost:
-                    await self.blobs.tidy()
+                # After the end, giving up would leave the clients without any broker.
+                self._check_not_lost(failures, previous)
+            duration_s = loop.time() - started_s
+            if duration_s < SHORT_ROUND_S or duration_s > previous_s / 2:
+                if not failures:
+                    await self.blobs.delete_unneeded()
                 return
-            before_s, before = took_s, lost
+            previous_s, previous = duration_s, failures
 
-    async def _copy(self, source: View | Held) -> dict[str, str]:
-        """Copy what there is now; return why blobs or slots could not be read, by their names.
+    async def _copy_until_complete(self, source: ReadOnlyStores) -> None:
+        """Copy until a round finds every blob that its state needs."""
+        previous: Failures = {}
+        for _ in range(INCOMPLETE_ROUNDS_MAX):
+            failures = await self._copy_round(source)
+            if not failures:
+                return
+            self._check_not_lost(failures, previous)
+            previous = failures
+        raise Unavailable(
+            f"{self._source.place} deletes records faster than they can be copied. Run the same "
+            "command again to resume when it is less busy"
+        )
 
-        Brokers may delete a blob before it is copied. Then a later slot says why, and it is not
-        missing the next time.
+    async def _copy_round(self, source: ReadOnlyStores | WritableStores) -> Failures:
+        """Copy the current contents of the source; return the blobs and slots that are unreadable.
+
+        Brokers may delete a blob before it is copied. A later slot records why, so the next round
+        does not need it.
         """
         await self.slots.follow(source)
-        lost = await self.blobs.copy(source.blobs, self.slots.state)
-        slot = checkpoint_slot(await patiently(source.order.read_cell, CHECKPOINT_CELL))
+        await self._claim.update(durable_pages=self.slots.state.durable_pages)
+        failures = await self.blobs.copy(source.blobs, self.slots.state)
+        slot = checkpoint_slot(await with_retries(source.order.read_cell, CHECKPOINT_CELL))
         if slot > self.slots.state.next_slot:
-            # Not by the name of the blob, which may be gone the next time for another reason.
-            lost[f"slot {slot - 1}"] = f"checkpoint {slot} is beyond the end"
+            # Not under the blob's name, which may fail in the next round for another reason.
+            failures[f"slot {slot - 1}"] = f"checkpoint {slot} is beyond the end of the journal"
         elif slot:
             missing = await self.blobs.copy_one(source.blobs, checkpoint_blob(slot))
             if not missing:
                 self._checkpoint = slot
-            lost |= missing
+            failures |= missing
         if self._checkpoint:
-            self.blobs.need(checkpoint_blob(self._checkpoint))
-        return lost
+            self.blobs.keep(checkpoint_blob(self._checkpoint))
+        return failures
 
-    def _refuse_lost(self, lost: Mapping[str, str], before: Mapping[str, str]) -> None:
-        """Refuse a source in which something was missing before, and still is."""
-        for name in lost:
-            if name in before:
+    def _check_not_lost(self, failures: Failures, previous: Failures) -> None:
+        """Raise Corrupt if the same blob or slot was unreadable in two consecutive rounds."""
+        for name, reason in failures.items():
+            if name in previous:
                 raise Corrupt(
-                    f"{self._source.place} has lost data, so it is not copied: {lost[name]}. "
-                    "`tidings verify` shows which records of a data folder are lost. Delete these, "
-                    "and start the copy again"
+                    f"cannot copy {self._source.place}, which has lost data: {reason}. For a data "
+                    "folder, `tidings verify` lists the lost records. Restore them from a backup, "
+                    "or delete them and run the copy again"
                 )
 
-    async def _end(self, held: Held, transfer: Transfer) -> None:
-        """Fill the next empty slot of the source with the note that the journal has moved."""
-        end = encode_end(
-            msgspec.structs.replace(transfer, is_source=True, place=self._destination.place)
-        )
-        while self.slots.ended is None:
-            slot = await self.slots.find_end(held)
-            try:
-                # Whatever the outcome is, the slot shows it.
-                await patiently(held.order.append, slot, end)
-            except Unavailable as error:
-                # Its disk may be full, and not the one to which the data goes.
-                raise Unavailable(f"{self._source.place} takes no more slots: {error}") from error
-            await self.slots.follow(held)
-        if self.slots.ended.copy != transfer.copy:
-            raise _moved(self._source, self.slots.ended)
+    # Finishing ----------------------------------------------------------------------------------
 
-    async def _open(self, source: View | Held, transfer: Transfer) -> None:
-        configs = await patiently(source.order.read_cell, CONFIGS_CELL)
+    def _forwarding_note(self) -> Transfer:
+        """Return the note that tells brokers of the source where its data is now."""
+        mark = self._claim.mark
+        return Transfer(mark.copy, self._destination.place, mark.identity, is_source=True)
+
+    async def _end_source(self, source: WritableStores) -> None:
+        """Write the end marker to the source's next empty slot."""
+        marker = encode_end(self._forwarding_note())
+        while self.slots.ended is None:
+            slot = await find_end(source.order, self.slots.next_slot)
+            try:
+                # Reading the slot afterwards shows whether the append won.
+                await with_retries(source.order.append, slot, marker)
+            except Unavailable as error:
+                # Name the source: its disk may be the full one.
+                raise Unavailable(f"cannot write to {self._source.place}: {error}") from error
+            await self.slots.follow(source)
+        if self.slots.ended.copy != self._claim.mark.copy:
+            raise _already_moved(self._source, self.slots.ended)
+
+    async def _open_destination(self, source: ReadOnlyStores | WritableStores) -> None:
+        configs = await with_retries(source.order.read_cell, CONFIGS_CELL)
         order = self._destination.order
-        await patiently(self._claim.check)
+        surplus = await with_retries(order.read, self.slots.next_slot, 1)
+        await with_retries(self._claim.check)
+        if surplus != []:
+            # A write of an interrupted copy can arrive after `_check_prefix`.
+            raise Conflict(
+                f"{self._destination.place} has more slots than the source, so it holds part of "
+                "another copy. Copy to an empty destination"
+            )
         if self._checkpoint:
             await set_cell(order, CHECKPOINT_CELL, b"%d" % self._checkpoint)
         if configs is not None:
             await set_cell(order, CONFIGS_CELL, configs)
         await self._destination.release()
-        await self._claim.end(transfer.identity)
+        await self._claim.release()
         try:
-            await self.blobs.forget()
+            await self.blobs.delete_lists()
         except Unavailable as error:
-            self._report(f"Some small blobs that nothing needs stay in the destination: {error}")
+            self._report(f"Some small temporary blobs remain in the destination: {error}")
 
 
-def _moved(source: Source, moved: Transfer) -> InvalidRequest:
+def _already_moved(source: Source, moved: Transfer) -> InvalidRequest:
     return InvalidRequest(
-        f"the data in {source.place} has moved to {moved.place} already. To copy what it had until"
-        " then, add --keep-source"
+        f"the data in {source.place} has already moved to {moved.place}. To copy its state at the "
+        "time of the move, add --keep-source"
     )

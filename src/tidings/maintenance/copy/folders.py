@@ -1,4 +1,4 @@
-"""The data folder of one broker as an end of a copy."""
+"""A data folder as the source or destination of a copy."""
 
 import asyncio
 import contextlib
@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from tidings.core.blob_numbers import DATA_BLOBS
 from tidings.errors import InvalidRequest, Unavailable
-from tidings.maintenance.copy.stores import Held, View
+from tidings.maintenance.copy.stores import ReadOnlyStores, WritableStores
 from tidings.ports import Trimmed
 from tidings.storage.identity import SECRET_BYTES, Identity
 from tidings.stores.files.blob_files import BlobFiles
@@ -33,18 +33,18 @@ from tidings.types import Slot
 
 T = TypeVar("T")
 
-LOOK_S = 0.02
-"""How often to try the lock of a folder. A broker that its supervisor starts again takes longer."""
+LOCK_INTERVAL_S = 0.02
+"""How often the folder's lock is tried: faster than a supervisor restarts a broker."""
 
-ASK_S = 1.0
-"""How often to ask the broker for the folder, which forgets it when it starts."""
+REQUEST_INTERVAL_S = 1.0
+"""How often the broker is asked to stop. A starting broker discards earlier requests."""
 
-SAY_AFTER_S = 5.0
-"""A broker stops within this time. Other programs, and older versions, do not hear."""
+REPORT_AFTER_S = 5.0
+"""A broker stops within this time. Other programs and older versions ignore the request."""
 
 
 class FolderView:
-    """Reads the stores in a data folder, also while a broker works there. Changes nothing."""
+    """Read-only access to the stores in a data folder, even while a broker is running."""
 
     def __init__(self, path: Path) -> None:
         self._folder = path / BLOBS_FOLDER
@@ -69,7 +69,7 @@ class FolderView:
     async def _query(self, function: Callable[[], T]) -> T:
         def guarded() -> T:
             with translated():
-                # One transaction, so that the boundary and the slots belong together.
+                # One transaction, so that the trim boundary is consistent with the slots.
                 self._connection.execute("BEGIN")
                 try:
                     return function()
@@ -83,12 +83,12 @@ class FolderView:
         try:
             return await self._threads.call(lambda: self._get(name))
         except OSError as error:
-            raise Unavailable(f"the folder cannot be read: {error}") from error
+            raise Unavailable(f"cannot read the data folder: {error}") from error
 
     def _get(self, name: str) -> bytes | None:
         data = self._files.get(name)
         if data is None:
-            # What was found in packs is kept in memory, and the broker has added to them since.
+            # The index of packs is cached, and the broker may have appended to them since.
             self._files.close()
             self._files = BlobFiles(self._folder, DATA_BLOBS)
             data = self._files.get(name)
@@ -96,48 +96,48 @@ class FolderView:
 
 
 class FolderSource:
-    """A data folder whose data is copied."""
+    """A data folder that is copied."""
 
     def __init__(
         self, path: Path, view: FolderView, identity: Identity, report: Callable[[str], None]
     ) -> None:
         self.place = str(path.absolute())
         self.identity = identity
-        self.view = View(view, view)
+        self.stores = ReadOnlyStores(view, view)
         self._path = path
         self._report = report
 
     @asynccontextmanager
-    async def hold(self) -> AsyncIterator[Held]:
-        """See `Source`. The broker stops when it sees that the folder is wanted."""
+    async def acquire(self) -> AsyncIterator[WritableStores]:
+        """See `Source`. Asks the broker to stop, and waits for the folder's lock."""
         loop = asyncio.get_running_loop()
-        started = ask_at = loop.time()
-        has_said = False
+        started_s = next_request_s = loop.time()
+        has_reported = False
         folder: Folder | None = None
         async with contextlib.AsyncExitStack() as stack:
             while folder is None:
                 try:
                     folder = await stack.enter_async_context(open_any_folder(self._path, Random()))
                 except InUse as error:
-                    if loop.time() >= ask_at:
+                    if loop.time() >= next_request_s:
                         ask_for(self._path)
-                        ask_at = loop.time() + ASK_S
-                    if not has_said and loop.time() > started + SAY_AFTER_S:
+                        next_request_s = loop.time() + REQUEST_INTERVAL_S
+                    if not has_reported and loop.time() > started_s + REPORT_AFTER_S:
                         holder, _, _ = str(error).partition(":")
-                        self._report(f"Waiting, because {holder}. Stop that one.")
-                        has_said = True
-                    await asyncio.sleep(LOOK_S)
-            yield Held(folder.order, folder.blobs)
+                        self._report(f"Waiting, because {holder}. Stop that process.")
+                        has_reported = True
+                    await asyncio.sleep(LOCK_INTERVAL_S)
+            yield WritableStores(folder.order, folder.blobs)
 
 
 @asynccontextmanager
 async def open_folder_source(
     path: Path, rng: Random, report: Callable[[str], None]
 ) -> AsyncIterator[FolderSource]:
-    """Open a data folder to copy it; a broker may work there.
+    """Open a data folder as a source. A broker may be running on it.
 
     Raises:
-        InvalidRequest: It is none, or has only a part of the data of another one.
+        InvalidRequest: It is not a data folder, or is an incomplete copy.
         Corrupt, Unavailable: It cannot be read.
     """
     try:
@@ -145,12 +145,12 @@ async def open_folder_source(
     except (FileNotFoundError, NotADirectoryError) as error:
         if (path / JOURNAL_FILE).exists():
             raise InvalidRequest(
-                f"{path} lacks {IDENTITY_FILE}. If `tidings copy` was filling it, it has only a"
-                " part of the data: let that finish, or start it again"
+                f"{path} lacks {IDENTITY_FILE}. If `tidings copy` was filling it, it is"
+                " incomplete: let that copy finish, or run it again"
             ) from error
         raise InvalidRequest(f"{path} is not the data folder of a broker") from error
     except OSError as error:
-        raise Unavailable(f"the data folder {path} cannot be read: {error}") from error
+        raise Unavailable(f"cannot read the data folder {path}: {error}") from error
     view = FolderView(path)
     try:
         yield FolderSource(path, view, Identity(cluster_id, rng.randbytes(SECRET_BYTES)), report)
@@ -176,10 +176,10 @@ class FolderDestination:
 async def open_folder_destination(
     path: Path, identity: Identity
 ) -> AsyncIterator[FolderDestination]:
-    """Open or create a folder to fill it.
+    """Open or create a folder as a destination.
 
     Raises:
-        InvalidRequest: It has something else, or is a file.
+        InvalidRequest: It holds other data, or is a file.
         Corrupt, Unavailable: It cannot be used.
     """
     _refuse_file(path)
@@ -189,4 +189,4 @@ async def open_folder_destination(
 
 def _refuse_file(path: Path) -> None:
     if path.exists() and not path.is_dir():
-        raise InvalidRequest(f"{path} is a file: name a folder")
+        raise InvalidRequest(f"{path} is a file: specify a folder")

@@ -1,4 +1,4 @@
-"""Copies the slots of a journal, and folds them, so that the copy knows which blobs are needed."""
+"""Copies the slots of a journal, and folds them to learn which blobs are needed."""
 
 from collections.abc import Awaitable, Callable, Sequence
 
@@ -9,171 +9,187 @@ from tidings.core.salvage import salvage_entry
 from tidings.core.state import State
 from tidings.engine.journal import CHECKPOINT_CELL, checkpoint_blob, checkpoint_slot
 from tidings.errors import Conflict, Corrupt, Unavailable
-from tidings.maintenance.copy.stores import Held, View, patiently
+from tidings.maintenance.copy.stores import (
+    ReadableOrder,
+    ReadOnlyStores,
+    WritableStores,
+    with_retries,
+)
 from tidings.ports import LoadableOrderStore, Trimmed
 from tidings.stores.transfer import Transfer, decode_end
 from tidings.types import Slot
 
-SLOTS_AT_ONCE = 64
-BYTES_AT_ONCE = 4 * 1024 * 1024
-"""The most slots and, if these are several, bytes that the destination gets with one call."""
-
-INDEX_ENTRIES_MAX = 50_000
-"""The most index entries of durable pages in memory."""
+LOAD_SLOTS_MAX = 64
+LOAD_BYTES_MAX = 4 * 1024 * 1024
+"""The limits of one write to the destination. A single entry may exceed the size."""
 
 
 class SlotCopier:
-    """Copies slot after slot. It may begin again at any time: slots never change."""
+    """Copies slots in order. Slots never change, so it can start over at any time."""
 
     def __init__(
         self,
         destination: LoadableOrderStore,
-        check: Callable[[], Awaitable[None]],
+        check_claim: Callable[[], Awaitable[None]],
         page_format: PageFormat = IN_SEGMENTS,
     ) -> None:
-        """`check` raises an error if this copier may not change the destination any more."""
+        """`check_claim` raises an error if this process may no longer write to the destination."""
         self._destination = destination
-        self._check = check
-        # The next slot to copy. The fold may be ahead of it at first.
+        self._check_claim = check_claim
+        # The next slot to copy. The fold is ahead of it after a checkpoint was loaded.
         self.next_slot = Slot(0)
         self.state = State(page_format)
-        # What ends the journal, once that was read.
+        # The end marker of the journal, once it has been read.
         self.ended: Transfer | None = None
 
-    async def follow(self, source: View | Held) -> None:
-        """Copy all slots that are filled now, or up to the one that ends the journal.
-
-        Raises:
-            Unavailable: A store did not answer.
-            Corrupt: The source cannot be read.
-            Conflict: The destination holds something else.
-        """
-        if self.ended is not None:
-            return
-        # Brokers may fill slots as fast as they are copied.
-        end = await self.find_end(source)
-        while self.ended is None and self.next_slot < end:
-            found = await patiently(source.order.read, self.next_slot, SLOTS_AT_ONCE)
-            if isinstance(found, Trimmed):
-                await self._jump(source)
-                # Later slots say where the records of the trimmed ones are now.
-                end = await self.find_end(source)
-            elif found:
-                await self._take(found)
-            else:
-                raise Corrupt(f"slot {self.next_slot} is empty, but later ones were filled")
-
-    async def find_end(self, source: View | Held) -> Slot:
-        """Return a slot that was empty a moment ago, while all before it were filled.
+    async def start(self, source: ReadOnlyStores) -> None:
+        """Find the first slot of the journal, and load a checkpoint if earlier ones are trimmed.
 
         Raises:
             Unavailable, Corrupt: See `follow`.
         """
-        end, step = self.next_slot, 1
-        while await _is_filled(source, end + step - 1):
-            end, step = Slot(end + step), 2 * step
-        while step > 1:
-            step //= 2
-            if await _is_filled(source, end + step - 1):
-                end = Slot(end + step)
-        return end
+        while isinstance(await with_retries(source.order.read, self.next_slot, 1), Trimmed):
+            await self._jump(source)
 
-    async def _take(self, found: list[bytes]) -> None:
+    async def follow(self, source: ReadOnlyStores | WritableStores) -> None:
+        """Copy all slots that are filled now, up to the end marker if there is one.
+
+        Raises:
+            Unavailable: A store did not respond.
+            Corrupt: The source is unreadable.
+            Conflict: The destination holds different entries.
+        """
+        if self.ended is not None:
+            return
+        # Fix the end first, because brokers may fill slots as fast as they are copied.
+        end = await find_end(source.order, self.next_slot)
+        while self.ended is None and self.next_slot < end:
+            slots = await with_retries(source.order.read, self.next_slot, LOAD_SLOTS_MAX)
+            if isinstance(slots, Trimmed):
+                await self._jump(source)
+                # Later slots say where the records of the trimmed ones are now.
+                end = await find_end(source.order, self.next_slot)
+            elif slots:
+                await self._copy(slots)
+            else:
+                raise Corrupt(f"slot {self.next_slot} is empty, but later ones were filled")
+
+    async def _copy(self, slots: list[bytes]) -> None:
         entries: list[bytes] = []
-        for data in found:
+        for data in slots:
             self.ended = decode_end(data)
             if self.ended is not None:
                 break
             entries.append(data)
         await self._load(entries)
+        durable_pages = self.state.durable_pages
         for slot, data in enumerate(entries, self.next_slot):
             if slot == self.state.next_slot:
                 self.state.apply(Slot(slot), _decoded(data))
         self.next_slot = Slot(self.next_slot + len(entries))
-        if self.state.index_size > 2 * INDEX_ENTRIES_MAX:
-            self.state.prune(INDEX_ENTRIES_MAX)
+        if self.state.durable_pages > durable_pages:
+            # The records of a durable page move when it is rewritten, and only the page knows
+            # where to. A broker's reader drops its index entries for the same reason.
+            self.state.prune(index_entries_max=0)
 
     async def _load(self, entries: Sequence[bytes]) -> None:
-        """Fill slots of the destination, and check them."""
+        """Fill slots of the destination, and verify them by reading them back."""
         start = self.next_slot
         while entries:
-            some = _first(entries)
-            await patiently(self._fill, start, some)
-            held = await patiently(self._read, start, len(some))
-            if held != some[: len(held)]:
+            chunk = _first_chunk(entries)
+            await with_retries(self._write, start, chunk)
+            stored = await with_retries(self._read_back, start, len(chunk))
+            if stored != chunk[: len(stored)]:
                 raise Conflict(
-                    f"slot {start} of the destination, or one after it, holds something else than "
-                    "that of the source: has a broker begun to use it, or another copy?"
+                    f"the destination differs from the source at or after slot {start}: a broker "
+                    "or another copy has written to it. Copy to an empty destination"
                 )
-            entries, start = entries[len(held) :], Slot(start + len(held))
+            entries, start = entries[len(stored) :], Slot(start + len(stored))
 
-    async def _fill(self, start: Slot, entries: Sequence[bytes]) -> None:
-        await self._check()
+    async def _write(self, start: Slot, entries: Sequence[bytes]) -> None:
+        await self._check_claim()
         await self._destination.load(start, entries)
 
-    async def _read(self, start: Slot, count: int) -> list[bytes]:
-        held = await self._destination.read(start, count)
-        if isinstance(held, Trimmed):
-            raise Conflict(f"slot {start} of the destination was trimmed: a broker uses it")
-        if not held:
-            raise Unavailable("the destination does not take slots")
-        return held
+    async def _read_back(self, start: Slot, count: int) -> list[bytes]:
+        stored = await self._destination.read(start, count)
+        if isinstance(stored, Trimmed):
+            raise Conflict(
+                f"slot {start} of the destination is trimmed: a broker or another copy has written "
+                "to it. Copy to an empty destination"
+            )
+        if not stored:
+            raise Unavailable("the destination does not accept slots")
+        return stored
 
-    async def start(self, source: View | Held) -> None:
-        """Find out where the journal begins.
-
-        Raises:
-            Unavailable, Corrupt: See `follow`.
-        """
-        if isinstance(await patiently(source.order.read, self.next_slot, 1), Trimmed):
-            await self._jump(source)
-
-    async def _jump(self, source: View | Held) -> None:
-        """Go on from the newest checkpoint, because the next slot was trimmed."""
-        slot = checkpoint_slot(await patiently(source.order.read_cell, CHECKPOINT_CELL))
+    async def _jump(self, source: ReadOnlyStores | WritableStores) -> None:
+        """Continue from the newest checkpoint, because the next slot was trimmed."""
+        slot = checkpoint_slot(await with_retries(source.order.read_cell, CHECKPOINT_CELL))
         if slot <= self.next_slot:
-            raise Corrupt(f"slot {self.next_slot} was trimmed, but no checkpoint reaches it")
+            raise Corrupt(f"slot {self.next_slot} was trimmed, but no checkpoint covers it")
         if slot > self.state.next_slot:
-            data = await patiently(source.blobs.get, checkpoint_blob(slot))
+            data = await with_retries(source.blobs.get, checkpoint_blob(slot))
             if data is None:
-                # A newer one has taken its place, and the caller comes here again; or it is lost.
-                named = await patiently(source.order.read_cell, CHECKPOINT_CELL)
-                if checkpoint_slot(named) == slot:
-                    raise Corrupt(f"checkpoint {slot} is named, but there is no such blob")
+                # If a newer checkpoint has replaced it, the caller tries again.
+                newest = await with_retries(source.order.read_cell, CHECKPOINT_CELL)
+                if checkpoint_slot(newest) == slot:
+                    raise Corrupt(f"the blob of checkpoint {slot} is missing")
                 return
             state = restore_checkpoint(decode_checkpoint(data))
             if state.page_format != self.state.page_format:
-                raise Corrupt(f"this journal has pages of another format: {state.page_format}")
+                raise Corrupt(f"the journal has an unsupported page format: {state.page_format}")
             self.state = state
-        # Slots before the checkpoint are needed as long as no page has their records.
-        trimmed, there = self.next_slot, Slot(slot)
-        while there - trimmed > 1:
-            middle = Slot((trimmed + there) // 2)
-            found = await patiently(source.order.read, middle, 1)
-            if isinstance(found, Trimmed):
-                trimmed = middle
-            else:
-                there = middle
-        self.next_slot = there
+        # Slots before the checkpoint are needed until a durable page has their records.
+        self.next_slot = await find_start(source.order, self.next_slot, Slot(slot))
 
 
-async def _is_filled(source: View | Held, slot: int) -> bool:
-    # A slot that was trimmed was filled before.
-    return await patiently(source.order.read, Slot(slot), 1) != []
+async def find_start(order: ReadableOrder, trimmed: Slot, present: Slot) -> Slot:
+    """Return the first slot that is not trimmed, which is after `trimmed` and at most `present`.
+
+    Raises:
+        Unavailable: The store did not respond.
+    """
+    while present - trimmed > 1:
+        middle = Slot((trimmed + present) // 2)
+        if isinstance(await with_retries(order.read, middle, 1), Trimmed):
+            trimmed = middle
+        else:
+            present = middle
+    return present
 
 
-def _first(entries: Sequence[bytes]) -> Sequence[bytes]:
-    """Return the first entries that fit one call."""
+async def find_end(order: ReadableOrder, start: Slot) -> Slot:
+    """Return the first slot from `start` on that was empty a moment ago.
+
+    Raises:
+        Unavailable: The store did not respond.
+    """
+    end, step = start, 1
+    while await _is_filled(order, end + step - 1):
+        end, step = Slot(end + step), 2 * step
+    while step > 1:
+        step //= 2
+        if await _is_filled(order, end + step - 1):
+            end = Slot(end + step)
+    return end
+
+
+async def _is_filled(order: ReadableOrder, slot: int) -> bool:
+    # A trimmed slot counts as filled.
+    return await with_retries(order.read, Slot(slot), 1) != []
+
+
+def _first_chunk(entries: Sequence[bytes]) -> Sequence[bytes]:
+    """Return the first entries that fit into one write."""
     size = 0
     for count, entry in enumerate(entries):
         size += len(entry)
-        if size > BYTES_AT_ONCE and count:
+        if size > LOAD_BYTES_MAX and count:
             return entries[:count]
     return entries
 
 
 def _decoded(data: bytes) -> Entry:
-    """Return an entry as a broker decodes it."""
+    """Decode an entry as a broker does."""
     try:
         return decode_entry(data)
     except Corrupt:

@@ -1,4 +1,4 @@
-"""What a copy needs of the stores at both of its ends, and how it calls stores that fail."""
+"""The interfaces of a copy's source and destination, and retries for calls to their stores."""
 
 import asyncio
 import logging
@@ -16,17 +16,16 @@ logger = logging.getLogger(__name__)
 P = ParamSpec("P")
 T = TypeVar("T")
 
-PATIENCE_S = 60.0
-"""How long a call is repeated that a store does not answer. Then the copy ends, and can go on when
-it is started again."""
+RETRY_TIMEOUT_S = 60.0
+"""How long a failing call is retried. After that the copy stops, and can be resumed later."""
 
-PAUSE_MIN_S = 0.1
-PAUSE_MAX_S = 5.0
-"""The pauses between two tries, which double. The log says why with the first of the longest."""
+BACKOFF_MIN_S = 0.1
+BACKOFF_MAX_S = 5.0
+"""The pause between retries doubles up to this. A warning is logged when it gets there."""
 
 
-class Readable(Protocol):
-    """The part of an order store that a copy reads."""
+class ReadableOrder(Protocol):
+    """The read methods of an order store."""
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         """See `OrderStore`."""
@@ -36,51 +35,51 @@ class Readable(Protocol):
 
 
 class ReadableBlobs(Protocol):
-    """The part of a blob store that a copy reads."""
+    """The read method of a blob store."""
 
     async def get(self, name: str) -> bytes | None:
         """See `BlobStore`."""
 
 
-class View(NamedTuple):
-    """The stores of a source while its brokers work."""
+class ReadOnlyStores(NamedTuple):
+    """The stores of a source whose brokers may be running."""
 
-    order: Readable
+    order: ReadableOrder
     blobs: ReadableBlobs
 
 
-class Held(NamedTuple):
-    """The stores of a source whose journal can be ended."""
+class WritableStores(NamedTuple):
+    """The stores of a source, with write access to end its journal."""
 
     order: OrderStore
     blobs: ReadableBlobs
 
 
 class Source(Protocol):
-    """Where the data is."""
+    """The stores that are copied."""
 
     @property
     def place(self) -> str:
-        """The name of the stores, without passwords."""
+        """Their location, without passwords."""
 
     @property
     def identity(self) -> Identity:
         """The identity of the cluster."""
 
     @property
-    def view(self) -> View:
-        """The stores, to read while brokers use them."""
+    def stores(self) -> ReadOnlyStores:
+        """Read access, which does not disturb running brokers."""
 
-    def hold(self) -> AbstractAsyncContextManager[Held]:
-        """Make sure that the journal can be ended, and wait for that if necessary."""
+    def acquire(self) -> AbstractAsyncContextManager[WritableStores]:
+        """Get write access, and wait for it if necessary."""
 
 
 class Destination(Protocol):
-    """Where the data goes."""
+    """The stores that are filled."""
 
     @property
     def place(self) -> str:
-        """The name of the stores, without passwords."""
+        """Their location, without passwords."""
 
     @property
     def order(self) -> LoadableOrderStore:
@@ -91,47 +90,45 @@ class Destination(Protocol):
         """The blob store."""
 
     async def release(self) -> None:
-        """Let brokers open the stores, if more than the cell `cluster` keeps them out."""
+        """Remove anything besides the cell `cluster` that keeps brokers from starting."""
 
 
-async def patiently(call: Callable[P, Awaitable[T]], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Repeat a call that may be repeated until a store answers it.
+async def with_retries(call: Callable[P, Awaitable[T]], *args: P.args, **kwargs: P.kwargs) -> T:
+    """Retry an idempotent call until the store responds.
 
     Raises:
-        Unavailable: It did not, for `PATIENCE_S`.
-        AccessDenied: It refuses this client.
+        Unavailable: It did not respond within `RETRY_TIMEOUT_S`.
+        AccessDenied: It rejects this client.
     """
     loop = asyncio.get_running_loop()
-    end_s = loop.time() + PATIENCE_S
-    pause_s = PAUSE_MIN_S
-    has_said = False
+    deadline_s = loop.time() + RETRY_TIMEOUT_S
+    backoff_s = BACKOFF_MIN_S
+    has_warned = False
     while True:
         try:
             return await call(*args, **kwargs)
         except AccessDenied:
             raise
         except (Unavailable, Indeterminate) as error:
-            if pause_s == PAUSE_MAX_S and not has_said:
-                logger.warning("the copy waits: %s", error)
-                has_said = True
-            if loop.time() >= end_s:
-                raise Unavailable(
-                    f"{error}. Start the same command again: it goes on where it ended"
-                ) from error
-        await asyncio.sleep(pause_s)
-        pause_s = min(2 * pause_s, PAUSE_MAX_S)
+            if backoff_s == BACKOFF_MAX_S and not has_warned:
+                logger.warning("the copy is waiting for a store: %s", error)
+                has_warned = True
+            if loop.time() >= deadline_s:
+                raise Unavailable(f"{error}. Run the same command again to resume") from error
+        await asyncio.sleep(backoff_s)
+        backoff_s = min(2 * backoff_s, BACKOFF_MAX_S)
 
 
 async def set_cell(order: OrderStore, name: str, value: bytes) -> None:
-    """Set a cell that no other process changes, whatever it held.
+    """Overwrite a cell that no other process writes.
 
     Raises:
-        Unavailable: The store did not answer.
+        Unavailable: The store did not respond.
     """
 
     async def swap() -> None:
-        held = await order.read_cell(name)
-        if held != value and not await order.swap_cell(name, held, value):
-            raise Unavailable(f"another process changes the cell {name}")
+        current = await order.read_cell(name)
+        if current != value and not await order.swap_cell(name, current, value):
+            raise Unavailable(f"another process is changing the cell {name}")
 
-    await patiently(swap)
+    await with_retries(swap)

@@ -1,7 +1,7 @@
-"""`tidings verify`: reads everything in a data folder and reports what is damaged.
+"""`tidings verify`: reads everything in a data folder and reports damage.
 
-`command` runs it. `folder` reads every slot, cell and blob. `index` walks the index and finds the
-unreadable records. `report` has the findings.
+`command` is the entry point. `folder` reads every slot, cell and blob. `index` walks the index to
+find unreadable records. `report` holds the results.
 """
 
 from tidings.maintenance.verify.folder import verify_folder

@@ -1,7 +1,7 @@
-"""Verifies a data folder that no process has open. It changes nothing.
+"""Verifies a data folder that no process has open, without changing it.
 
-First everything that is stored is read by itself: each slot from the trim boundary on, each cell,
-each blob. Then the index shows which records are in damaged parts.
+First every slot from the trim boundary on, every cell and every blob is checked on its own. Then a
+walk of the index shows which records are in the damaged parts.
 """
 
 from collections.abc import Iterator
@@ -26,10 +26,10 @@ from tidings.types import Slot
 
 
 def verify_folder(path: Path, find_malformed: FindMalformed = find_nothing) -> Report:
-    """Read everything in a data folder; `find_malformed` looks into each record batch.
+    """Read everything in a data folder; `find_malformed` checks each record batch.
 
     Raises:
-        Unavailable: It is no data folder, cannot be read, or another process has it open.
+        Unavailable: It is not a data folder, is unreadable, or is open in another process.
     """
     if not (path / JOURNAL_FILE).exists():
         raise Unavailable(f"{path} is not a data folder: it has no {JOURNAL_FILE}")
@@ -38,7 +38,7 @@ def verify_folder(path: Path, find_malformed: FindMalformed = find_nothing) -> R
         with locked(path):
             _verify(path, report, find_malformed)
     except OSError as error:
-        raise Unavailable(f"{path} cannot be read: {error}") from error
+        raise Unavailable(f"cannot read {path}: {error}") from error
     return report
 
 
@@ -53,19 +53,19 @@ def _verify(path: Path, report: Report, find_malformed: FindMalformed) -> None:
     try:
         journal = _read_journal(path / JOURNAL_FILE, report)
     except Corrupt as error:
-        report.damages += [f"{error}; what its entries say is not known", *torn_blobs.values()]
+        report.damages += [f"{error}; its entries are unknown", *torn_blobs.values()]
         return
-    named = walk_index(journal, files, sound_blobs, report, find_malformed)
-    report.damages += [text for name, text in torn_blobs.items() if name in named]
-    orphans = [name for name in (*sound_blobs, *torn_blobs) if name not in named]
+    referenced = walk_index(journal, files, sound_blobs, report, find_malformed)
+    report.damages += [text for name, text in torn_blobs.items() if name in referenced]
+    orphans = [name for name in (*sound_blobs, *torn_blobs) if name not in referenced]
     report.orphan_count = len(orphans)
 
 
 def _read_blobs(files: BlobFiles, report: Report, torn: dict[str, str]) -> dict[str, None]:
     """Read every blob; return the names of those that are sound.
 
-    `torn` gets those that a power failure may have left: if nothing refers to them, they were never
-    acknowledged, and no record is lost.
+    Blobs that a power failure may have left incomplete are added to `torn`. If nothing refers to
+    them, they were never acknowledged, and no record is lost.
     """
     names: dict[str, None] = {}
     for place in files.places():
@@ -83,7 +83,7 @@ def _read_blobs(files: BlobFiles, report: Report, torn: dict[str, str]) -> dict[
 
 
 def _read_journal(path: Path, report: Report) -> Journal:
-    """Read every row of the journal's file.
+    """Read every row of the journal's SQLite file.
 
     Raises:
         Corrupt: It cannot be read at all.
@@ -98,7 +98,7 @@ def _read_journal(path: Path, report: Report) -> Journal:
         entries = dict(_read_slots(connection, boundary, report))
         report.slot_count = len(entries)
         cell = read_cell(connection, "checkpoint")
-    return Journal(boundary, entries, cell)
+    return Journal(entries, cell)
 
 
 def _check_log(path: Path, log: wal.Wal, report: Report) -> None:
@@ -109,7 +109,7 @@ def _check_log(path: Path, log: wal.Wal, report: Report) -> None:
 
 
 def _decoded(slot: Slot, data: bytes, report: Report) -> Entry:
-    """Return an entry as a broker decodes it, and note if the broker ignores a part of it.
+    """Decode an entry as a broker does, and report any part that a broker would skip.
 
     Raises:
         Corrupt: It is damaged.
@@ -118,14 +118,14 @@ def _decoded(slot: Slot, data: bytes, report: Report) -> Entry:
         return decode_entry(data)
     except Corrupt as error:
         entry = salvage_entry(data)
-        report.damages.append(f"slot {slot}: {error}; brokers take what they can understand of it")
+        report.damages.append(f"slot {slot}: {error}; brokers skip the invalid operations")
         return entry
 
 
 def _read_slots(
     connection: apsw.Connection, boundary: Slot, report: Report
 ) -> Iterator[tuple[Slot, Entry]]:
-    """Yield the slots that are sound, and note those that are not."""
+    """Yield the sound slots, and report the others."""
     expected = boundary
     rows = connection.execute(
         "SELECT slot, entry, crc FROM slot WHERE slot >= ? ORDER BY slot", (boundary,)
@@ -138,7 +138,7 @@ def _read_slots(
             try:
                 check_slot(Slot(slot), slot, entry, crc)
                 if decode_end(entry) is not None:
-                    # `tidings copy` has moved the journal: nothing comes after this.
+                    # The end marker of a journal that `tidings copy` has moved.
                     return
                 yield Slot(slot), _decoded(Slot(slot), entry, report)
             except Corrupt as error:

@@ -1,8 +1,9 @@
-"""Walks the index as a node does after a start, and checks that everything it refers to exists."""
+"""Walks the index as a starting node sees it, and checks that everything it refers to exists."""
 
 from collections.abc import Callable, Container, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cache
+from typing import Protocol
 
 from tidings.core.checkpoint import decode_checkpoint, restore_checkpoint
 from tidings.core.entry import Append, Entry, InBlob
@@ -12,119 +13,128 @@ from tidings.core.pages import (
     IndexEntry,
     InEntry,
     Page,
+    PageFormat,
     SectionRef,
     covers,
-    decode_page,
 )
 from tidings.core.partition import Partition
-from tidings.core.rewriting import call_own_blob_in_page
 from tidings.core.state import State
 from tidings.core.table_documents import newest_table, reserved_files
 from tidings.engine.journal import checkpoint_blob, checkpoint_slot
-from tidings.engine.read.index_pages import page_blob
+from tidings.engine.read.index_pages import decode_stored_page, page_blob
 from tidings.engine.read.record_bytes import inline_data
 from tidings.errors import Corrupt
-from tidings.maintenance.verify.report import Report
-from tidings.stores.files.blob_files import BlobFiles
+from tidings.maintenance.verify.report import LostRange, Report
 from tidings.types import Offset, Slot, TopicPartition
 
 FindMalformed = Callable[[bytes], str]
-"""Returns the fault of the records of a batch; empty if there is none."""
+"""Returns what is wrong with the records of a batch; an empty string if they are valid."""
 
 
 def find_nothing(_batch: bytes) -> str:
-    """Find no batch malformed: for logs whose records are opaque."""
+    """Accept every batch. For logs whose records are opaque."""
     return ""
 
 
-Lost = tuple[Offset, Offset, str]
-"""The first and last offset of unreadable records, and the reason."""
+class BlobReader(Protocol):
+    """Synchronous read access to blobs. Both methods raise `Corrupt` for damaged bytes."""
+
+    def get(self, name: str) -> bytes | None:
+        """Return a blob; None if it does not exist."""
+
+    def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
+        """Return part of a blob; None if it does not exist."""
 
 
 @dataclass(frozen=True, slots=True)
 class Journal:
-    """The sound contents of the order store."""
+    """The undamaged contents of the order store."""
 
-    boundary: Slot
     entries: dict[Slot, Entry]
     checkpoint: bytes | None
     """The value of the cell `checkpoint`."""
+    page_format: PageFormat = IN_SEGMENTS
+    """Applies if there is no checkpoint."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Part:
-    """A section with its unreadable entries only."""
+class _Section:
+    """The children of a section, and its unreadable records."""
 
     newer: SectionRef | None
     older: SectionRef | None
-    lost: list[Lost]
+    lost: list[LostRange]
 
 
 def walk_index(
     journal: Journal,
-    files: BlobFiles,
+    blobs: BlobReader,
     sound_blobs: Container[str],
     report: Report,
     find_malformed: FindMalformed,
 ) -> dict[str, None]:
-    """Note in the report which records cannot be read; return the names of all blobs in use."""
-    walk = _Walk(journal, files, sound_blobs, report, find_malformed)
-    walk.walk()
-    return walk.named
+    """Add unreadable records to the report; return the names of all referenced blobs.
+
+    Blobs in `sound_blobs` have been verified as a whole, and are not checked again.
+    """
+    walk = _Walk(journal, blobs, sound_blobs, report, find_malformed)
+    walk.run()
+    return walk.referenced
 
 
 class _Walk:
     def __init__(
         self,
         journal: Journal,
-        files: BlobFiles,
+        blobs: BlobReader,
         sound_blobs: Container[str],
         report: Report,
         find_malformed: FindMalformed,
     ) -> None:
         self._journal = journal
-        self._files = files
+        self._blobs = blobs
         self._sound_blobs = sound_blobs
         self._report = report
         self._find_malformed = find_malformed
-        # Every blob that the index refers to.
-        self.named: dict[str, None] = {}
-        self._problem_of = cache(self._find_problem)
-        # Of each page that was read, its parts, or why there are none. A page is read once, for
-        # each partition comes to all of its pages before the next one comes to any.
-        self._pages: dict[int, dict[TopicPartition, _Part] | str] = {}
+        self.referenced: dict[str, None] = {}
+        self._blob_problem = cache(self._find_blob_problem)
+        # The sections of each page, or why it is unreadable. Partitions are walked one after
+        # another and share pages, so without this cache a page would be read for each.
+        self._pages: dict[int, dict[TopicPartition, _Section] | str] = {}
 
-    def walk(self) -> None:
+    def run(self) -> None:
         try:
             state = self._restore()
         except Corrupt as error:
             self._report.damages.append(f"{error}; no node can start from it")
-            state = State(IN_SEGMENTS)
+            state = State(self._journal.page_format)
         self._fold(state)
-        self._look_at_tables(state)
+        self._check_tables(state)
         self._report.partition_count = len(state.partitions)
         for name, partition in state.partitions.items():
+            # As in a broker's reader: a page may have been rewritten, which moves its records.
+            state.forget_places(name)
             for first, last, problem in self._lost(state, name, partition):
                 self._report.lose(name, max(first, partition.log_start_offset), last, problem)
 
-    def _look_at_tables(self, state: State) -> None:
-        """Look for the newest files of each topic's Iceberg table."""
-        self.named.update(dict.fromkeys(reserved_files(state)))
+    def _check_tables(self, state: State) -> None:
+        """Check the current files of each topic's Iceberg table."""
+        self.referenced.update(dict.fromkeys(reserved_files(state)))
         for topic in state.topics:
             table = newest_table(state, topic)
-            needed = [table.metadata, *(table.data_files or ())] if table else []
-            problems = map(self._problem_of, needed)
-            self._report.damages += [f"the table of {topic}: {each}" for each in problems if each]
+            files = [table.metadata, *(table.data_files or ())] if table else []
+            problems = filter(None, map(self._blob_problem, files))
+            self._report.damages += [f"the table of {topic}: {problem}" for problem in problems]
 
     def _restore(self) -> State:
-        """Return the state of the newest checkpoint, or that before the first slot."""
+        """Return the state of the newest checkpoint, or the initial state if there is none."""
         slot = checkpoint_slot(self._journal.checkpoint)
         if slot == 0:
-            return State(IN_SEGMENTS)
-        self.named[checkpoint_blob(slot)] = None
-        data = self._files.get(checkpoint_blob(slot))
+            return State(self._journal.page_format)
+        self.referenced[checkpoint_blob(slot)] = None
+        data = self._blobs.get(checkpoint_blob(slot))
         if data is None:
-            raise Corrupt(f"checkpoint {slot} is named, but there is no such blob")
+            raise Corrupt(f"the blob of checkpoint {slot} is missing")
         return restore_checkpoint(decode_checkpoint(data))
 
     def _fold(self, state: State) -> None:
@@ -135,32 +145,35 @@ class _Walk:
         if state.next_slot < end:
             self._report.damages.append(
                 f"no node can fold the journal beyond slot {state.next_slot}:"
-                f" what slots {state.next_slot} to {end - 1} changed is not known"
+                f" the changes of slots {state.next_slot} to {end - 1} are unknown"
             )
         for entry in entries.values():
             for submission in entry.submissions:
                 for operation in submission.operations:
                     if isinstance(operation, Append) and isinstance(operation.payload, InBlob):
-                        self.named[operation.payload.name] = None
+                        self.referenced[operation.payload.name] = None
 
-    def _lost(self, state: State, name: TopicPartition, partition: Partition) -> Iterator[Lost]:
+    def _lost(
+        self, state: State, name: TopicPartition, partition: Partition
+    ) -> Iterator[LostRange]:
         """Yield the unreadable ranges of one partition, oldest first."""
         start = partition.log_start_offset
-        held = partition.start_offset
         for extent in partition.extents:
             yield from self._lost_in_extent(name, extent, start)
             start = max(start, Offset(extent.last_offset + 1))
+        tree_start = start
         for tree in reversed(partition.spine):
-            yield from self._lost_in_tree(state, name, tree, (start, held))
-        for lost in self._lost_entries(partition.entries):
-            if lost[1] >= start:
-                yield lost
+            yield from self._lost_in_tree(state, name, tree, (tree_start, partition.start_offset))
+            tree_start = max(tree_start, Offset(tree.last_offset + 1))
+        for first, last, problem in self._lost_entries(partition.entries):
+            if last >= start:
+                yield first, last, problem
 
     def _lost_in_extent(
         self, name: TopicPartition, extent: Extent, start: Offset
-    ) -> Iterator[Lost]:
-        """Yield the unreadable ranges of compacted records from an offset on."""
-        page = self._read_page("the index of what compaction left", extent.document)
+    ) -> Iterator[LostRange]:
+        """Yield the unreadable ranges of an extent from an offset on."""
+        page = self._read_page("the index of compacted records", extent.document)
         if isinstance(page, str):
             yield start, extent.last_offset, page
             return
@@ -174,47 +187,48 @@ class _Walk:
         name: TopicPartition,
         tree: SectionRef,
         bounds: tuple[Offset, Offset],
-    ) -> Iterator[Lost]:
+    ) -> Iterator[LostRange]:
         """Yield the unreadable ranges of a tree between two offsets, oldest first."""
         start, end = bounds
         if tree.last_offset < start or start >= end:
             return
-        found = self._part(state, tree.page, name)
-        if isinstance(found, str):
-            yield start, Offset(min(tree.last_offset, end - 1)), found
+        section = self._section(state, tree.page, name)
+        if isinstance(section, str):
+            yield start, Offset(min(tree.last_offset, end - 1)), section
             return
-        for child in (found.older, found.newer):
+        for child in (section.older, section.newer):
             if child is not None:
                 yield from self._lost_in_tree(state, name, child, (start, end))
                 start = max(start, Offset(child.last_offset + 1))
-        for first, last, problem in found.lost:
+        for first, last, problem in section.lost:
             if last >= start and first < end:
-                yield first, min(last, Offset(end - 1)), problem
+                yield max(first, start), min(last, Offset(end - 1)), problem
 
-    def _part(self, state: State, number: int, name: TopicPartition) -> _Part | str:
+    def _section(self, state: State, number: int, name: TopicPartition) -> _Section | str:
+        """Return a partition's section of a page, or why it is unreadable."""
         if number not in self._pages:
             document = state.collection.rewritten.get(number) or page_blob(number)
             page = state.unwritten.get(number) or self._read_page(f"index page {number}", document)
-            self._pages[number] = page if isinstance(page, str) else self._parts(page)
-        parts = self._pages[number]
-        if isinstance(parts, str):
-            return parts
-        return parts.get(name) or f"index page {number} has no section of it"
+            self._pages[number] = page if isinstance(page, str) else self._sections(page)
+        sections = self._pages[number]
+        if isinstance(sections, str):
+            return sections
+        return sections.get(name) or f"index page {number} has no section of this partition"
 
-    def _parts(self, page: Page) -> dict[TopicPartition, _Part]:
-        self.named.update(dict.fromkeys((*page.blobs, *page.former)))
+    def _sections(self, page: Page) -> dict[TopicPartition, _Section]:
+        self.referenced.update(dict.fromkeys((*page.blobs, *page.former)))
         return {
-            part.partition: _Part(
+            part.partition: _Section(
                 part.section.newer, part.section.older, self._lost_entries(part.section.entries)
             )
             for part in page.sections
         }
 
-    def _lost_entries(self, entries: Iterable[IndexEntry]) -> list[Lost]:
-        """Return the unreadable ranges of index entries; joins neighbours of one reason."""
-        lost: list[Lost] = []
+    def _lost_entries(self, entries: Iterable[IndexEntry]) -> list[LostRange]:
+        """Return the unreadable ranges of index entries; adjacent ones of one cause are merged."""
+        lost: list[LostRange] = []
         for entry in entries:
-            problem = self._problem_with(entry)
+            problem = self._entry_problem(entry)
             if not problem:
                 continue
             first = entry.base_offset
@@ -223,57 +237,56 @@ class _Walk:
             lost.append((first, entry.last_offset, problem))
         return lost
 
-    def _problem_with(self, entry: IndexEntry) -> str:
+    # Each of these returns a description of the problem, or an empty string.
+
+    def _entry_problem(self, entry: IndexEntry) -> str:
         where = entry.where
         if isinstance(where, InBlob):
-            self.named[where.name] = None
-            # In a blob that is damaged somewhere, the rest can still be read.
-            problem = self._problem_of(where.name) and self._find_problem_of_part(where)
+            self.referenced[where.name] = None
+            # The undamaged parts of a damaged blob are still readable.
+            problem = self._blob_problem(where.name) and self._range_problem(where)
         elif where.slot not in self._journal.entries:
             problem = f"slot {where.slot} is missing or damaged"
         else:
             problem = ""
-        return problem or self._problem_of_records(where)
+        return problem or self._batch_problem(where)
 
-    def _problem_of_records(self, where: InEntry | InBlob) -> str:
-        """Return the fault of a batch that is stored as its producer sent it."""
+    def _batch_problem(self, where: InEntry | InBlob) -> str:
+        """Check the records of a batch whose stored bytes are intact."""
         if isinstance(where, InBlob):
-            data = self._files.get_range(where.name, where.position, where.size_bytes)
+            data = self._blobs.get_range(where.name, where.position, where.size_bytes)
         else:
             data = inline_data(self._journal.entries[where.slot], where)
-        assert data is not None, "it was looked for before"
+        assert data is not None, "the caller has checked that the blob exists"
         malformed = self._find_malformed(data)
         return f"their producer sent a malformed batch: {malformed}" if malformed else ""
 
-    def _find_problem(self, name: str) -> str:
-        """Return the fault of a blob; empty if there is none."""
+    def _find_blob_problem(self, name: str) -> str:
         if name in self._sound_blobs:
             return ""
         try:
-            return "" if self._files.get(name) is not None else f"blob {name} is missing"
+            return "" if self._blobs.get(name) is not None else f"blob {name} is missing"
         except Corrupt as error:
             return str(error)
 
-    def _find_problem_of_part(self, part: InBlob) -> str:
+    def _range_problem(self, part: InBlob) -> str:
         try:
-            data = self._files.get_range(part.name, part.position, part.size_bytes)
+            data = self._blobs.get_range(part.name, part.position, part.size_bytes)
         except Corrupt as error:
             return str(error)
         if data is None:
             return f"blob {part.name} is missing"
         return "" if len(data) == part.size_bytes else f"blob {part.name} is too short"
 
-    def _read_page(self, what: str, where: InBlob | str) -> Page | str:
-        """Return the page in a blob, or in a part of one; or its fault."""
+    def _read_page(self, description: str, where: InBlob | str) -> Page | str:
+        """Return the page in a blob or in part of one, or why it is unreadable."""
         name = where.name if isinstance(where, InBlob) else where
-        self.named[name] = None
+        self.referenced[name] = None
         try:
             if isinstance(where, InBlob):
-                data = self._files.get_range(name, where.position, where.size_bytes)
+                data = self._blobs.get_range(name, where.position, where.size_bytes)
             else:
-                data = self._files.get(name)
-            if data is None:
-                return f"{what} is missing"
-            return call_own_blob_in_page(decode_page(data), name)
+                data = self._blobs.get(name)
+            return f"{description} is missing" if data is None else decode_stored_page(data, name)
         except Corrupt as error:
-            return f"{what}: {error}"
+            return f"{description}: {error}"

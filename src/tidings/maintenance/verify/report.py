@@ -1,22 +1,25 @@
-"""The findings in a data folder."""
+"""The results of verifying a data folder."""
 
 from dataclasses import dataclass, field
 
 from tidings.types import Offset, TopicPartition
 
+LostRange = tuple[Offset, Offset, str]
+"""The first and last offset of unreadable records, and the reason."""
+
 
 @dataclass(slots=True)
 class Report:
-    """Counts of what was read, the damage, and the records that it makes unreadable."""
+    """How much was read, which parts are damaged, and which records are lost as a result."""
 
     slot_count: int = 0
     blob_count: int = 0
     partition_count: int = 0
     damages: list[str] = field(default_factory=list)
-    lost: dict[TopicPartition, list[tuple[Offset, Offset, str]]] = field(default_factory=dict)
-    """For each partition the unreadable ranges, ascending: first offset, last offset, reason."""
+    lost: dict[TopicPartition, list[LostRange]] = field(default_factory=dict)
+    """The unreadable ranges of each partition, in ascending order."""
     orphan_count: int = 0
-    """Blobs that nothing refers to, sound or torn. A crash leaves some; they are harmless."""
+    """Unreferenced blobs, intact or torn. A crash leaves some; they are harmless."""
 
     @property
     def is_sound(self) -> bool:
@@ -24,7 +27,7 @@ class Report:
         return not self.damages and not self.lost
 
     def lose(self, name: TopicPartition, first: Offset, last: Offset, reason: str) -> None:
-        """Note unreadable records; offsets must come in ascending order."""
+        """Add unreadable records. Calls for one partition must have ascending offsets."""
         ranges = self.lost.setdefault(name, [])
         if ranges and ranges[-1][1] + 1 == first and ranges[-1][2] == reason:
             first = ranges.pop()[0]
@@ -32,9 +35,9 @@ class Report:
 
     def lines(self) -> list[str]:
         """Return the report as text."""
-        found = [f"DAMAGED  {damage}" for damage in self.damages]
+        lines = [f"DAMAGED  {damage}" for damage in self.damages]
         for (topic, partition), ranges in self.lost.items():
-            found += [
+            lines += [
                 f"LOST     {topic} {partition}: offsets {first} to {last}: {reason}"
                 for first, last, reason in ranges
             ]
@@ -43,5 +46,5 @@ class Report:
             f"{self.slot_count} slots, {self.blob_count} blobs and the index of"
             f" {self.partition_count} partitions were read"
         )
-        orphans = f"; named by nothing: {self.orphan_count} blobs" if self.orphan_count else ""
-        return [*found, f"{verdict}: {read}{orphans}"]
+        orphans = f"; {self.orphan_count} blobs are unreferenced" if self.orphan_count else ""
+        return [*lines, f"{verdict}: {read}{orphans}"]
