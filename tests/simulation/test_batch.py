@@ -9,6 +9,7 @@ from tidings.simulator.batch import EXPECTED, VACUOUS_RUNS_MIN, Batch, run_batch
 from tidings.simulator.clients import clients
 from tidings.simulator.cluster_plan import CLUSTER, CLUSTER_FAULTS
 from tidings.simulator.command import INTERRUPTED, change, command_for, replay, run_many
+from tidings.simulator.delivery_simulation import DELIVERY
 from tidings.simulator.group_simulation import GROUPS
 from tidings.simulator.plan import (
     CHANCES,
@@ -77,7 +78,7 @@ def test_batch_tells_a_failure_at_once_and_once() -> None:
 
 
 def test_every_correct_design_is_expected_to_do_something() -> None:
-    assert sorted(EXPECTED) == sorted([*CORRECT_DESIGNS, CLUSTER, GROUPS])
+    assert sorted(EXPECTED) == sorted([*CORRECT_DESIGNS, CLUSTER, DELIVERY, GROUPS])
 
 
 def test_swarm_draws_every_fault_in_some_runs_and_none_in_all() -> None:

@@ -12,6 +12,7 @@ from tidings.simulator import command
 from tidings.simulator.clients.compaction_churn import COMPACTION
 from tidings.simulator.clients.transaction_churn import TRANSACTIONS
 from tidings.simulator.cluster_plan import CLUSTER
+from tidings.simulator.delivery_simulation import DELIVERY
 from tidings.simulator.group_simulation import GROUPS
 from tidings.simulator.runs import ALL_FAULTS, draw_plan
 
@@ -30,11 +31,11 @@ def _spared(context: click.Context, parameter: click.Parameter, text: str) -> tu
 @click.command()
 @click.option(
     "--design",
-    type=Word([*MODULES, CLUSTER, GROUPS, TRANSACTIONS, COMPACTION]),
+    type=Word([*MODULES, CLUSTER, DELIVERY, GROUPS, TRANSACTIONS, COMPACTION]),
     default="journal",
     show_default=True,
-    help="A design; or cluster: Kafka brokers on shared stores; or groups, transactions, "
-    "compaction: runs that do mostly this.",
+    help="What to simulate: Maelstrom nodes of a design, Kafka brokers on shared stores (cluster), "
+    "or a workload that focuses on delivery, groups, transactions or compaction.",
 )
 @click.option("--seed", type=int, help="Replay one run and show its trace.")
 @click.option("--seeds", type=POSITIVE, help="Run this many seeds and summarize them.")
@@ -43,7 +44,7 @@ def _spared(context: click.Context, parameter: click.Parameter, text: str) -> tu
 @click.option("--shrink", is_flag=True, help="With --seed: search for a smaller run that fails.")
 @click.option("--quiet", is_flag=True, help="With --seed: hide the trace.")
 @click.option(
-    "--without", "spared", default="", callback=_spared, help="Faults to leave out, with commas."
+    "--without", "spared", default="", callback=_spared, help="Comma-separated faults to omit."
 )
 @click.option("--node-count", type=POSITIVE, help="With --seed: override the number of nodes.")
 @click.option("--clients", type=POSITIVE, help="With --seed: override the number of clients.")

@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Final
 
 from tidings.simulator.cluster_plan import CLUSTER, CLUSTER_EXPECTED
+from tidings.simulator.delivery_simulation import DELIVERY, DELIVERY_EXPECTED
 from tidings.simulator.group_simulation import GROUPS
 from tidings.simulator.plan import CHANCES, HARDSHIPS, JOURNAL_TROUBLES, TROUBLES
 from tidings.simulator.runs import draw_plan, simulate
@@ -84,6 +85,8 @@ _JOURNAL: Final = (
     "read-slow",
     "read beside a delete",
     "page damaged",
+    "backup resumed",
+    "backup compared",
     *filter(None, HARDSHIPS),
 )
 
@@ -93,6 +96,7 @@ EXPECTED: Final[dict[str, tuple[str, ...]]] = {
     "offset-list": (*_EVERYWHERE, "stale read", "seq-kv cas_ok"),
     "naive": _EVERYWHERE,
     CLUSTER: CLUSTER_EXPECTED,
+    DELIVERY: DELIVERY_EXPECTED,
     GROUPS: ("accepted", "asked again", "commit NONE", "crash", "handed out"),
 }
 """The events that a batch of each design must contain."""

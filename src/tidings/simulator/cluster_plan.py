@@ -97,6 +97,8 @@ CLUSTER_EXPECTED: Final = (
     "orphan deleted",
     "submission dropped",
     "trimmed",
+    "backup resumed",
+    "backup compared",
 )
 """The events that a batch must contain."""
 
@@ -120,6 +122,8 @@ class ClusterPlan(Plan):
     """Members of a share group, beside the consumer group."""
     sharers_crowd: bool = False
     """Whether they all read one partition, so that they act during each other's requests."""
+    is_standalone: bool = False
+    """Whether there is one broker with exclusive stores, as on a data folder."""
 
 
 def draw_cluster(seed: int) -> ClusterPlan:

@@ -6,7 +6,7 @@ from itertools import cycle
 from typing import Any, Final
 
 from tidings.simulator.brokers.cluster_world import ClusterWorld
-from tidings.simulator.clients.cluster_clients import ClusterClients
+from tidings.simulator.clients.cluster_clients import ClusterClients, create_topic
 from tidings.simulator.clients.consumer_member import ConsumerMember
 from tidings.simulator.clients.group_member import GroupMember, observe
 from tidings.simulator.clients.queue_member import (
@@ -53,7 +53,7 @@ async def run_cluster(plan: ClusterPlan, outcome: Outcome) -> None:
             return tasks.create_task(act, name=host, context=world.context(host))
 
         world.start_all()
-        await begin(clients.create_topic(), "operator")
+        await begin(create_topic(world), "operator")
         members = [
             begin(MEMBERS[protocol](world, judge, host).run(), host)
             for host, protocol in zip(world.member_hosts, cycle(plan.protocols), strict=False)
@@ -76,6 +76,7 @@ async def run_cluster(plan: ClusterPlan, outcome: Outcome) -> None:
             member.cancel()
         await converge(world, GroupReference)
         world.end()
+        await world.backups.check_final()
 
 
 async def _see_group_read_on(judge: GroupJudge, clients: ClusterClients) -> None:

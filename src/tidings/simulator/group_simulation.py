@@ -268,3 +268,4 @@ async def run_groups(plan: Plan, outcome: Outcome) -> None:
             for number in range(2):
                 consumers.create_task(_commit_seldom(world, number))
         world.end()
+        await world.backups.check_final()

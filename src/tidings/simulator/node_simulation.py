@@ -63,6 +63,8 @@ async def run_nodes(plan: Plan, outcome: Outcome) -> None:
                 await check_transactions(world, node)
             await converge(world)
         world.end()
+        if plan.design == "journal":
+            await world.backups.check_final()
 
 
 def _beside(world: NodeWorld, tasks: asyncio.TaskGroup) -> list[asyncio.Task[None]]:

@@ -8,6 +8,12 @@ from tidings.simulator.clients.compaction_churn import COMPACTION, draw_compacti
 from tidings.simulator.clients.transaction_churn import TRANSACTIONS, draw_transactions
 from tidings.simulator.cluster_plan import CLUSTER, CLUSTER_FAULTS, draw_cluster
 from tidings.simulator.cluster_simulation import run_cluster
+from tidings.simulator.delivery_simulation import (
+    DELIVERY,
+    DELIVERY_CHANCES,
+    draw_delivery,
+    run_delivery,
+)
 from tidings.simulator.faults.restored import RESTORED, draw_restored, run_restored
 from tidings.simulator.group_simulation import GROUPS, draw_groups, run_groups
 from tidings.simulator.node_simulation import run_nodes
@@ -15,7 +21,7 @@ from tidings.simulator.plan import FAULTS, Plan, draw_nodes
 from tidings.simulator.simulation import Outcome, Run, carry_out
 from tidings.testing.loop import SimLoop, new_loop
 
-ALL_FAULTS: Final = tuple(dict.fromkeys((*FAULTS, *CLUSTER_FAULTS)))
+ALL_FAULTS: Final = tuple(dict.fromkeys((*FAULTS, *CLUSTER_FAULTS, *DELIVERY_CHANCES)))
 
 
 class Kind(NamedTuple):
@@ -29,6 +35,7 @@ class Kind(NamedTuple):
 
 KINDS: Final[dict[str, Kind]] = {
     CLUSTER: Kind(draw_cluster, run_cluster, new_process_loop),
+    DELIVERY: Kind(draw_delivery, run_delivery, new_process_loop),
     GROUPS: Kind(draw_groups, run_groups),
     RESTORED: Kind(draw_restored, run_restored),
     TRANSACTIONS: Kind(draw_transactions, run_nodes),

@@ -170,6 +170,8 @@ async def trouble(world: World[N], beside: Beside = lambda _: ()) -> None:
             for kind, interval_s in plan.intervals_s.items()
         ]
         happening += beside(tasks)
+        if plan.trims:
+            happening.append(tasks.create_task(world.backups.watch(), name="backups"))
         await asyncio.sleep(plan.time_limit_s)
         for task in happening:
             task.cancel()

@@ -7,12 +7,15 @@ import asyncio
 import contextvars
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
+from functools import cached_property
 from random import Random
 from typing import Final, Generic, TypeVar
 
+from tidings.core.pages import PageFormat
 from tidings.engine.log import Log
 from tidings.simulator.faults.weather import Weather
 from tidings.simulator.judges.audit import Auditor
+from tidings.simulator.judges.backup_judge import BackupJudge
 from tidings.simulator.nodes.life import Life
 from tidings.simulator.nodes.storage import Storage
 from tidings.simulator.plan import Plan
@@ -102,6 +105,16 @@ class World(ABC, Generic[N]):
     def node_ids(self) -> list[str]:
         """All nodes."""
         return [node.node_id for node in self.nodes]
+
+    @property
+    def page_format(self) -> PageFormat:
+        """The format of the journal's pages."""
+        return self.plan.page_format
+
+    @cached_property
+    def backups(self) -> BackupJudge:
+        """The judge of the stored data."""
+        return BackupJudge(self.storage, self.page_format, self.trace, self.plan.seed)
 
     def others(self, node: N) -> list[str]:
         """Return all nodes but one."""

@@ -1,8 +1,7 @@
 """Clients of a log that moves from some stores in memory to others, on virtual time."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable
 from random import Random
 from typing import TypeVar
 
@@ -21,13 +20,12 @@ from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, Indeterminate, Unavailable
 from tidings.maintenance.copy.copier import Copier
-from tidings.maintenance.copy.stores import Held, View
-from tidings.ports import AppendOutcome, Trimmed, Unsettled
-from tidings.storage.identity import Identity, read_or_make_identity
+from tidings.simulator.faults.copy_faults import CopyEndpoint, CopyFaults, MemoryStores
+from tidings.storage.identity import read_or_make_identity
 from tidings.storage.standalone import Alone
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
-from tidings.types import Offset, Slot, TopicPartition
+from tidings.types import Offset, TopicPartition
 
 T = TypeVar("T")
 
@@ -44,121 +42,15 @@ PATIENCE_S = 3.0
 """How long a client waits for an answer before it sends the same again."""
 
 
-class Killed(Exception):
-    """The copier's process ends here."""
+def new_stores() -> MemoryStores:
+    return MemoryStores(MemoryOrderStore(inline_bytes_max=100), MemoryBlobStore())
 
 
-class Weather:
-    """What happens to the copier's calls."""
-
-    def __init__(self, rng: Random, failing: float = 0.0) -> None:
-        self._rng = rng
-        self._failing = failing
-        self.calls = 0
-        self.killed_at = -1
-
-    async def carry(self, call: Callable[[], Awaitable[T]]) -> T:
-        """Carry out a call; lose its answer, or end the copier before or after it."""
-        self.calls += 1
-        is_last = self.calls == self.killed_at
-        await asyncio.sleep(self._rng.uniform(0.0001, 0.002))
-        if is_last and self._rng.random() < 0.5:
-            raise Killed
-        if self._rng.random() < self._failing:
-            raise Unavailable("the store did not get the call")
-        result = await call()
-        if is_last:
-            raise Killed
-        if self._rng.random() < self._failing:
-            raise Unavailable("the answer was lost")
-        return result
-
-
-class Order:
-    """An order store as the copier reaches it."""
-
-    def __init__(self, inner: MemoryOrderStore, weather: Weather) -> None:
-        self.inner, self._weather = inner, weather
-        self.entry_bytes_max = inner.entry_bytes_max
-        self.inline_bytes_max = inner.inline_bytes_max
-        self.can_trim, self.is_exclusive = True, False
-        self.has_changed = asyncio.Event()
-
-    async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
-        try:
-            return await self._weather.carry(lambda: self.inner.append(slot, entry))
-        except Unavailable as error:
-            return Unsettled(str(error))
-
-    async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
-        return await self._weather.carry(lambda: self.inner.read(start, count_max))
-
-    async def trim(self, below: Slot) -> None:
-        await self._weather.carry(lambda: self.inner.trim(below))
-
-    async def load(self, start: Slot, entries: Sequence[bytes]) -> None:
-        await self._weather.carry(lambda: self.inner.load(start, entries))
-
-    async def read_cell(self, name: str) -> bytes | None:
-        return await self._weather.carry(lambda: self.inner.read_cell(name))
-
-    async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
-        try:
-            return await self._weather.carry(lambda: self.inner.swap_cell(name, old, new))
-        except Unavailable as error:
-            raise Indeterminate(str(error)) from error
-        finally:
-            if self.inner._cells:
-                self.has_changed.set()
-
-
-class Blobs:
-    """A blob store as the copier reaches it."""
-
-    can_delete = True
-
-    def __init__(self, inner: MemoryBlobStore, weather: Weather) -> None:
-        self.inner, self._weather = inner, weather
-
-    async def put(self, name: str, data: bytes) -> None:
-        await self._weather.carry(lambda: self.inner.put(name, data))
-
-    async def get(self, name: str) -> bytes | None:
-        return await self._weather.carry(lambda: self.inner.get(name))
-
-    async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        return await self._weather.carry(lambda: self.inner.get_range(name, position, size_bytes))
-
-    async def delete(self, name: str) -> None:
-        await self._weather.carry(lambda: self.inner.delete(name))
-
-    async def is_empty(self) -> bool:
-        return await self._weather.carry(self.inner.is_empty)
-
-
-class End:
-    """Stores in memory as an end of a copy."""
-
-    def __init__(self, place: str, stores: "Stores", weather: Weather) -> None:
-        self.place = place
-        self.order, self.blobs = Order(stores.order, weather), Blobs(stores.blobs, weather)
-        self.identity = Identity("c" * 22, b"s" * 32)
-        self.view = View(self.order, self.blobs)
-
-    @asynccontextmanager
-    async def hold(self) -> AsyncIterator[Held]:
-        yield Held(self.order, self.blobs)
-
-    async def release(self) -> None:
-        """Nothing else keeps brokers out."""
-
-
-class Stores:
-    """Both stores of a cluster."""
-
-    def __init__(self) -> None:
-        self.order = MemoryOrderStore(inline_bytes_max=100)
-        self.blobs = MemoryBlobStore()
+def copier_between(
+    source: MemoryStores, destination: MemoryStores, faults: CopyFaults, rng: Random, place="old"
+) -> Copier:
+    old, new = CopyEndpoint(place, source, faults), CopyEndpoint("new", destination, faults)
+    return Copier(old, new, rng, lambda _text: None, page_format=SMALL_PAGES)
 
 
 class World:
@@ -166,7 +58,7 @@ class World:
 
     def __init__(self, seed: str) -> None:
         self.rng = Random(seed)
-        self.old, self.new = Stores(), Stores()
+        self.old, self.new = new_stores(), new_stores()
         # Nodes that answer now.
         self.logs: list[Log] = []
         # What was acknowledged, by partition.
@@ -175,14 +67,16 @@ class World:
         # Why nodes have ended.
         self.farewells: list[str] = []
         self.is_over = False
-        self.copy_has_begun = asyncio.Event()
 
-    def copier(self, weather: Weather) -> Copier:
-        old, new = End("old", self.old, weather), End("new", self.new, weather)
-        new.order.has_changed = self.copy_has_begun
-        return Copier(old, new, self.rng, lambda _text: None, page_format=SMALL_PAGES)
+    def copier(self, faults: CopyFaults) -> Copier:
+        return copier_between(self.old, self.new, faults, self.rng)
 
-    async def node(self, stores: Stores, name: str) -> None:
+    async def await_claim(self) -> None:
+        """Wait until a copy has claimed the new stores."""
+        while not self.new.order._cells:  # noqa: ASYNC110 -- time is virtual
+            await asyncio.sleep(0.001)
+
+    async def node(self, stores: MemoryStores, name: str) -> None:
         """Be a node as soon as the stores let it, until their journal ends."""
         while True:
             try:

@@ -1,6 +1,10 @@
 """`tidings copy` between data folders, and what it refuses."""
 
 import asyncio
+import os
+import pty
+import subprocess
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -59,6 +63,45 @@ def test_backup_has_everything_and_leaves_the_source_as_it_was(
     assert asyncio.run(read(source)) == VALUES
 
 
+def copy_on_terminal(answer: bytes, *options: object) -> tuple[int, str]:
+    """Run the command on a pseudo-terminal; return its exit status and its output."""
+    user, terminal = pty.openpty()
+    try:
+        os.write(user, answer)
+        command = [sys.executable, "-m", "tidings", "copy", *map(str, options)]
+        done = subprocess.run(
+            command, stdin=terminal, stdout=terminal, stderr=terminal, check=False, timeout=120
+        )
+        return done.returncode, os.read(user, 65_536).decode()
+    finally:
+        os.close(user)
+        os.close(terminal)
+
+
+def test_move_on_a_terminal_changes_nothing_unless_it_is_confirmed(
+    source: Path, tmp_path: Path
+) -> None:
+    moved, before = tmp_path / "moved", contents(source)
+    status, output = copy_on_terminal(b"\n", "--from", source, "--to", moved)
+    assert status == 1
+    assert "use --keep-source" in output
+    assert not moved.exists()
+    assert contents(source) == before
+    status, output = copy_on_terminal(b"y\n", "--from", source, "--to", moved)
+    assert status == 0, output
+    assert asyncio.run(read(moved)) == VALUES
+
+
+@pytest.mark.parametrize("option", ["--yes", "--keep-source"])
+def test_backup_and_confirmed_move_do_not_ask(
+    source: Path, tmp_path: Path, option: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(copy.callback.__globals__, "_is_interactive", lambda: True)
+    assert run_copy("--from", source, "--to", tmp_path / "new").exit_code == 1
+    result = run_copy(option, "--from", source, "--to", tmp_path / "new")
+    assert result.exit_code == 0, result.output
+
+
 def test_folder_that_has_moved_refuses_brokers_and_can_still_be_copied(
     source: Path, tmp_path: Path
 ) -> None:
@@ -70,7 +113,7 @@ def test_folder_that_has_moved_refuses_brokers_and_can_still_be_copied(
     assert verify_folder(source).is_sound
     refused = run_copy("--from", source, "--to", again)
     assert refused.exit_code == 2
-    assert f"moved to {moved} already" in refused.output
+    assert f"already moved to {moved}" in refused.output
     assert run_copy("--keep-source", "--from", source, "--to", again).exit_code == 0
     assert asyncio.run(read(again)) == VALUES
 
@@ -132,7 +175,7 @@ def test_folder_that_cannot_be_copied_or_filled_is_refused(source: Path, tmp_pat
         ((source, letter / "new"), "cannot be used"),
         ((source, source / "backup"), "must not be inside"),
         ((letter, tmp_path / "new"), "is not the data folder"),
-        ((part, tmp_path / "new"), "has only a part of the data"),
+        ((part, tmp_path / "new"), "it is incomplete"),
     ]:
         result = run_copy("--from", places[0], "--to", places[1])
         assert result.exit_code in {1, 2}

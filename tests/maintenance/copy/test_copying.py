@@ -7,15 +7,14 @@ from random import Random
 from typing import TypeVar
 
 import pytest
-from moving_world import Killed, Stores, Weather, World
+from moving_world import SMALL_PAGES, World
 
-from tidings.core.entry import decode_entry
-from tidings.engine.journal import checkpoint_slot
 from tidings.engine.log import Log
 from tidings.errors import Corrupt, Fenced, InvalidRequest, Unavailable
-from tidings.maintenance.verify.index import Journal, find_nothing, walk_index
 from tidings.maintenance.verify.report import Report
 from tidings.ports import AppendOutcome, Trimmed
+from tidings.simulator.faults.copy_faults import CopyFaults, Killed, MemoryStores
+from tidings.simulator.judges.backup_judge import verify_stores
 from tidings.testing.loop import run
 from tidings.types import Offset, Slot, TopicPartition
 
@@ -25,51 +24,30 @@ KEPT, SHORT, OURS = (TopicPartition(name, 0) for name in ("kept", "short", "tran
 ALL = 10**9
 
 
-class Files:
-    """The blobs of a store in memory, for `tidings verify`."""
-
-    def __init__(self, stores: Stores) -> None:
-        self.held = stores.blobs._blobs
-
-    def get(self, name: str) -> bytes | None:
-        return self.held.get(name)
-
-    def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        return None if name not in self.held else self.held[name][position : position + size_bytes]
+def verified(stores: MemoryStores) -> Report:
+    assert stores.order._cells.get("checkpoint"), "there was no checkpoint to copy"
+    return verify_stores(stores, SMALL_PAGES)
 
 
-def verified(stores: Stores) -> Report:
-    """Return what `tidings verify` would find."""
-    order, files, report = stores.order, Files(stores), Report()
-    entries = {slot: decode_entry(data) for slot, data in order._slots.items()}
-    journal = Journal(order._trimmed, entries, order._cells.get("checkpoint"))
-    assert checkpoint_slot(journal.checkpoint), "there was no checkpoint to copy"
-    named = walk_index(journal, files, files.held, report, find_nothing)  # type: ignore[arg-type]
-    report.orphan_count = len([name for name in files.held if name not in named])
-    return report
-
-
-async def move(world: World, weather: Weather, kill_after: int | None) -> int:
+async def move(world: World, rng: Random, failing: float, kill_after: int | None) -> int:
     """Copy until a copier gets to the end; return how many were killed."""
     killed = 0
     while True:
-        weather.calls = 0
-        weather.killed_at = -1 if kill_after is None else round(kill_after * 1.3**killed)
+        kill_at = None if kill_after is None else round(kill_after * 1.3**killed)
         errors: list[Exception] = []
         try:
-            await world.copier(weather).move()
+            await world.copier(CopyFaults(rng, failing, kill_at)).move()
         except* (Killed, InvalidRequest) as group:
             errors += group.exceptions
         if not any(isinstance(error, Killed) for error in errors):
             # The last one may have been killed after it had opened the new stores.
-            assert all(killed and "has moved to new already" in str(error) for error in errors)
+            assert all(killed and "has already moved to new" in str(error) for error in errors)
             return killed
         killed += 1
 
 
 async def scenario(seed: int, *, failing: float, kill_after: int | None) -> None:
     world = World(f"{seed}/{failing}/{kill_after}")
-    weather = Weather(Random(seed), failing)
     async with asyncio.timeout(600), asyncio.TaskGroup() as tasks:
         nodes = [tasks.create_task(world.node(world.old, name)) for name in ("a", "b")]
         clients = [
@@ -80,8 +58,8 @@ async def scenario(seed: int, *, failing: float, kill_after: int | None) -> None
         ]
         await asyncio.sleep(4)
         await world.keep_table_file()
-        moving = tasks.create_task(move(world, weather, kill_after))
-        await world.copy_has_begun.wait()
+        moving = tasks.create_task(move(world, Random(seed), failing, kill_after))
+        await world.await_claim()
         nodes.append(tasks.create_task(world.node(world.new, "c")))
         killed = await moving
         moved = {name: len(sent) for name, sent in world.sent.items()}
@@ -152,7 +130,7 @@ async def backup(seed: int) -> None:
         await asyncio.sleep(8)
         before = {name: len(sent) for name, sent in world.sent.items()}
         clients.append(tasks.create_task(world.create_and_delete("gone")))
-        await world.copier(Weather(Random(seed))).back_up()
+        await world.copier(CopyFaults(Random(seed))).back_up()
         world.is_over = True
         for client in clients:
             await client
@@ -182,7 +160,7 @@ def test_restored_backup_gives_out_no_producer_id_that_is_in_use() -> None:
         async with asyncio.TaskGroup() as tasks:
             old = tasks.create_task(world.node(world.old, "a"))
             await world.surely(lambda log: log.allocate_producer_id())
-            await world.copier(Weather(Random(1))).back_up()
+            await world.copier(CopyFaults(Random(1))).back_up()
             since = await world.surely(lambda log: log.allocate_producer_id())
             old.cancel()
             world.logs.clear()
@@ -202,10 +180,10 @@ def test_source_on_a_full_disk_is_named_in_the_error() -> None:
         async with asyncio.TaskGroup() as tasks:
             node = tasks.create_task(world.node(world.old, "a"))
             await world.surely(lambda log: log.create_topic("kept"))
-            copier = world.copier(Weather(Random(1)))
-            async with copier._source.hold() as held:
+            copier = world.copier(CopyFaults(Random(1)))
+            async with copier._source.acquire() as held:
                 held.order.append = refuse  # type: ignore[method-assign]
-            with pytest.raises(Unavailable, match="old takes no more slots: the disk is full"):
+            with pytest.raises(Unavailable, match="cannot write to old: the disk is full"):
                 await copier.move()
             # It goes on as if nothing had happened.
             await world.surely(lambda log: log.append(KEPT, b"more"))
@@ -214,7 +192,7 @@ def test_source_on_a_full_disk_is_named_in_the_error() -> None:
     run(main())
 
 
-class Stalled(Weather):
+class Stalled(CopyFaults):
     """Holds a copier up at one of its calls."""
 
     def __init__(self, at_call: int) -> None:
@@ -223,16 +201,16 @@ class Stalled(Weather):
         self.is_there = asyncio.Event()
         self.may_go_on = asyncio.Event()
 
-    async def carry(self, call: Callable[[], Awaitable[T]]) -> T:
-        if self.calls == self._at_call:
+    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
+        if self.call_count == self._at_call:
             self.is_there.set()
             await self.may_go_on.wait()
-        return await super().carry(call)
+        return await super().call(function)
 
 
-async def back_up_in_vain(world: World, weather: Weather) -> None:
-    with pytest.raises(Fenced, match="another `tidings copy` has gone on"):
-        await world.copier(weather).back_up()
+async def back_up_in_vain(world: World, faults: CopyFaults) -> None:
+    with pytest.raises(Fenced, match="another `tidings copy` has taken over"):
+        await world.copier(faults).back_up()
 
 
 @pytest.mark.parametrize("at_call", range(25, 100, 15))
@@ -248,7 +226,7 @@ def test_copier_that_seemed_dead_changes_nothing_once_another_has_finished(at_ca
             stalled = Stalled(at_call)
             first = tasks.create_task(back_up_in_vain(world, stalled))
             await stalled.is_there.wait()
-            await world.copier(Weather(Random(2))).back_up()
+            await world.copier(CopyFaults(Random(2))).back_up()
             for _ in range(40):
                 await world.surely(lambda log: log.append(KEPT, b"old" * 100))
             old.cancel()
@@ -283,9 +261,9 @@ def test_lost_records_are_refused_until_they_are_deleted(count: int) -> None:
             lost = next(name for name in blobs if name.startswith("data/"))
             del blobs[lost]
             with pytest.raises(Corrupt, match=f"{lost} is missing"):
-                await world.copier(Weather(Random(1))).move()
+                await world.copier(CopyFaults(Random(1))).move()
             await log.delete_records(KEPT, Offset(2))
-            await world.copier(Weather(Random(1))).move()
+            await world.copier(CopyFaults(Random(1))).move()
             assert world.new.order._end == world.old.order._end - 1
             node.cancel()
 
@@ -308,7 +286,7 @@ def test_backup_of_a_log_that_grows_as_fast_as_it_is_read_ends() -> None:
                 return await read(start, count_max)
 
             order.read = read_one_more  # type: ignore[method-assign]
-            await world.copier(Weather(Random(1))).back_up()
+            await world.copier(CopyFaults(Random(1))).back_up()
 
     run(main())
 
@@ -317,15 +295,15 @@ def test_backup_of_a_log_that_always_deletes_what_is_copied_next_gives_up(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def main() -> None:
-        monkeypatch.setattr("tidings.maintenance.copy.copier.LOSING_ROUNDS_MAX", 3)
+        monkeypatch.setattr("tidings.maintenance.copy.copier.INCOMPLETE_ROUNDS_MAX", 3)
         world = World("deleting")
         async with asyncio.timeout(600), asyncio.TaskGroup() as tasks:
             node = tasks.create_task(world.node(world.old, "a"))
             await world.surely(lambda log: log.create_topic("kept"))
             client = tasks.create_task(replace_topics(world))
             await asyncio.sleep(1)
-            copier = world.copier(Weather(Random(1)))
-            blobs = copier._source.view.blobs
+            copier = world.copier(CopyFaults(Random(1)))
+            blobs = copier._source.stores.blobs
             get = blobs.get
 
             async def get_late(name: str) -> bytes | None:

@@ -78,7 +78,7 @@ def batch(*values: bytes) -> bytes:
     return encode_batch([RecordFields(0, None, value, ()) for value in values], Compression.NONE)
 
 
-async def fill(order: MemoryOrderStore, blobs: MemoryBlobStore) -> None:
+async def fill(order: MemoryOrderStore, blobs: MemoryBlobStore, pages=PAGES) -> None:
     """Let the engine append batches, one at a time."""
     rng = random.Random("log")
     settings = Settings(checkpoint_pages=1, linger_s=0, courtesy=0)
@@ -89,7 +89,7 @@ async def fill(order: MemoryOrderStore, blobs: MemoryBlobStore) -> None:
         clock=Midnight(),
         rng=rng,
         settings=settings,
-        page_format=PAGES,
+        page_format=pages,
     )
     async with asyncio.TaskGroup() as tasks:
         node = tasks.create_task(log.run())
@@ -222,6 +222,16 @@ def test_damaged_index_page_costs_the_records_that_only_it_can_find(path: Path) 
     assert "index page 0" in reason
 
 
+def test_damaged_index_page_does_not_cost_the_records_of_older_trees(tmp_path: Path) -> None:
+    order, blobs = Remembering(), MemoryBlobStore()
+    run(fill(order, blobs, replace(PAGES, slots_max=128)))
+    asyncio.run(store(tmp_path / "data", order, blobs))
+    # Pages 0 to 2 form one tree, and page 3 another.
+    flip(blob_file(tmp_path / "data", "index/3"))
+    ((first, last, _),) = verify_folder(tmp_path / "data").lost[SMALL]
+    assert 350 < first < 384 < last < 512
+
+
 def test_damaged_segment_costs_the_small_batches_of_its_page(path: Path) -> None:
     file = blob_file(path, "segment/0")
     for block in range(0, file.stat().st_size, layout.BLOCK_BYTES):
@@ -305,7 +315,7 @@ def test_orphans_are_counted_and_are_no_damage(path: Path) -> None:
     report = verify_folder(path)
     assert report.is_sound
     assert report.orphan_count == verify_folder(path).orphan_count
-    assert "named by nothing" in report.lines()[-1]
+    assert "are unreferenced" in report.lines()[-1]
 
 
 def test_files_of_tables_are_no_orphans_and_one_that_is_missing_is_damage(path: Path) -> None:

@@ -85,4 +85,4 @@ def test_what_compaction_left_is_lost_with_its_blob(compacted: tuple[Path, str])
     path, extent = compacted
     BlobFiles(path / "blobs").delete(extent)
     report = verify_folder(path, find_malformed)
-    assert report.lost == {STATE: [(0, 9, "the index of what compaction left is missing")]}
+    assert report.lost == {STATE: [(0, 9, "the index of compacted records is missing")]}

@@ -15,7 +15,7 @@ from tidings.engine.log import Log
 from tidings.errors import Indeterminate, Unavailable
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.joining import join
-from tidings.kafka.cluster.membership import ClusterMembership
+from tidings.kafka.cluster.membership import ClusterMembership, Nobody
 from tidings.kafka.known_brokers import Listener
 from tidings.kafka.serve import Serving, serving
 from tidings.kafka.server.listening import Listening
@@ -50,6 +50,7 @@ class BrokerLife(Life):
             process.host, number, weather=world.weather, trace=world.trace, crash=crash
         )
         self.process = process
+        self.has_local_stores = world.plan.is_standalone
         self._loop = world.loop
         # Set to stop it in an orderly way.
         self.told_to_end = asyncio.Event()
@@ -101,6 +102,7 @@ class ClusterWorld(World[SimBroker]):
         self.loop = loop
         self.network: TcpNetwork = TcpNetwork(loop, weather, trace)
         self.storage: MemoryStorage = MemoryStorage(plan)
+        self.storage.order.is_exclusive = plan.is_standalone
         self.watches = Watches(plan, loop, trace)
         WatchedSlots(self.storage, self.watches)
 
@@ -157,6 +159,10 @@ class ClusterWorld(World[SimBroker]):
         async def surround(
             settings: BrokerSettings, listeners: Sequence[Listener]
         ) -> ClusterMembership:
+            if plan.is_standalone:
+                standalone = Nobody(settings)
+                standalone.engine = plan.settings
+                return cast("ClusterMembership", _Watched(standalone, watch))
             member = await join(
                 storage,
                 place,

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from random import Random
 from typing import TypeVar
 
+from tidings.core.pages import IN_SEGMENTS, PageFormat
 from tidings.engine.log import Log
 from tidings.kafka.broker import Broker
 from tidings.kafka.settings import BrokerSettings
@@ -67,6 +68,11 @@ class LoneWorld(World[LoneBroker]):
         """The broker through all its lives."""
         return self.nodes[0]
 
+    @property
+    def page_format(self) -> PageFormat:
+        """See `World`."""
+        return IN_SEGMENTS
+
     def _begin(self, node: LoneBroker) -> Life:
         life = self._new_life(node)
         log = Log(
@@ -76,6 +82,7 @@ class LoneWorld(World[LoneBroker]):
             clock=node.clock,
             rng=Random(f"{self.plan.seed}/life {life.number}"),
             settings=self.plan.settings,
+            page_format=self.page_format,
         )
         node.broker = Broker(log, node.clock, self._settings, cluster_id="simulated")
         node.begun_s = asyncio.get_running_loop().time()

@@ -12,6 +12,29 @@ from tidings.simulator.clients.kafka_process import KafkaProcess
 from tidings.simulator.clients.recording import RecordedClient
 
 
+async def create_topic(world: ClusterWorld) -> None:
+    """Create the topic before any faults begin."""
+    calls = KafkaCaller(CLIENT_TIMEOUT_S)
+    topic = {
+        "name": TOPIC,
+        "num_partitions": world.plan.partition_count,
+        "replication_factor": 1,
+        "assignments": [],
+        "configs": [],
+    }
+    while True:
+        try:
+            answer = await calls.ask(
+                world.node_ids[0], "create_topics", topics=[topic], timeout=5_000
+            )
+        except NoAnswer:
+            await asyncio.sleep(RETRY_S)
+            continue
+        if answer.topics[0].error_code in (0, 36):
+            calls.close()
+            return
+
+
 class ClusterClients(Clients[SimBroker]):
     """See `Clients`."""
 
@@ -24,28 +47,6 @@ class ClusterClients(Clients[SimBroker]):
     def ends(self) -> dict[str, int]:
         """The offset after the highest that is known of each key."""
         return {key: at + 1 for key, at in self._workload.highest_offsets.items()}
-
-    async def create_topic(self) -> None:
-        """Create the topic before any faults begin."""
-        calls = KafkaCaller(CLIENT_TIMEOUT_S)
-        topic = {
-            "name": TOPIC,
-            "num_partitions": self._key_count,
-            "replication_factor": 1,
-            "assignments": [],
-            "configs": [],
-        }
-        while True:
-            try:
-                answer = await calls.ask(
-                    self._world.node_ids[0], "create_topics", topics=[topic], timeout=5_000
-                )
-            except NoAnswer:
-                await asyncio.sleep(RETRY_S)
-                continue
-            if answer.topics[0].error_code in (0, 36):
-                calls.close()
-                return
 
     def _connect(
         self, rng: Random, timeout_s: float, node: SimBroker | None = None

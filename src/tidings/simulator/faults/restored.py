@@ -20,6 +20,7 @@ from tidings.errors import Corrupt, TidingsError
 from tidings.ports import Appended, AppendOutcome, BlobsLost, append_after
 from tidings.simulator.clients.recording import within
 from tidings.simulator.faults.weather import Weather
+from tidings.simulator.judges.backup_judge import BackupJudge
 from tidings.simulator.nodes.faulty_stores import FaultyOrderStore
 from tidings.simulator.nodes.life import Life
 from tidings.simulator.nodes.storage import MemoryStorage
@@ -288,6 +289,7 @@ async def run_restored(plan: Plan, outcome: Outcome) -> None:
             await _see_the_same(world)
         for task in running:
             task.cancel()
+    await BackupJudge(world.storage, world.page_format, trace, plan.seed).check_final()
 
 
 async def _see_the_same(world: _World) -> None:

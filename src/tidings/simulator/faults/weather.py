@@ -28,6 +28,8 @@ class Fate(msgspec.Struct, frozen=True, gc=False):
     is_answered: bool
     crash: str | None
     """The fault that kills its node at that moment, if one does."""
+    is_rejected: bool = False
+    """Whether the store responds with a definite error instead."""
 
 
 class Weather:
@@ -130,6 +132,8 @@ class Weather:
             return Fate(None, is_answered=False, crash="crash-before-call")
         if self._strikes(rng, "crash-after-call"):
             return Fate(delay_s, is_answered=False, crash="crash-after-call")
+        if self._strikes(rng, f"{kind}-rejected"):
+            return Fate(delay_s, is_answered=True, crash=None, is_rejected=True)
         if self._strikes(rng, "call-slow"):
             delay_s += rng.uniform(0, 1)
         if self._strikes(rng, f"{kind}-dropped"):

@@ -41,6 +41,8 @@ class Life:
         self.hears_nothing = False
         self.is_connecting = False
         self.refused_from_s = math.inf
+        # Whether its stores are in its own process, so that their calls end with it.
+        self.has_local_stores = False
         # Set when the node is built.
         self.node: Node
         self.task: asyncio.Task[None]
@@ -97,7 +99,9 @@ class Life:
         self._weather.note_arrival(loop.time() + fate.delay_s)
 
         def arrive() -> None:
-            answer = carry_out()
+            if self.is_over and self.has_local_stores:
+                return
+            answer = refuse if fate.is_rejected and refuse else carry_out()
             if fate.is_answered and not self.hears_nothing:
                 loop.call_later(self._weather.answer_delay_s(), self._hear, answer)
             elif fate.crash is not None:

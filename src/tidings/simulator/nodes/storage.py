@@ -6,8 +6,10 @@ from random import Random
 from typing import Protocol
 
 from tidings.challenge.workbench.network import default_services
+from tidings.engine.journal import CHECKPOINT_CELL
 from tidings.errors import Unavailable
 from tidings.ports import AppendOutcome, Room, Trimmed
+from tidings.simulator.faults.copy_faults import MemoryStores
 from tidings.simulator.nodes.faulty_stores import FaultyBlobStore, at_once
 from tidings.simulator.nodes.life import Life
 from tidings.simulator.nodes.watched_service import WatchedService
@@ -57,6 +59,9 @@ class Storage(Protocol):
 
     def fill_up(self, *, order: bool, blobs: bool) -> None:
         """Let slots and cells, or blobs, refuse writes from now on, or accept them again."""
+
+    def stores(self) -> MemoryStores:
+        """Return the stores, or a snapshot of them if they are services."""
 
 
 UNBOUNDED = 2**62
@@ -219,6 +224,10 @@ class MemoryStorage:
         """See `Storage`."""
         self.order.is_full, self.blobs.is_full = order, blobs
 
+    def stores(self) -> MemoryStores:
+        """See `Storage`."""
+        return MemoryStores(self.order, self.blobs)
+
 
 class ServiceStorage:
     """The services lin-kv and seq-kv, as the `journal` design uses them."""
@@ -268,7 +277,8 @@ class ServiceStorage:
 
     def blob_names(self) -> list[str]:
         """See `Storage`."""
-        return [key.removeprefix(f"{JOURNAL}/") for key in self._blobs]
+        names = [key.removeprefix(f"{JOURNAL}/") for key in self._blobs]
+        return [name for name in names if not name.startswith("fresh/")]
 
     def has_come_back(self, name: str) -> bool:
         """See `Storage`. Nothing is ever deleted."""
@@ -287,6 +297,16 @@ class ServiceStorage:
     def fill_up(self, *, order: bool, blobs: bool) -> None:
         """See `Storage`."""
         self.services["lin-kv"].is_full, self.services["seq-kv"].is_full = order, blobs
+
+    def stores(self) -> MemoryStores:
+        """See `Storage`."""
+        stores = MemoryStores(MemoryOrderStore(), MemoryBlobStore())
+        at_once(stores.order.load(Slot(0), self.entries(Slot(0)) or ()))
+        if checkpoint := self.cell(CHECKPOINT_CELL):
+            at_once(stores.order.swap_cell(CHECKPOINT_CELL, None, checkpoint))
+        for name in self.blob_names():
+            at_once(stores.blobs.put(name, self.blob_ever(name)))
+        return stores
 
 
 def history_rng(plan: Plan) -> Random:
