@@ -1,17 +1,17 @@
-# A broker, from a checkout:
+# The Tidings image. From a checkout:
 #   docker build -f examples/Dockerfile -t tidings .
 #   docker run -p 9092:9092 -p 8081:8081 -p 8092:8092 -v tidings:/data tidings serve --advertise localhost:9092
-# Clients on this machine connect to localhost:9092. The schema registry is at port 8081, and the
-# console at 8092. The volume keeps the records.
+# Clients on this machine connect to localhost:9092. The schema registry is on port 8081, and the
+# console on 8092. The image also reads the KAFKA_* variables of Kafka's images: docs/containers.md.
 #
-# For SQL and Iceberg tables, which need 310 MB more:
+# SQL and Iceberg tables add 310 MB:
 #   docker build -f examples/Dockerfile --build-arg TABLES=true -t tidings .
-# and `docker run -p 8181:8181 …`: the catalog is at http://localhost:8181.
+# The Iceberg catalog is then on port 8181.
 ARG TABLES=false
 FROM python:3.13 AS build
 COPY requirements/run.lock pyproject.toml hatch_build.py README.md LICENSE /src/
 COPY src /src/src
-# This image has a C compiler, for the check of records; the other one is a tenth of its size.
+# This stage has a C compiler for the extension modules; the final image is a tenth of its size.
 RUN pip install --no-cache-dir --require-hashes --requirement /src/run.lock \
     && pip wheel --no-deps --no-build-isolation --wheel-dir /wheels /src
 
@@ -19,21 +19,27 @@ FROM python:3.13-slim
 ARG TABLES
 COPY requirements/run.lock requirements/tables.lock /wheels/
 COPY --from=build /wheels /wheels
-# A new volume gets the owner that /data has here.
+# Many health checks for Kafka run `nc`. A new volume gets the owner of its mount point.
+# hadolint ignore=DL3008
 RUN lock=$([ "$TABLES" = true ] && echo tables || echo run) \
+    && apt-get update && apt-get install --yes --no-install-recommends netcat-openbsd \
+    && rm -rf /var/lib/apt/lists/* \
     && pip install --no-cache-dir --require-hashes --requirement "/wheels/$lock.lock" \
     && pip install --no-cache-dir --no-deps /wheels/*.whl \
+    && python -m tidings.cli.image install / \
     && useradd --system --uid 10001 tidings \
-    && install -d -o tidings /data
+    && install -d -o tidings /data /var/lib/kafka /var/lib/kafka/data /bitnami/kafka /opt/bitnami/kafka/config
 USER 10001
 WORKDIR /data
-# Inside the container; `docker run -p` decides who reaches it.
-ENV TIDINGS_SERVE_HOST=0.0.0.0 \
+# These listen inside the container; `docker run -p` decides who can reach them.
+ENV TIDINGS_SERVE_KAFKA_ENVIRONMENT=true \
     TIDINGS_SERVE_SCHEMA_REGISTRY_HOST=0.0.0.0 \
     TIDINGS_SERVE_REST_PROXY_HOST=0.0.0.0 \
     TIDINGS_SERVE_CONSOLE_HOST=0.0.0.0 \
     TIDINGS_SERVE_TABLES_HOST=0.0.0.0 \
-    TIDINGS_SERVE_TABLES=$TABLES
+    TIDINGS_SERVE_TABLES=$TABLES \
+    TIDINGS_SERVE_READY_FILE=/dev/shm/tidings-ready.json
 EXPOSE 9092 8081 8092 8181
-ENTRYPOINT ["tidings"]
+HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --start-interval=1s CMD ["tidings-healthcheck"]
+ENTRYPOINT ["tidings-entrypoint"]
 CMD ["serve"]

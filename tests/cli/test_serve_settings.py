@@ -1,56 +1,14 @@
 """Where the settings of `tidings serve` come from, and what is said of bad ones."""
 
 import dataclasses
-from collections.abc import Mapping
 from pathlib import Path
-from typing import NamedTuple
 
 import pytest
-from click.testing import CliRunner, Result
+from serve_command import Command
 
-from tidings.cli import main
 from tidings.cli.settings.serve import FIELDS, SERVE_SETTINGS
-from tidings.kafka import serve
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
 from tidings.protocol.security.settings import ClientAuth, LoginSettings, TlsSettings, TokenSettings
-
-
-class Started(NamedTuple):
-    settings: BrokerSettings
-    data: Path | None
-
-
-class Command:
-    """`tidings serve`, with nothing behind it."""
-
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, file: Path) -> None:
-        self._file = file
-        self._started: list[Started] = []
-
-        def run(settings: BrokerSettings, data: Path | None, **_: object) -> None:
-            self._started.append(Started(settings, data))
-
-        monkeypatch.setattr(serve, "run", run)
-
-    def __call__(
-        self, *options: str, file: str | None = None, variables: Mapping[str, str] | None = None
-    ) -> Result:
-        named = []
-        if file is not None:
-            self._file.write_text(file)
-            named = ["--config", str(self._file)]
-        return CliRunner().invoke(main, ["serve", *named, *options], env=variables)
-
-    def started(self, *options: str, **told: object) -> Started:
-        result = self(*options, **told)  # type: ignore[arg-type] # they are those of __call__
-        assert result.exit_code == 0, result.output
-        return self._started.pop()
-
-    def refused(self, *options: str, **told: object) -> str:
-        result = self(*options, **told)  # type: ignore[arg-type] # they are those of __call__
-        assert result.exit_code == 2, result.output
-        assert not self._started
-        return result.output
 
 
 @pytest.fixture
@@ -96,6 +54,8 @@ def test_every_broker_setting_can_be_changed(command: Command) -> None:
                 lines.append(f"{key} = 9464")
             case int(default) | float(default):
                 lines.append(f"{key} = {default + 1}")
+            case () if field == "topic_defaults":
+                lines.append(f'{key} = "compression.type=lz4"')
             case ():
                 lines.append(f'{key} = "User:admin"')
             case other:
@@ -298,7 +258,7 @@ def test_invalid_listeners_are_refused(command: Command, options: list[str], tol
 
 
 def test_every_setting_has_a_variable(command: Command) -> None:
-    bad = {"data": __file__}
+    bad = {"data": __file__, "ready_file": str(Path(__file__).parent)}
     for setting in SERVE_SETTINGS:
         if setting.key != "host":
             value = bad.get(setting.key, "§")
@@ -422,11 +382,11 @@ def test_data_may_be_in_memory(command: Command) -> None:
         ("metrics-port = 9464", "not a setting. Did you mean metrics_port?"),
         ("[server]\nport = 1", "server in "),
         ("port = 99999", "port in "),
-        ("port = 1.5", "1.5 is not a whole number"),
-        ("port = true", "True is not a whole number"),
+        ("port = 1.5", "1.5 is not an integer"),
+        ("port = true", "True is not an integer"),
         ('port = "high"', "'high' is not a valid integer"),
         ("auto_create = 1", "1 is not true or false"),
-        ("data = 7", "7 is not a text in quotes"),
+        ("data = 7", "7 is not a quoted string"),
         ("shutdown_timeout = nan", "shutdown_timeout in "),
         ("idle_timeout = 0", "idle_timeout in "),
         ('advertise = "nowhere"', "Write HOST:PORT"),

@@ -25,6 +25,7 @@ from confluent_kafka import Consumer, Producer
 from obtaining import obtained
 
 from tidings.cli import main
+from tidings.cli.image.entry_point import SCRIPTS
 from tidings.kafka import serve
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.parts import WebPart
@@ -92,7 +93,9 @@ def test_image_runs_a_broker_that_others_reach_on_a_folder_of_its_own_user(
     told: Told, *, tables: bool
 ) -> None:
     found = instructions("Dockerfile")
-    assert found["ENTRYPOINT"] == '["tidings"]'
+    for instruction in ("ENTRYPOINT", "HEALTHCHECK"):
+        (program,) = re.findall(r'\["(.*)"\]', found[instruction])
+        assert f"usr/bin/{program}" in SCRIPTS
     variables = variables_of_the_image(tables=tables)
     result = CliRunner().invoke(main, json.loads(found["CMD"]), env=variables)
     assert result.exit_code == 0, result.output
@@ -154,6 +157,18 @@ def test_brokers_of_the_compose_file_are_a_cluster_that_can_be_reached(told: Tol
     (console, *_) = told.parts
     assert brokers["broker-1"]["ports"][2:] == [f"127.0.0.1:{console.port}:{console.port}"]
     assert len({port for each in brokers.values() for port in each["ports"]}) == 7
+
+
+def test_single_broker_of_the_compose_file_can_be_reached_from_both_sides(told: Told) -> None:
+    (document,) = documents("compose-single.yaml")
+    service = document["services"]["kafka"]
+    variables = variables_of_the_image() | service["environment"]
+    result = CliRunner().invoke(main, ["serve"], env=variables)
+    assert result.exit_code == 0, result.output
+    outside, inside = told.settings.every_listener
+    assert (outside.advertised_host, inside.advertised_host) == ("localhost", "kafka")
+    ports = [outside.port, *(part.port for part in told.parts)]
+    assert sorted(service["ports"]) == sorted(f"127.0.0.1:{port}:{port}" for port in ports)
 
 
 def test_brokers_of_the_kubernetes_file_are_a_cluster_that_can_be_reached(told: Told) -> None:

@@ -1,5 +1,7 @@
 """`tidings serve`: the broker."""
 
+import json
+import logging
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
@@ -14,7 +16,7 @@ from tidings.cli.output import say
 from tidings.cli.settings.cluster import cluster_place
 from tidings.cli.settings.console import console_part
 from tidings.cli.settings.listeners import UNNAMED, Places, Protocols, named_listeners
-from tidings.cli.settings.reading import PREFIX, config_option, is_given, origin, settings_of
+from tidings.cli.settings.reading import PREFIX, is_given, origin, settings_of
 from tidings.cli.settings.registry import chosen_registry, registry_parts
 from tidings.cli.settings.rest_proxy import rest_proxy_parts
 from tidings.cli.settings.securing import (
@@ -28,6 +30,7 @@ from tidings.cli.settings.securing import (
 from tidings.cli.settings.security import PER_LISTENER
 from tidings.cli.settings.serve import FIELDS, SERVE_SETTINGS
 from tidings.cli.settings.single_listeners import Serving, own_settings
+from tidings.cli.settings.sources import SOURCE_OPTIONS, kafka_translation
 from tidings.cli.settings.tables import tables_parts
 from tidings.errors import Corrupt, InvalidRequest, TidingsError
 from tidings.inputs.addresses import write_address
@@ -44,6 +47,8 @@ from tidings.types import Json
 
 if TYPE_CHECKING:
     from tidings.testing.trouble.plan import Plan
+
+logger = logging.getLogger(__name__)
 
 _CONTEXT = {"auto_envvar_prefix": PREFIX, "show_default": True}
 
@@ -64,11 +69,14 @@ def serve(context: click.Context, /, *, config: Path | None, **values: object) -
     settings = broker_settings(context, values | _main_listener(context, values))
     if _is_replaced(context, values, settings):
         settings = _without_unnamed(settings)
+    _check_single_broker(context, place)
     check_first_users(settings)
     check_super_users(settings)
     form = str(values["log_format"])
     try:
         with logs(form, str(values["log_level"])):
+            if (translation := kafka_translation(context)) and translation.ignored:
+                logger.info("ignored Kafka settings: %s", ", ".join(translation.ignored))
             registry = chosen_registry(context, values)
             parts = [
                 *console_part(context, values, settings, registry),
@@ -77,7 +85,7 @@ def serve(context: click.Context, /, *, config: Path | None, **values: object) -
                 *tables_parts(context, values),
             ]
             warn_of_readable(secret_files(values, settings))
-            say_ready = partial(_begin, _SAY_READY[form])
+            say_ready = partial(_begin, _SAY_READY[form], cast("Path | None", values["ready_file"]))
             between = _trouble(values, place)
             broker.run(settings, place, say_ready=say_ready, parts=parts, between=between)
     except InvalidRequest as error:
@@ -117,11 +125,50 @@ def _check_passwords(values: dict[str, object]) -> None:
             raise click.UsageError(str(error)) from error
 
 
-def _begin(say_ready: Callable[[broker.Ready], None], ready: broker.Ready) -> None:
-    """Close the data folder to others, now that it is known to be one, and say what listens."""
+def _check_single_broker(context: click.Context, place: object) -> None:
+    """Reject the configuration of a Kafka cluster if the broker has no shared stores.
+
+    Its brokers would otherwise start as unrelated logs under one list of bootstrap servers.
+    """
+    translation = kafka_translation(context)
+    if translation and translation.cluster_hint and (place is None or isinstance(place, Path)):
+        raise translation.cluster_hint.error(
+            "this describes a cluster, and Tidings brokers form one only through shared stores. "
+            "Give all of them the same --store (TIDINGS_SERVE_STORE), or remove this setting and "
+            "run a single broker."
+        )
+
+
+def _begin(
+    say_ready: Callable[[broker.Ready], None], ready_file: Path | None, ready: broker.Ready
+) -> None:
+    """Make the data folder private, now that it is known to be one, and report the addresses."""
     if isinstance(ready.place, Path):
         make_private(ready.place)
+    if ready_file is not None:
+        _write_ready_file(ready_file, ready)
     say_ready(ready)
+
+
+def _write_ready_file(file: Path, ready: broker.Ready) -> None:
+    """Write the file under another name first, so that a reader never sees a part of it."""
+    document = {"listeners": [_describe(listening) for listening in ready.listening]}
+    try:
+        partial_file = file.with_name(f"{file.name}.partial")
+        partial_file.write_text(json.dumps(document) + "\n", encoding="utf-8")
+        partial_file.replace(file)
+    except OSError as error:
+        # The broker is already serving, and whoever waits for the file times out.
+        logger.warning("cannot write --ready-file %s: %s", file, error.strerror)
+
+
+def _describe(listening: Listening) -> Json:
+    return {
+        "name": listening.told.name,
+        "address": _text(listening.address),
+        "advertised": _text(listening.told),
+        "protocol": listening.settings.protocol.value,
+    }
 
 
 def _reasons(group: BaseExceptionGroup[TidingsError], place: object) -> str:
@@ -143,7 +190,7 @@ def _leaves(
         yield error
 
 
-serve.params[:] = [config_option(), *SERVE_SETTINGS]
+serve.params[:] = [*SOURCE_OPTIONS, *SERVE_SETTINGS]
 
 
 def _say_ready_in_text(ready: broker.Ready) -> None:
@@ -160,16 +207,7 @@ def _say_ready_in_json(ready: broker.Ready) -> None:
         "version": ready.version,
         "address": _text(main.address),
         "advertised": _text(main.told),
-        "listeners": [
-            {
-                "name": each.told.name,
-                "address": _text(each.address),
-                "advertised": _text(each.told),
-                "protocol": each.settings.protocol.value,
-            }
-            for each in ready.listening
-            if each.told.name
-        ],
+        "listeners": [_describe(listening) for listening in ready.listening if listening.told.name],
         "metrics": None if ready.metrics is None else f"{_url(ready.metrics)}/metrics",
         **{name.lower().replace(" ", "_"): _url(address) for name, address in ready.parts.items()},
         "data": None,
@@ -243,12 +281,17 @@ def _main_listener(context: click.Context, values: dict[str, object]) -> dict[st
 def _is_replaced(
     context: click.Context, values: dict[str, object], settings: BrokerSettings
 ) -> bool:
-    """Whether --listen has only listeners with names, some of them secure.
+    """Whether the named listeners replace the unnamed one, as they do if one of them is secure.
 
     A user who configures encryption or logins does not expect an open listener beside them.
     """
     is_wanted = UNNAMED in cast("Places", values["listen"])
-    is_wanted |= is_given(context, "host") or is_given(context, "port")
+    is_wanted |= is_given(context, "port")
+    translation = kafka_translation(context)
+    if translation and "listen" in translation.settings:
+        # Kafka's list of listeners is complete.
+        return not is_wanted and bool(settings.listeners)
+    is_wanted |= is_given(context, "host")
     protocols = [each.protocol for each in settings.listeners]
     return not is_wanted and any(each is not SecurityProtocol.PLAINTEXT for each in protocols)
 
@@ -326,7 +369,12 @@ def _data(context: click.Context, values: dict[str, object]) -> Path | None:
         return None
     assert isinstance(data, Path), "the option's type makes it one"
     if not values["memory"]:
-        return data
+        translation = kafka_translation(context)
+        if translation is None or is_given(context, "data"):
+            return data
+        from tidings.cli.settings.kafka.data_folder import data_folder  # noqa: PLC0415 -- rare
+
+        return data_folder(translation, data, is_container=bool(values["kafka_environment"]))
     by_key = {setting.key: setting for setting in settings_of(context.command)}
     if context.get_parameter_source("data") is not click.core.ParameterSource.DEFAULT:
         raise click.UsageError(

@@ -1,6 +1,7 @@
 """The settings of `tidings serve`, and the values of all options.
 
-- `reading` finds a setting in its option, the environment or a file.
+- `reading` finds a setting in its option, the environment or one of the other `sources`: a file, or
+  the configuration of Apache Kafka, which `kafka` translates.
 - `serve` lists the settings, with those of `cluster`, `console`, `registry`,
   `rest_proxy`, `security` and `tables`.
 - `listeners` parses lists of listeners. `single_listeners` reads settings for one of them, and

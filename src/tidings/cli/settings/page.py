@@ -6,15 +6,17 @@ from tidings.cli.settings.reading import PREFIX, Setting
 from tidings.cli.settings.serve import SERVE_SETTINGS
 
 _BEFORE = f"""\
-# Settings of the broker
+# Broker settings
 
-`make docs` writes this page from `src/tidings/cli/settings/serve.py`.
+`make docs` generates this page from `src/tidings/cli/settings/serve.py`.
 
-Each setting can be given in three ways. The first of these wins:
+A setting can come from these sources. The first one that has it wins:
 
 1. an option of `tidings serve`;
 2. an environment variable, unless it is empty;
-3. a line in a TOML file, which `--config FILE` or `{PREFIX}_CONFIG` names.
+3. with `--kafka-environment`, the `KAFKA_*` variables of [Kafka's images](containers.md);
+4. the file that `--config FILE` or `{PREFIX}_CONFIG` names: TOML, or Kafka's
+   [`server.properties`](containers.md#serverproperties).
 
 ```sh
 tidings serve --port 19092
@@ -30,17 +32,18 @@ auto_create = false
 shutdown_timeout = 10
 ```
 
-A variable is the option in capitals, with `_` for `-`, after `{PREFIX}_`; a name in the file is the
-same in small letters. An unknown name is an error, and so is a bad value; the message says where it
-is. In the file, names may have dots, as Kafka's have. [Some](security.md#listeners) can differ
-between listeners. Variables that Kubernetes makes for a Service called `tidings-serve` are ignored.
+The name of a variable is `{PREFIX}_` and the option in uppercase, with `_` for `-`. In the TOML
+file, the name is in lowercase without the prefix, and may have dots in place of underscores. An
+unknown name or an invalid value is an error that names its source. [Some
+settings](security.md#listeners) can differ between listeners. The variables that Kubernetes sets
+for a Service named `tidings-serve` are ignored.
 
 | value | forms |
 |---|---|
 | size | bytes, or a unit: `67108864`, `64MiB`, `64MB` |
-| duration | a unit (`500ms`, `30s`, `12h`, `7d`), or that of the option's name, else seconds |
+| duration | a unit (`500ms`, `30s`, `12h`, `7d`), or a number in the unit that ends the option's name, otherwise in seconds |
 | address | `HOST:PORT`, `[::1]:9092`, `PLAINTEXT://HOST:PORT` |
-| path | from the folder where the broker was started; `~` is the home folder |
+| path | relative to the working directory; `~` is the home folder |
 
 | option | default | meaning |
 |---|---|---|

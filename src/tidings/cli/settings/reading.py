@@ -1,4 +1,4 @@
-"""Reads a setting from its option, the environment, a TOML file, or its default.
+"""Reads a setting from its option, the environment, a file, or its default.
 
 Click looks them up in that order. This module adds what click lacks: errors that name the source of
 a bad value, and errors for unknown names and for values of wrong types in the file.
@@ -7,15 +7,14 @@ a bad value, and errors for unknown names and for values of wrong types in the f
 import difflib
 import os
 import re
-import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
 from click.core import ParameterSource
 
-from tidings.cli.settings.values import EnvironmentOption, FilePath
+from tidings.cli.settings.values import EnvironmentOption
 from tidings.inputs.text import decode_text
 
 PREFIX = "TIDINGS_SERVE"
@@ -32,6 +31,17 @@ _SERVICE_URL = re.compile(r"(?:tcp|udp|sctp)://\S+")
 
 OF_LISTENERS = "listener_name_"
 """The prefix of keys for a single listener; see `tidings.cli.settings.single_listeners`."""
+
+
+_DEFAULTS = f"{__name__}.defaults"
+
+
+class Given(NamedTuple):
+    """The value of a setting as the user wrote it."""
+
+    place: str
+    """Where it was written, for error messages."""
+    value: object
 
 
 def key_of(name: str) -> str:
@@ -86,21 +96,9 @@ def origin(context: click.Context, setting: Setting) -> str:
         case ParameterSource.ENVIRONMENT:
             return f"{setting.variable} in the environment"
         case ParameterSource.DEFAULT_MAP:
-            return f"{setting.key} in {context.params['config']}"
+            return defaults_of(context)[setting.key].place
         case _:
             return setting.opts[0]
-
-
-def config_option() -> click.Option:
-    """Return `--config`, which is read before the settings are looked up."""
-    return EnvironmentOption(
-        ["--config"],
-        type=FilePath(exists=True, dir_okay=False),
-        is_eager=True,
-        callback=_read,
-        help="A TOML file with settings. Their names are those of the options, with _ for -. "
-        "Options and environment variables override the file.",
-    )
 
 
 def settings_of(command: click.Command) -> list[Setting]:
@@ -108,44 +106,30 @@ def settings_of(command: click.Command) -> list[Setting]:
     return [option for option in command.params if isinstance(option, Setting)]
 
 
-def _read(context: click.Context, option: click.Parameter, file: Path | None) -> Path | None:
-    del option
-    settings = {setting.key: setting for setting in settings_of(context.command)}
-    _check_variables(["config", *settings])
-    if file is None:
-        return None
+def set_defaults(context: click.Context, defaults: Mapping[str, Given]) -> None:
+    """Use these values, by key, for the settings that have neither an option nor a variable."""
+    context.meta[_DEFAULTS] = defaults
+    context.default_map = {key: given.value for key, given in defaults.items()}
+
+
+def defaults_of(context: click.Context) -> Mapping[str, Given]:
+    """Return the values of `set_defaults`."""
+    defaults: Mapping[str, Given] = context.meta.get(_DEFAULTS, {})
+    return defaults
+
+
+def read_text(file: Path) -> str:
+    """Return the contents of a file that a setting names; raise UsageError if it is unreadable."""
     try:
-        values = tomllib.loads(decode_text(file.read_bytes()))
+        return decode_text(file.read_bytes())
     except OSError as error:
-        raise click.BadParameter(f"{file} cannot be read: {error.strerror}.") from error
+        raise click.UsageError(f"{file} cannot be read: {error.strerror}.") from error
     except UnicodeDecodeError as error:
-        raise click.BadParameter(f"{file} is not in UTF-8. Save it in that encoding.") from error
-    except ValueError as error:
-        raise click.BadParameter(f"{file} is not valid TOML: {error}.") from error
-    told: dict[str, object] = {}
-    for name, table in values.items():
-        for key, value in _flat(name, table):
-            told[key] = value
-            if key.startswith(OF_LISTENERS):
-                continue
-            if key not in settings:
-                known = {key: key for key in settings}
-                raise click.UsageError(unknown(f"{name} in {file}", key, known))
-            check_kind(f"{key} in {file}", settings[key], value)
-    context.default_map = told
-    return file
+        raise click.UsageError(f"{file} is not in UTF-8. Save it in that encoding.") from error
 
 
-def _flat(name: str, value: object) -> Iterator[tuple[str, object]]:
-    """Yield the settings under a name, because TOML makes tables of names with dots."""
-    if isinstance(value, dict) and value:
-        for inner, each in value.items():
-            yield from _flat(f"{name}.{inner}", each)
-    else:
-        yield (key_of(name) if "." in name else name), value
-
-
-def _check_variables(keys: list[str]) -> None:
+def check_variables(keys: list[str]) -> None:
+    """Raise UsageError if a variable has our prefix but is not one of these settings."""
     known = {key.upper(): variable_of(key) for key in keys}
     for variable in sorted(os.environ):
         name = variable.removeprefix(f"{PREFIX}_")
@@ -178,10 +162,10 @@ def check_kind(what: str, setting: Setting, value: object) -> None:
         case click.types.BoolParamType():
             kinds, wanted = (bool, str), "true or false"
         case click.types.IntParamType():
-            kinds, wanted = (int, str), "a whole number"
+            kinds, wanted = (int, str), "an integer"
         case click.types.FloatParamType():
             kinds, wanted = (float, int, str), "a number"
         case _:
-            kinds, wanted = (str,), "a text in quotes"
+            kinds, wanted = (str,), "a quoted string"
     if type(value) not in kinds:
         raise click.UsageError(f"Invalid value for {what}: {value!r} is not {wanted}.")

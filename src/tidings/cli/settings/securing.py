@@ -8,10 +8,10 @@ from typing import cast
 
 import click
 
-from tidings.cli.settings.reading import is_given, origin
+from tidings.cli.settings.reading import is_given, origin, read_text
 from tidings.cli.settings.security import SECURITY_SETTINGS, USERS_VARIABLE
 from tidings.cli.settings.single_listeners import Values
-from tidings.inputs.text import decode_text
+from tidings.cli.settings.sources import kafka_translation
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
 from tidings.protocol.security.principal import ANONYMOUS
 from tidings.protocol.security.settings import (
@@ -72,7 +72,7 @@ def tls_settings(context: click.Context, values: Values, own: Values) -> TlsSett
     if password_file is not None:
         if password is not None:
             raise _contradiction("ssl_key_password", "ssl_key_password_file")
-        password = _text(password_file).rstrip("\r\n")
+        password = read_text(password_file).rstrip("\r\n")
     return TlsSettings(
         certificate,
         _source(values, "ssl_keystore_key", "ssl_key_location"),
@@ -124,18 +124,20 @@ def login_settings(context: click.Context, values: Values, own: Values) -> Login
     if "sasl_enabled_mechanisms" in own and OAUTHBEARER not in mechanisms:
         # The keys are for other listeners.
         tokens = None
+    translation = kafka_translation(context)
+    users = (translation.users if translation else {}) | dict(_first_users(values["users_file"]))
     return LoginSettings(
         tuple(each for each in mechanisms if each != OAUTHBEARER),
         told["connections_max_reauth_ms"],
         tokens,
-        _first_users(values["users_file"]),
+        tuple(users.items()),
     )
 
 
 def _first_users(file: Path | None) -> tuple[tuple[str, str], ...]:
     """Return the names and passwords in a file, or in the variable if there is none."""
     where = str(file or USERS_VARIABLE)
-    text = os.environ.get(USERS_VARIABLE, "") if file is None else _text(file)
+    text = os.environ.get(USERS_VARIABLE, "") if file is None else read_text(file)
     if not text.strip():
         return ()
     # Imported late: a broker without users starts faster without it.
@@ -221,12 +223,3 @@ def check_super_users(settings: BrokerSettings) -> None:
             f"everybody would be {ANONYMOUS} and refused everything. Add a listener with a login: "
             "--listen NAME=SASL_SSL://HOST:PORT."
         )
-
-
-def _text(file: Path) -> str:
-    try:
-        return decode_text(file.read_bytes())
-    except OSError as error:
-        raise click.UsageError(f"{file} cannot be read: {error.strerror}.") from error
-    except UnicodeDecodeError as error:
-        raise click.UsageError(f"{file} is not in UTF-8. Save it in that encoding.") from error

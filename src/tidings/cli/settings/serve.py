@@ -20,18 +20,21 @@ from tidings.cli.settings.values import (
     DATA_FOLDER,
     HOST,
     Duration,
+    FilePath,
     Integer,
     Size,
     Value,
     WholeDuration,
     Word,
 )
+from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import MILLISECOND, MINUTE
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, TOPIC_CONFIG_OF, BrokerConfig, Unit
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.security.principal import read_principals
 from tidings.testing.trouble.plan import read_plan
-from tidings.topics.config_type import ConfigType
+from tidings.topics.config_type import ConfigType, InvalidConfig
+from tidings.topics.configs import TOPIC_CONFIGS
 
 _PORT = Integer(0, 2**16 - 1)
 _COUNT = Integer(1, 2**31 - 1)
@@ -91,6 +94,25 @@ def _kind(config: BrokerConfig) -> "click.ParamType[object]":
             return Integer(least, most)
 
 
+def _read_topic_defaults(text: str) -> tuple[tuple[str, str], ...]:
+    """Parse `NAME=VALUE;NAME=VALUE`. Semicolons separate the pairs, because values have commas."""
+    broker_configs = {topic: BROKER_CONFIGS[name] for name, topic in TOPIC_CONFIG_OF.items()}
+    defaults = {}
+    for pair in filter(str.strip, text.split(";")):
+        name, equals, value = (part.strip() for part in pair.partition("="))
+        if not equals or name not in broker_configs:
+            raise InvalidRequest(
+                f"{pair!r} is not NAME=VALUE for a topic config that has a broker-wide default."
+            )
+        if field := broker_configs[name].field:
+            raise InvalidRequest(f"Use --{field.replace('_', '-')} for the default of {name}.")
+        try:
+            defaults[name] = TOPIC_CONFIGS[name].parse(value)
+        except InvalidConfig as error:
+            raise InvalidRequest(f"{error}.") from error
+    return tuple(defaults.items())
+
+
 _FIELDS = [
     _field(
         "host", HOST, "The address to listen on; 0.0.0.0 for all IPv4 addresses of the machine."
@@ -117,6 +139,11 @@ _FIELDS = [
     _config("num.partitions", option="--partitions"),
     _config("log.retention.ms", default="7 days"),
     _config("log.retention.bytes", default="no limit"),
+    _field(
+        "topic_defaults",
+        Value("NAME=VALUE;…", _read_topic_defaults),
+        "Defaults for other topic configs, such as max.message.bytes=5000000;compression.type=lz4.",
+    ),
     _config("log.retention.check.interval.ms", default="5 minutes"),
     _config("log.cleaner.backoff.ms", default="15 seconds"),
     _config("offsets.retention.minutes", default="7 days"),
@@ -248,6 +275,12 @@ SERVE_SETTINGS = [
         default=None,
         help="Cause the trouble that real clusters cause, as this seed draws it, for applications "
         "in development. A number such as 7.",
+    ),
+    Setting(
+        ["--ready-file"],
+        type=FilePath(dir_okay=False),
+        default=None,
+        help="Once clients can connect, write the listeners' addresses to this file, as JSON.",
     ),
     Setting(
         ["--log-format"],

@@ -11,14 +11,16 @@ all settings:
 import os
 import re
 from collections.abc import Iterable, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 import click
 
 from tidings.cli.settings.reading import (
     OF_LISTENERS,
+    Given,
     Setting,
     check_kind,
+    defaults_of,
     key_of,
     unknown,
     variable_of,
@@ -51,16 +53,9 @@ class Serving(click.Command):
                 value = next(left, None)
             if value is None:
                 raise click.UsageError(f"--{name} needs a value.", ctx)
-            told[key_of(name)] = _Told(f"--{name}", value)
+            told[key_of(name)] = Given(f"--{name}", value)
         ctx.meta[_TOLD] = told
         return super().parse_args(ctx, others)
-
-
-class _Told(NamedTuple):
-    """A value as it was given."""
-
-    place: str
-    value: object
 
 
 def own_settings(
@@ -91,18 +86,15 @@ def own_settings(
     return found
 
 
-def _told(context: click.Context) -> dict[str, _Told]:
+def _told(context: click.Context) -> dict[str, Given]:
     """Return the given values for single listeners; the first source wins."""
-    file = context.params.get("config")
     found = {
-        key: _Told(f"{key} in {file}", value)
-        for key, value in (context.default_map or {}).items()
-        if key.startswith(OF_LISTENERS)
+        key: given for key, given in defaults_of(context).items() if key.startswith(OF_LISTENERS)
     }
     start = variable_of(OF_LISTENERS)
     for variable, text in sorted(os.environ.items()):
         if variable.startswith(start) and (value := without_quotes(text)):
             key = OF_LISTENERS + variable.removeprefix(start).lower()
-            found[key] = _Told(f"{variable} in the environment", value)
-    told: dict[str, _Told] = context.meta[_TOLD]
+            found[key] = Given(f"{variable} in the environment", value)
+    told: dict[str, Given] = context.meta[_TOLD]
     return found | told

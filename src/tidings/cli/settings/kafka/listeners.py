@@ -1,0 +1,123 @@
+"""Translates `listeners`, `advertised.listeners` and `listener.security.protocol.map`."""
+
+import re
+import socket
+from typing import NamedTuple
+
+from tidings.cli.settings.kafka.properties import Properties, Property
+from tidings.cli.settings.listeners import EVERYWHERE
+from tidings.cli.settings.reading import Given
+from tidings.protocol.security.protocols import SecurityProtocol
+
+_ENDPOINT = re.compile(r"([\w-]+)://(.*):([0-9]{1,5})")
+
+
+class Endpoint(NamedTuple):
+    """The host, which may be empty, and the port of a listener."""
+
+    host: str
+    port: int
+
+
+class Listeners(NamedTuple):
+    """The listeners for clients; those of the KRaft controller are left out."""
+
+    settings: dict[str, Given]
+    protocols: dict[str, SecurityProtocol]
+    """By listener name. Empty if the properties configure no listeners."""
+    controllers: list[str]
+
+
+def translate_listeners(properties: Properties) -> Listeners:
+    """Take the listener properties, and return `--listen` and `--advertise`.
+
+    Raises:
+        UsageError: They are malformed, or contradict each other.
+    """
+    names = properties.take("controller.listener.names")
+    controllers = [name.upper() for name in names.items()] if names else []
+    advertised = properties.take("advertised.listeners") or _legacy_address(properties)
+    listeners = properties.take("listeners")
+    source = listeners or advertised
+    if source is None:
+        return Listeners({}, {}, controllers)
+    public = _endpoints(advertised, controllers) if advertised else {}
+    # As in the images, advertised listeners alone are bound on all interfaces.
+    bound = (
+        _endpoints(listeners, controllers)
+        if listeners
+        else {name: Endpoint("", endpoint.port) for name, endpoint in public.items()}
+    )
+    if not bound:
+        raise source.error(
+            "only the controller has a listener. Tidings needs no controllers: remove this node."
+        )
+    protocols = _protocols(properties, source, list(bound))
+    listen = [
+        f"{_prefix(name, protocols[name])}{host or EVERYWHERE}:{port}"
+        for name, (host, port) in bound.items()
+    ]
+    advertise = []
+    for name, (host, port) in public.items():
+        if advertised and name not in bound:
+            raise advertised.error(f"the listener {name} is missing from {source.source}.")
+        # Without an advertised address, clients get the one through which they connected.
+        if host or port != bound[name].port:
+            advertise.append(
+                f"{_prefix(name, protocols[name])}{host or socket.gethostname()}:{port}"
+            )
+    settings = {"listen": source.as_setting(",".join(listen))}
+    if advertised and advertise:
+        settings["advertise"] = advertised.as_setting(",".join(advertise))
+    return Listeners(settings, protocols, controllers)
+
+
+def _legacy_address(properties: Properties) -> Property | None:
+    """Return `advertised.host.name` and `advertised.port` of Kafka 2 as an advertised listener."""
+    host = properties.take("advertised.host.name")
+    if host is None:
+        return None
+    port = properties.take("advertised.port", "port")
+    return Property(f"PLAINTEXT://{host.value}:{port.value if port else 9092}", host.source)
+
+
+def _endpoints(listeners: Property, controllers: list[str]) -> dict[str, Endpoint]:
+    endpoints = {}
+    for item in listeners.items():
+        match = _ENDPOINT.fullmatch(item)
+        if match is None:
+            raise listeners.error(f"{item!r} is not a listener. Write NAME://HOST:PORT.")
+        name = match[1].upper()
+        if name in endpoints:
+            raise listeners.error(f"the listener {name} appears twice.")
+        if name not in controllers:
+            endpoints[name] = Endpoint(match[2], int(match[3]))
+    return endpoints
+
+
+def _protocols(
+    properties: Properties, source: Property, names: list[str]
+) -> dict[str, SecurityProtocol]:
+    protocols = {protocol.value: protocol for protocol in SecurityProtocol}
+    if mapping := properties.take("listener.security.protocol.map"):
+        for item in mapping.items():
+            name, _, protocol = (part.strip() for part in item.upper().partition(":"))
+            try:
+                protocols[name] = SecurityProtocol(protocol)
+            except ValueError:
+                raise mapping.error(
+                    f"{item!r} is invalid. Write NAME:PROTOCOL, with one of "
+                    f"{', '.join(SecurityProtocol)}."
+                ) from None
+    for name in names:
+        if name not in protocols:
+            raise source.error(
+                f"the listener {name} has no security protocol. Add it to "
+                "listener.security.protocol.map."
+            )
+    return {name: protocols[name] for name in names}
+
+
+def _prefix(name: str, protocol: SecurityProtocol) -> str:
+    """Return what precedes the address in `--listen`. PLAINTEXT is our unnamed listener."""
+    return "" if name == protocol == SecurityProtocol.PLAINTEXT else f"{name}={protocol}://"

@@ -1,0 +1,71 @@
+"""Kafka's broker properties, each with its origin, and which of them have been used."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import click
+
+from tidings.cli.settings.reading import Given, key_of, read_text
+from tidings.errors import InvalidRequest
+from tidings.inputs.properties import read_properties
+
+
+class Property(NamedTuple):
+    """The value of a property, and where the user wrote it."""
+
+    value: str
+    source: str
+    """Such as `KAFKA_LISTENERS` or `listeners in server.properties`."""
+
+    def as_setting(self, value: str | None = None) -> Given:
+        """Return it as the value of a setting, optionally in a converted form."""
+        return Given(self.source, self.value if value is None else value)
+
+    def items(self) -> list[str]:
+        """Return the items of a comma-separated list."""
+        return [item.strip() for item in self.value.split(",") if item.strip()]
+
+    def error(self, problem: str) -> click.UsageError:
+        """Return an error that names the property's source."""
+        return click.UsageError(f"{self.source}: {problem}")
+
+
+class Properties:
+    """Broker properties. Those that nobody takes are reported as ignored.
+
+    Dots, dashes and underscores in names are equivalent, because the images disagree about how
+    variables spell them.
+    """
+
+    def __init__(self) -> None:
+        self._unused: dict[str, Property] = {}
+
+    def add(self, name: str, value: str, source: str) -> None:
+        """Set a property, replacing an earlier value. An empty value unsets it."""
+        if value.strip():
+            self._unused[key_of(name)] = Property(value.strip(), source)
+        else:
+            self._unused.pop(key_of(name), None)
+
+    def add_file(self, file: Path) -> None:
+        """Add the properties in a `server.properties` file."""
+        try:
+            properties = read_properties(read_text(file))
+        except InvalidRequest as error:
+            raise click.UsageError(f"{file} is not a properties file: {error}.") from error
+        for name, value in properties.items():
+            self.add(name, value, f"{name} in {file}")
+
+    def get(self, name: str) -> Property | None:
+        """Return a property without marking it as used."""
+        return self._unused.get(key_of(name))
+
+    def take(self, *names: str) -> Property | None:
+        """Return the first of these properties that is set, and mark it as used."""
+        name = next((name for name in names if key_of(name) in self._unused), None)
+        return None if name is None else self._unused.pop(key_of(name))
+
+    def unused(self) -> Iterator[tuple[str, Property]]:
+        """Yield the properties that were not taken, by their names with underscores."""
+        yield from sorted(self._unused.items())

@@ -1,0 +1,109 @@
+"""Turns Kafka's broker properties into settings of `tidings serve`."""
+
+from dataclasses import dataclass
+
+from tidings.cli.settings.kafka.listeners import translate_listeners
+from tidings.cli.settings.kafka.properties import Properties, Property
+from tidings.cli.settings.kafka.security import (
+    reject_unused,
+    translate_acls,
+    translate_tls_and_sasl,
+    translate_users,
+)
+from tidings.cli.settings.reading import Given
+from tidings.cli.settings.serve import FIELDS
+from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, TOPIC_CONFIG_OF, Unit
+from tidings.topics.config_type import InvalidConfig
+
+_MINUTE_MS = 60_000
+_HOUR_MS = 60 * _MINUTE_MS
+
+_COARSER_UNITS = {
+    "log.retention.ms": {"log.retention.minutes": _MINUTE_MS, "log.retention.hours": _HOUR_MS},
+    "log.roll.ms": {"log.roll.hours": _HOUR_MS},
+}
+"""Properties that apply if the one in milliseconds is not set, in Kafka's order of precedence."""
+
+
+@dataclass(frozen=True, slots=True)
+class Translation:
+    """The result of translating a set of properties."""
+
+    settings: dict[str, Given]
+    """By the keys of our settings."""
+    users: dict[str, str]
+    """Passwords by user name."""
+    log_dirs: Property | None
+    cluster_hint: Property | None
+    """A property which shows that the broker was meant to be one of several."""
+    ignored: list[str]
+    """The sources of the properties that have no effect."""
+
+
+def translate(properties: Properties) -> Translation:
+    """Return the settings that are equivalent to Kafka's properties.
+
+    Raises:
+        UsageError: A property is invalid, or concerns security and cannot be honored.
+    """
+    listeners = translate_listeners(properties)
+    _convert_units(properties)
+    settings = {
+        **listeners.settings,
+        **translate_tls_and_sasl(properties, listeners),
+        **translate_acls(properties),
+        **_broker_configs(properties),
+        **_topic_defaults(properties),
+    }
+    node_id = properties.get("node.id") or properties.get("broker.id")
+    # -1 asks Kafka to generate an id.
+    if node_id is not None and node_id.value != "-1":
+        properties.take("node.id", "broker.id")
+        settings["node_id"] = node_id.as_setting()
+    users = translate_users(properties, listeners)
+    log_dirs = properties.take("log.dirs", "log.dir")
+    reject_unused(properties, listeners)
+    ignored = [value.source for _, value in properties.unused()]
+    return Translation(settings, users, log_dirs, _cluster_hint(properties), ignored)
+
+
+def _convert_units(properties: Properties) -> None:
+    for name, alternatives in _COARSER_UNITS.items():
+        for alternative, unit_ms in alternatives.items():
+            if properties.get(name) is None and (value := properties.take(alternative)):
+                try:
+                    milliseconds = max(-1, int(value.value) * unit_ms)
+                except ValueError:
+                    raise value.error(f"{value.value!r} is not an integer.") from None
+                properties.add(name, str(milliseconds), value.source)
+
+
+def _broker_configs(properties: Properties) -> dict[str, Given]:
+    keys = {field: key for key, field in FIELDS.items()}
+    settings = {}
+    for name, config in BROKER_CONFIGS.items():
+        if config.field in keys and (value := properties.take(name)):
+            unit = "ms" if config.unit is Unit.SECONDS else ""
+            settings[keys[config.field]] = value.as_setting(value.value + unit)
+    return settings
+
+
+def _topic_defaults(properties: Properties) -> dict[str, Given]:
+    pairs, sources = [], []
+    for name, topic_config in TOPIC_CONFIG_OF.items():
+        if value := properties.take(name):
+            try:
+                pairs.append(f"{topic_config}={BROKER_CONFIGS[name].parse(value.value)}")
+            except InvalidConfig as error:
+                raise value.error(f"{error}.") from error
+            sources.append(value.source)
+    return {"topic_defaults": Given(", ".join(sources), ";".join(pairs))} if pairs else {}
+
+
+def _cluster_hint(properties: Properties) -> Property | None:
+    voters = properties.get("controller.quorum.voters")
+    if voters is not None and len(voters.items()) > 1:
+        return voters
+    # A single Kafka broker cannot create its offsets topic with a higher factor.
+    factor = properties.get("offsets.topic.replication.factor")
+    return factor if factor is not None and factor.value != "1" else None
