@@ -1,14 +1,17 @@
-# Everything a newcomer or a developer types. Each target sets up what it needs.
+# Each target installs what it needs. `make help` lists the targets.
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 
-.PHONY: clients install run challenge chaos chaos-cluster docs fuzz growth lakehouse matrix scale bench bench-broker bench-cluster sim sim-mutants software setup test lint trouble types imports unit format lock clean
+.PHONY: $(shell sed -n 's/^\([a-z][a-z-]*\):.*/\1/p' Makefile)
 
 run: install  ## a broker on 127.0.0.1:9092, with its data in ./tidings-data
 	$(BIN)/tidings serve $(OPTIONS)
 
-# Half a minute that is worth watching. Later options win: make challenge OPTIONS="--design gossip".
+help:  ## this list
+	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 16
+
+# This takes half a minute. Later options win: make challenge OPTIONS="--design gossip".
 CHALLENGE := --node-count 5 --concurrency 2n --rate 100 --time-limit 20 --latency 10 \
   --nemesis partition --nemesis-interval 5
 
@@ -94,21 +97,21 @@ sim-mutants: setup  ## in how many seeds the simulator catches each planted bug
 
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
-install: $(if $(wildcard $(VENV)/.done),setup,$(VENV)/.installed)  ## what the broker and the nodes need
+install: $(if $(wildcard $(VENV)/.done),setup,$(VENV)/.installed)  ## Tidings with all extras
 
-setup: $(VENV)/.done  ## the same, and the developers' tools
+setup: $(VENV)/.done  ## the same, and the development tools
 
-COMPILED := hatch_build.py src/tidings/protocol/batches/_walk.c src/tidings/core/_fold.c
+COMPILED := hatch_build.py $(shell find src -name '*.c')
 
-$(VENV)/.installed: requirements/run.lock pyproject.toml $(COMPILED)
-	@echo "Installing the broker into $(VENV): about 190 MB, once"
-	$(call install_checkout,requirements/run.lock)
+$(VENV)/.installed: requirements/tables.lock pyproject.toml $(COMPILED)
+	@echo "Installing Tidings into $(VENV): about 500 MB, once"
+	$(call install_checkout,requirements/tables.lock)
 
 $(VENV)/.done: requirements/dev.lock pyproject.toml $(COMPILED)
-	@echo "Installing the broker and the developers' tools into $(VENV): about 870 MB, once"
+	@echo "Installing Tidings and the development tools into $(VENV): about 870 MB, once"
 	$(call install_checkout,requirements/dev.lock)
 
-# A broker may be running from the environment, so that it is only made anew for another Python.
+# A broker may be running from the environment, so it is recreated only for another Python.
 VERSION := import sys; print(sys.version)
 
 define install_checkout
@@ -122,7 +125,15 @@ define install_checkout
 @touch $@
 endef
 
-test: lint types imports unit
+test: lint types imports unit  ## all checks, with real servers and clients; about 17 minutes on 2 cores
+
+QUICK := tests/core tests/engine tests/protocol tests/topics tests/inputs tests/embedded tests/test_tidy.py
+
+quick: setup imports  ## lint and the fast tests that need no server; TESTS=tests/kafka runs one area instead
+	$(BIN)/ruff check .
+	$(BIN)/ruff format --check .
+	$(BIN)/pytest -q -n 2 --dist worksteal $(or $(TESTS),-m "not real" $(QUICK))
+
 
 lint: setup
 	$(BIN)/ruff check .
@@ -147,7 +158,42 @@ format: setup
 	$(BIN)/ruff format .
 	$(BIN)/python tests/servers/run_biome.py check --write
 
-EXTRAS := etcd oauth postgres registry s3 # what a broker may need; tables would be most of it
+# Releases ------------------------------------------------------------------------------------------
+
+NEWEST_PYTHON ?= python3.14
+RELEASE_TOOLS := build/release-tools
+RELEASE_BIN := $(RELEASE_TOOLS)/$(if $(filter Windows_NT,$(OS)),Scripts,bin)
+
+$(RELEASE_TOOLS)/.done: requirements/release.lock
+	$(PYTHON) -m venv $(RELEASE_TOOLS)
+	$(RELEASE_BIN)/python -m pip install --quiet --require-hashes --requirement $<
+	@touch $@
+
+dist: $(RELEASE_TOOLS)/.done  ## build the sdist and the wheels into dist/, and try each outside the checkout
+	$(RELEASE_BIN)/python tests/distribution/build_dist.py
+
+versions: $(RELEASE_TOOLS)/.done  ## tests with the lowest dependencies on PYTHON, and the newest on NEWEST_PYTHON
+	tests/servers/install_from_debian
+	$(RELEASE_BIN)/python tests/distribution/check_versions.py lowest $(PYTHON)
+	$(RELEASE_BIN)/python tests/distribution/check_versions.py newest $(NEWEST_PYTHON)
+
+portable: $(RELEASE_TOOLS)/.done  ## the tests that also run on macOS and Windows
+	$(RELEASE_BIN)/python tests/distribution/run_portable.py
+
+lint-release: $(RELEASE_TOOLS)/.done  ## lint the workflows and the Dockerfile; needs actionlint on the PATH
+	actionlint
+	$(RELEASE_BIN)/hadolint examples/Dockerfile
+
+check-tag:  ## check that TAG matches the version and the changelog
+	$(PYTHON) tests/distribution/check_tag.py "$(TAG)"
+
+IMAGE ?= tidings
+
+image:  ## build the image with all extras as IMAGE, and check that it becomes healthy; needs Docker
+	docker build --file examples/Dockerfile --build-arg TABLES=true --tag $(IMAGE) .
+	tests/distribution/try_image $(IMAGE)
+
+EXTRAS := etcd oauth postgres registry s3 # those of the small image
 
 lock:  ## renew requirements/*.lock (needs uv)
 	uv pip compile --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
@@ -160,6 +206,8 @@ lock:  ## renew requirements/*.lock (needs uv)
 	  --constraint requirements/dev.lock pyproject.toml --output-file requirements/tables.lock
 	uv pip compile --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
 	  --quiet --group docs --constraint requirements/dev.lock --output-file requirements/docs.lock
+	uv pip compile --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
+	  --quiet --group release --output-file requirements/release.lock
 
 clean:
-	rm -rf $(VENV) build .mypy_cache .ruff_cache .pytest_cache .import_linter_cache
+	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache

@@ -1,6 +1,7 @@
-"""Compiles the C code of Tidings if there is a compiler; otherwise Python does the same work.
+"""Compiles the extension modules if there is a compiler; otherwise Python does the same work.
 
-Hatchling calls this when it builds a wheel, or for an editable installation.
+Hatchling runs this hook for wheels and editable installations. `TIDINGS_EXTENSIONS=no` builds a
+pure-Python wheel, and `TIDINGS_EXTENSIONS=yes` makes a failed compilation an error.
 """
 
 import os
@@ -17,7 +18,7 @@ from packaging.tags import sys_tags
 SOURCES = [Path("src/tidings/protocol/batches/_walk.c"), Path("src/tidings/core/_fold.c")]
 
 SUFFIX = ".abi3.so"
-"""Of a module that is compiled for `LIMITED_API`."""
+"""The suffix of a module that is compiled for `LIMITED_API`."""
 
 LIMITED_API = "0x030B0000"
 """Python 3.11: one wheel serves it and all later versions."""
@@ -28,6 +29,11 @@ class CompileHook(BuildHookInterface):
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Compile; for an editable installation beside the source, where Python looks for it."""
+        self._mode = os.environ.get("TIDINGS_EXTENSIONS") or "auto"
+        if self._mode not in ("auto", "yes", "no"):
+            self.app.abort(f"TIDINGS_EXTENSIONS must be auto, yes or no, not {self._mode!r}")
+        if self._mode == "no":
+            return
         self._folder = tempfile.TemporaryDirectory()
         for path in SOURCES:
             source = Path(self.root) / path
@@ -57,6 +63,8 @@ class CompileHook(BuildHookInterface):
             reason = done.stderr.strip().partition("\n")[0] if done.returncode else ""
         except OSError as error:
             reason = str(error)
+        if reason and self._mode == "yes":
+            self.app.abort(f"cannot compile {source.name}: {reason}")
         if reason:
             self.app.display_warning(f"installed without the compiled {source.stem}: {reason}")
         return not reason

@@ -164,6 +164,7 @@ def test_keystores_are_found_in_the_folder_of_secrets(command, tmp_path, monkeyp
         "KAFKA_SSL_KEYSTORE_FILENAME": "broker.p12",
         "KAFKA_SSL_KEYSTORE_CREDENTIALS": "key",
         "KAFKA_SSL_KEYSTORE_TYPE": "PKCS12",
+        "TIDINGS_SERVE_CONSOLE_HOST": "0.0.0.0",
         "KAFKA_SSL_TRUSTSTORE_FILENAME": "trusted.p12",
         "KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "trust",
         "KAFKA_LISTENER_NAME_SSL_SSL_CLIENT_AUTH": "required",

@@ -6,28 +6,13 @@ import sys
 from pathlib import Path
 
 import pytest
+from portable_suites import SUITES
 
 HERE = Path(__file__).parent
 TESTS = HERE.parent
 
 PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider")
 
-SUITES = {
-    "stores": [
-        "stores/test_contract.py",
-        "stores/test_folder.py",
-        "stores/test_files.py::test_blob_that_is_read_without_a_pause_can_be_deleted",
-        "-k",
-        "sqlite or file or folder",
-    ],
-    "library": ["embedded/test_embedded_folder.py", "-k", "not closed_to_other_users"],
-    "broker in a test": ["testing/test_broker_in_a_test.py"],
-    "served": [
-        "kafka/test_kafka_serve.py",
-        "-k",
-        "sigterm_with_a_client or ctrl_c or what_a_killed_broker or folder_in_use or port_in_use",
-    ],
-}
 
 
 def run_imitated(platform: str, *command: str) -> subprocess.CompletedProcess[str]:

@@ -97,7 +97,8 @@ def console_part(
         return []
     if settings.is_closed and not any(each.protocol.has_login for each in settings.every_listener):
         advice = "`tidings console --certificate FILE` shows it"
-        if any(is_given(context, setting.key) for setting in CONSOLE_SETTINGS):
+        # The image sets --console-host for every broker, so that is not a request for a console.
+        if any(is_given(context, key) for key in ("console", "console_port", "console_name")):
             raise InvalidRequest(
                 f"The console of a broker needs a listener without required certificates. {advice}."
             )
