@@ -51,7 +51,7 @@ def test_every_broker_setting_can_be_changed(command: Command) -> None:
             case None if field == "metrics_host":
                 lines.append(f'{key} = "127.0.0.1"')
             case None:
-                lines.append(f"{key} = 9464")
+                lines.append(f"{key} = {9463 if 'heartbeat' in key else 9464}")
             case int(default) | float(default):
                 lines.append(f"{key} = {default + 1}")
             case () if field == "topic_defaults":

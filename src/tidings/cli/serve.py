@@ -38,6 +38,7 @@ from tidings.inputs.paths import MEMORY_URL
 from tidings.inputs.private import make_private, warn_of_readable
 from tidings.inputs.urls import check_password
 from tidings.kafka import serve as broker
+from tidings.kafka.configs.group_configs import SESSION_CONFIGS, defaults_of_groups, field_of
 from tidings.kafka.known_brokers import Address, Listener
 from tidings.kafka.server.listening import Listening
 from tidings.kafka.settings import BrokerSettings
@@ -349,11 +350,13 @@ def broker_settings(context: click.Context, values: dict[str, object]) -> Broker
         tls=tls_settings(context, values, {}),
         login=login_settings(context, values, {}),
     )
-    if settings.group_consumer_session_timeout_ms <= settings.group_consumer_heartbeat_interval_ms:
-        raise click.UsageError(
-            "group_consumer_session_timeout_ms must be above group_consumer_heartbeat_interval_ms, "
-            "or members are removed between two heartbeats. Change one of them."
-        )
+    group_defaults = defaults_of_groups(settings)
+    for session, heartbeat in SESSION_CONFIGS:
+        if int(group_defaults[session]) <= int(group_defaults[heartbeat]):
+            raise click.UsageError(
+                f"group_{field_of(session)} must be above group_{field_of(heartbeat)}, "
+                "or members are removed between two heartbeats. Change one of them."
+            )
     if settings.group_session_timeout_min_ms > settings.group_session_timeout_max_ms:
         raise click.UsageError(
             "group_session_timeout_min_ms is above group_session_timeout_max_ms, which leaves no "

@@ -29,7 +29,13 @@ from tidings.cli.settings.values import (
 )
 from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import MILLISECOND, MINUTE
-from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, TOPIC_CONFIG_OF, BrokerConfig, Unit
+from tidings.kafka.configs.broker_configs import (
+    BROKER_CONFIGS,
+    GROUP_SETTINGS,
+    TOPIC_CONFIG_OF,
+    BrokerConfig,
+    Unit,
+)
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.security.principal import read_principals
 from tidings.testing.trouble.plan import read_plan
@@ -217,9 +223,8 @@ _FIELDS = [
     _config("group.min.session.timeout.ms", default="6 seconds"),
     _config("group.max.session.timeout.ms", default="30 minutes"),
     _config("group.max.size"),
-    _config("group.consumer.session.timeout.ms", default="45 seconds"),
-    _config("group.consumer.heartbeat.interval.ms", default="5 seconds"),
     _config("group.consumer.migration.policy"),
+    *map(_config, GROUP_SETTINGS),
     _field(
         "node_id",
         Integer(0, 2**31 - 1),
