@@ -27,7 +27,14 @@ sys.exit(found != [sys.argv[1] == "True"] * 2 and f"extension modules: {found}")
 def build(scratch):
     """Build the wheels from the sdist, which proves that it is complete."""
     shutil.rmtree(DIST, ignore_errors=True)
-    uv_build = [TOOLS / "uv", "build", "--quiet", "--no-create-gitignore", "--python", sys.executable]
+    uv_build = [
+        TOOLS / "uv",
+        "build",
+        "--quiet",
+        "--no-create-gitignore",
+        "--python",
+        sys.executable,
+    ]
     run(*uv_build, "--sdist", "--out-dir", DIST, ROOT)
     (sdist,) = DIST.glob("*.tar.gz")
     run(*uv_build, "--wheel", "--out-dir", DIST, sdist, env={"TIDINGS_EXTENSIONS": "no"})
@@ -50,7 +57,9 @@ def check():
 
 def readme_example():
     """Return the README's first commands for a running broker, and the output that it shows."""
-    blocks = re.findall(r"^```(\w+)\n(.*?)^```", (ROOT / "README.md").read_text("utf-8"), re.S | re.M)
+    blocks = re.findall(
+        r"^```(\w+)\n(.*?)^```", (ROOT / "README.md").read_text("utf-8"), re.DOTALL | re.MULTILINE
+    )
     first = next(number for number, (_, text) in enumerate(blocks) if "tidings produce" in text)
     commands = [line for line in blocks[first][1].splitlines() if "activate" not in line]
     return "\n".join(commands), blocks[first + 1][1]

@@ -1,4 +1,4 @@
-"""`make check-tag TAG=v1.2.3`: checks the tag, and prints the release's section of the changelog."""
+"""`make check-tag TAG=v1.2.3`: checks the tag, and prints its section of the changelog."""
 
 import re
 import sys
@@ -12,7 +12,9 @@ def main(tag):
     if tag != f"v{version}":
         sys.exit(f"The version is {version}, so the tag must be v{version}, not {tag!r}.")
     changelog = (ROOT / "CHANGELOG.md").read_text("utf-8")
-    section = re.search(rf"^## {re.escape(version)}\n(.*?)(?=^## |\Z)", changelog, re.M | re.S)
+    section = re.search(
+        rf"^## {re.escape(version)}\n(.*?)(?=^## |\Z)", changelog, re.MULTILINE | re.DOTALL
+    )
     if section is None:
         sys.exit(f"CHANGELOG.md has no section '## {version}'.")
     sys.stdout.write(section[1].strip() + "\n")

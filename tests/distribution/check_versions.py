@@ -1,6 +1,6 @@
-"""`make versions`: runs tests with the lowest and the newest dependencies that pyproject.toml allows.
+"""`make versions`: runs tests with the lowest or the newest dependencies that we allow.
 
-    python tests/distribution/check_versions.py lowest|newest PYTHON [ARGUMENTS OF PYTEST]
+Usage: check_versions.py lowest|newest PYTHON [ARGUMENTS OF PYTEST]
 """
 
 import sys
@@ -40,7 +40,15 @@ def main(versions, python, *arguments):
     install(programs, "--requirement", pins, "--editable", ROOT, *tools)
     # Old packages on a new Python, and new packages, warn of deprecations that users do not see.
     warnings = ["-W", "ignore::DeprecationWarning", "-W", "ignore::PendingDeprecationWarning"]
-    run(programs / "python", "-m", "pytest", "-q", *warnings, *(arguments or ["-n2", *TESTS]), cwd=ROOT)
+    run(
+        programs / "python",
+        "-m",
+        "pytest",
+        "-q",
+        *warnings,
+        *(arguments or ["-n2", *TESTS]),
+        cwd=ROOT,
+    )
 
 
 if __name__ == "__main__":

@@ -14,7 +14,6 @@ TESTS = HERE.parent
 PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider")
 
 
-
 def run_imitated(platform: str, *command: str) -> subprocess.CompletedProcess[str]:
     environment = {**os.environ, "IMITATED": platform, "PYTHONPATH": str(HERE)}
     return subprocess.run(

@@ -41,7 +41,7 @@ for a Service named `tidings-serve` are ignored.
 | value | forms |
 |---|---|
 | size | bytes, or a unit: `67108864`, `64MiB`, `64MB` |
-| duration | a unit (`500ms`, `30s`, `12h`, `7d`), or a number in the unit that ends the option's name, otherwise in seconds |
+| duration | a unit (`500ms`, `30s`, `12h`, `7d`), or that in the option's name, or seconds |
 | address | `HOST:PORT`, `[::1]:9092`, `PLAINTEXT://HOST:PORT` |
 | path | relative to the working directory; `~` is the home folder |
 
