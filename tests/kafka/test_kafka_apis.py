@@ -2,13 +2,13 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from kio.index import load_request_schema
-from kio.schema.index import api_key_map, schema_name_map
+from kio.schema.index import api_key_map
 
 from tidings.cli.settings import page as settings_page
 from tidings.kafka.apis import APIS, Api
 from tidings.kafka.configs import configs_page
 from tidings.kafka.support_page import page
+from tidings.protocol.wire.schema import request_class
 
 ROOT = Path(__file__).parents[2]
 
@@ -20,10 +20,10 @@ def test_table_is_in_the_order_of_keys_each_once() -> None:
 @pytest.mark.parametrize("api", APIS, ids=[api.module for api in APIS])
 def test_row_names_what_the_schema_knows(api: Api) -> None:
     assert api_key_map[api.key] == api.module
-    versions = schema_name_map[api.module]
-    assert min(versions) <= api.lowest <= api.highest <= max(versions)
+    assert api.lowest <= api.highest
     assert api.advertised_from is None or api.advertised_from < api.lowest
-    assert load_request_schema(api.key, api.lowest).__api_key__ == api.key
+    for version in (api.lowest, api.highest):
+        assert request_class(api.module, version).__api_key__ == api.key
 
 
 def test_pages_that_are_written_from_code_are_current() -> None:

@@ -44,7 +44,7 @@ async def describe(
     return result
 
 
-@pytest.mark.parametrize("version", versions_of("describe_configs"))
+@pytest.mark.parametrize("version", versions_of("describe_configs", since=1))
 def test_describe_topic_in_every_version_tells_every_config(version: int) -> None:
     async def scenario(broker: Broker) -> None:
         result = await describe(broker, TOPIC, "t", version=version, include_synonyms=True)

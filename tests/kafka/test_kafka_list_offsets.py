@@ -43,7 +43,7 @@ def log() -> RecordsLog:
     return log
 
 
-@pytest.mark.parametrize("version", versions_of("list_offsets"))
+@pytest.mark.parametrize("version", versions_of("list_offsets", since=1))
 def test_list_offsets_of_every_version_knows_beginning_and_end(
     log: RecordsLog, version: int
 ) -> None:
@@ -84,7 +84,7 @@ def test_list_offsets_after_the_last_time_is_nothing(log: RecordsLog) -> None:
 def test_list_offsets_by_time_does_not_find_deleted_records(log: RecordsLog) -> None:
     log.state.log_starts[A0] = Offset(2)
     assert list_offset(log, 0) == (ErrorCode.none, 2, 20, 0)
-    assert list_offset(log, 25) == (ErrorCode.none, 2, 20, 0), "the record of 30 ms is deleted"
+    assert list_offset(log, 25) == (ErrorCode.none, 3, 40, 0), "the record of 30 ms is deleted"
 
 
 def test_list_offsets_by_time_with_log_append_time_is_where_the_batch_begins() -> None:

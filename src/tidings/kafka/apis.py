@@ -10,8 +10,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from kio.schema.errors import ErrorCode
-
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers import (
     acls,
@@ -111,9 +109,8 @@ class Api:
 
 
 async def _api_versions(broker: Broker, context: Context, request: Entity) -> Answer:
-    del broker
-    if not api_versions.has_valid_software(request):
-        return api_versions.body((), ErrorCode.invalid_request)
+    if error := api_versions.check(request, broker.cluster_id):
+        return api_versions.body((), error)
     ranges = ((api.key, advertised(api), api.highest) for api in APIS)
     return api_versions.body(ranges, version=context.api_version)
 
@@ -140,9 +137,9 @@ APIS = (
         carries_records=True,
     ),
     Api(FETCH_KEY, "fetch", 4, 18, fetch.fetch, only_reads=True),
-    Api(2, "list_offsets", 1, 11, list_offsets.list_offsets, only_reads=True),
+    Api(2, "list_offsets", 0, 11, list_offsets.list_offsets, only_reads=True),
     Api(3, "metadata", 0, 13, metadata.metadata),
-    Api(8, "offset_commit", 2, 10, offsets.offset_commit),
+    Api(8, "offset_commit", 1, 10, offsets.offset_commit),
     Api(9, "offset_fetch", 1, 10, offsets.offset_fetch),
     Api(10, "find_coordinator", 0, 6, find_coordinator.find_coordinator),
     Api(11, "join_group", 0, 9, classic_groups.join_group),
@@ -152,9 +149,9 @@ APIS = (
     Api(15, "describe_groups", 0, 6, group_admin.describe_groups),
     Api(16, "list_groups", 0, 5, group_admin.list_groups),
     Api(SASL_HANDSHAKE_KEY, "sasl_handshake", 0, 1, sasl.sasl_handshake),
-    Api(API_VERSIONS_KEY, "api_versions", 0, 4, _api_versions),
-    Api(19, "create_topics", 2, 7, topics.create_topics),
-    Api(20, "delete_topics", 1, 6, topics.delete_topics),
+    Api(API_VERSIONS_KEY, "api_versions", 0, 5, _api_versions),
+    Api(19, "create_topics", 0, 7, topics.create_topics),
+    Api(20, "delete_topics", 0, 6, topics.delete_topics),
     Api(21, "delete_records", 0, 2, delete_records.delete_records),
     Api(22, "init_producer_id", 0, 5, transactions.init_producer_id),
     Api(23, "offset_for_leader_epoch", 2, 4, offset_for_leader_epoch.offset_for_leader_epoch),
@@ -162,17 +159,17 @@ APIS = (
     Api(25, "add_offsets_to_txn", 0, 4, transactions.add_offsets_to_txn),
     Api(26, "end_txn", 0, 5, transactions.end_txn),
     Api(27, "write_txn_markers", 1, 2, transactions.write_txn_markers),
-    Api(28, "txn_offset_commit", 0, 5, transactions.txn_offset_commit),
-    Api(29, "describe_acls", 1, 3, acls.describe_acls),
-    Api(30, "create_acls", 1, 3, acls.create_acls),
-    Api(31, "delete_acls", 1, 3, acls.delete_acls),
-    Api(32, "describe_configs", 1, 4, configs.describe_configs),
+    Api(28, "txn_offset_commit", 0, 6, transactions.txn_offset_commit),
+    Api(29, "describe_acls", 0, 3, acls.describe_acls),
+    Api(30, "create_acls", 0, 3, acls.create_acls),
+    Api(31, "delete_acls", 0, 3, acls.delete_acls),
+    Api(32, "describe_configs", 0, 4, configs.describe_configs),
     Api(33, "alter_configs", 0, 2, configs.alter_configs),
     Api(34, "alter_replica_log_dirs", 1, 2, log_dirs.alter_replica_log_dirs),
-    Api(35, "describe_log_dirs", 1, 4, log_dirs.describe_log_dirs),
+    Api(35, "describe_log_dirs", 0, 5, log_dirs.describe_log_dirs),
     Api(SASL_AUTHENTICATE_KEY, "sasl_authenticate", 0, 2, sasl.sasl_authenticate),
     Api(37, "create_partitions", 0, 3, topics.create_partitions),
-    Api(42, "delete_groups", 0, 2, group_admin.delete_groups),
+    Api(42, "delete_groups", 0, 3, group_admin.delete_groups),
     Api(43, "elect_leaders", 0, 2, reassignments.elect_leaders),
     Api(44, "incremental_alter_configs", 0, 1, configs.incremental_alter_configs),
     Api(45, "alter_partition_reassignments", 0, 1, reassignments.alter_partition_reassignments),

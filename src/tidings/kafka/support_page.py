@@ -9,9 +9,11 @@ _BEFORE = """\
 # APIs
 
 `make docs` writes this page from the table in `src/tidings/kafka/apis.py`, which also answers
-ApiVersions and dispatches requests. The highest versions are those of Apache Kafka 4 that the
-schemas of kio describe. With ACLs, a client needs the
-[rights](acls.md) that concern what it asks for.
+ApiVersions and dispatches requests. With ACLs, a client needs the [rights](acls.md) that concern
+its request.
+
+The highest versions are those of Apache Kafka 4.4, except for the two APIs of streams groups. The
+lowest include versions that Kafka 4 removed and [older clients](clients.md) still send.
 
 | API | key | versions | rights |
 |---|---|---|---|
@@ -19,7 +21,8 @@ schemas of kio describe. With ACLs, a client needs the
 
 _AFTER = """
 A request with another API or version closes the connection, as in Apache Kafka. Only ApiVersions
-answers an unknown version, with those that it knows.
+answers an unknown version, with those that it knows. The broker
+logs a warning with the client id and the client setting to change.
 
 {only_told}
 """

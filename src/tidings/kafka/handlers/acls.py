@@ -1,7 +1,8 @@
-"""DescribeAcls, CreateAcls, DeleteAcls, v1 to v3 (KIP-11, KIP-290).
+"""DescribeAcls, CreateAcls, DeleteAcls, v0 to v3 (KIP-11, KIP-290).
 
 If the broker does not check ACLs, all three answer SECURITY_DISABLED, as user interfaces and
-MirrorMaker expect. v2 is the first flexible version; v3 adds resources of the type USER.
+MirrorMaker expect. v1 adds pattern types; v0 creates and matches only literal ones. v2 is
+the first flexible version; v3 adds resources of the type USER.
 """
 
 import itertools
@@ -27,6 +28,7 @@ from tidings.protocol.security.acls import (
     document,
     is_host,
 )
+from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 
@@ -196,7 +198,7 @@ def _acl(creation: Entity) -> Acl:
         return Acl(
             ResourceType(creation.resource_type),
             creation.resource_name,
-            PatternType(creation.resource_pattern_type),
+            PatternType(field(creation, "resource_pattern_type", PatternType.LITERAL)),
             creation.principal,
             creation.host,
             Operation(creation.operation),
@@ -216,7 +218,7 @@ def _filter(wanted: Entity) -> AclFilter:
         return AclFilter(
             ResourceType(wanted.resource_type_filter),
             wanted.resource_name_filter,
-            PatternType(wanted.pattern_type_filter),
+            PatternType(field(wanted, "pattern_type_filter", PatternType.LITERAL)),
             wanted.principal_filter,
             wanted.host_filter,
             Operation(wanted.operation),

@@ -1,4 +1,4 @@
-"""ApiVersions, v0 to v4: which APIs and versions this broker serves.
+"""ApiVersions, v0 to v5: which APIs and versions this broker serves.
 
 Most clients send this request first. If its version is unknown, the answer has version 0 and the
 error UNSUPPORTED_VERSION, and the client asks again (KIP-511).
@@ -10,6 +10,10 @@ with `group.version` 1 the broker assigns the partitions of groups that want it 
 
 v4: the range of a supported feature may start at 0, as all of ours do. Java clients 3.3 to 3.7 fail
 on such a range, so v3 lists only the finalized features, as in Kafka (KAFKA-17011).
+
+v5: the client may name the cluster and the node that it expects (KIP-1242). If it has reached
+another cluster, it must bootstrap again. Reaching another node is harmless and not an error: any
+broker serves any partition, and redirects requests that are meant for a coordinator.
 """
 
 import re
@@ -25,6 +29,7 @@ _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?")
 """Valid names and versions of software, as in Kafka."""
 
 _FEATURE_LEVEL_0_SINCE = 4
+_NO_NODE = -1
 
 FEATURES = (
     ("group.version", 1),
@@ -58,7 +63,14 @@ def body(
     }
 
 
-def has_valid_software(request: Entity) -> bool:
-    """Whether the name of a client's software is valid; requests before v3 have none."""
+def check(request: Entity, cluster_id: str) -> ErrorCode:
+    """Return the error code for a request to this cluster."""
     names = ("client_software_name", "client_software_version")
-    return all(_SOFTWARE.fullmatch(field(request, name, "none")) for name in names)
+    if not all(_SOFTWARE.fullmatch(field(request, name, "none")) for name in names):
+        return ErrorCode.invalid_request
+    expected_cluster_id: str | None = field(request, "cluster_id", None)
+    if (expected_cluster_id is None) != (field(request, "node_id", _NO_NODE) == _NO_NODE):
+        return ErrorCode.invalid_request
+    if expected_cluster_id not in (None, cluster_id):
+        return ErrorCode.rebootstrap_required
+    return ErrorCode.none

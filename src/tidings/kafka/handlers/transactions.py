@@ -7,10 +7,11 @@ InitProducerId v0 to v5
 AddPartitionsToTxn v0 to v3, AddOffsetsToTxn v0 to v4
     v2  PRODUCER_FENCED, as above. Later versions of AddPartitionsToTxn are for brokers only
 
-TxnOffsetCommit v0 to v5
+TxnOffsetCommit v0 to v6
     v2  the leader epoch of the last record read
     v3  the member of the group, which is checked (KIP-447)
     v5  this request adds the group to the transaction
+    v6  topics by id (KIP-1319); GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH
 
 EndTxn v0 to v5
     v2  PRODUCER_FENCED, as above
@@ -39,7 +40,7 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.groups.group_errors import code_of_failure, code_of_refusal
 from tidings.kafka.handlers.classic_groups import claim_of
-from tidings.kafka.handlers.offsets import OffsetsToCommit, offsets_to_commit
+from tidings.kafka.handlers.offsets import OffsetsToCommit, commit_result, offsets_to_commit
 from tidings.kafka.security.rights import (
     ALTER_CLUSTER,
     CLUSTER_ACTION,
@@ -243,23 +244,8 @@ async def txn_offset_commit(broker: Broker, context: Context, request: Entity) -
     code = ErrorCode.none
     if found.offsets:
         code = await _commit_offsets(broker, context, request, found)
-    return {
-        "topics": (
-            {
-                "name": topic.name,
-                "partitions": (
-                    {
-                        "partition_index": partition.partition_index,
-                        "error_code": found.refused.get(
-                            TopicPartition(topic.name, partition.partition_index), code
-                        ),
-                    }
-                    for partition in topic.partitions
-                ),
-            }
-            for topic in request.topics
-        )
-    }
+    results = (commit_result(broker, topic, found.refused, code) for topic in request.topics)
+    return {"topics": results}
 
 
 async def _commit_offsets(
@@ -288,7 +274,8 @@ async def _commit_offsets(
         return ErrorCode.invalid_producer_epoch
     except TidingsError as error:
         return code_of_failure(error)
-    if refusal in (GroupError.GROUP_ID_NOT_FOUND, GroupError.STALE_MEMBER_EPOCH):
+    is_new_error = refusal in (GroupError.GROUP_ID_NOT_FOUND, GroupError.STALE_MEMBER_EPOCH)
+    if is_new_error and context.api_version < 6:
         return ErrorCode.illegal_generation
     return code_of_refusal(refusal)
 

@@ -1,11 +1,12 @@
-"""Kafka's wire protocol: from bytes to requests, and from responses to bytes.
+"""Kafka's wire protocol: decodes requests and encodes responses.
 
-- `framing` cuts the stream of a connection into frames, one for each request.
+- `framing` splits a connection's stream into frames, one per request.
 - `schema` reads the layout of every message from kio's classes.
+- `derived_versions` defines the versions that kio lacks.
 - `codec` decodes a request and encodes a response, with their headers.
-- `refusing` makes the response to a request of any API that is refused as a whole.
-- `decoding` and `encoding` read and write the fields that a layout names. `paced_encoding` writes
-  large responses in steps, by the `pacing` that other long work follows as well.
-- `produce_request`, `produce_response`, `fetch_request` and `fetch_response` do the same for the
-  messages of producers and consumers, without an object for each field.
+- `refusing` builds the response that rejects a whole request, for any API.
+- `decoding` and `encoding` read and write the fields of a layout. `paced_encoding` writes
+  large responses in steps, using `pacing` like other long-running work.
+- `produce_request`, `produce_response`, `fetch_request` and `fetch_response` are fast paths for
+  Produce and Fetch that create no object per field.
 """

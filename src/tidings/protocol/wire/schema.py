@@ -1,7 +1,7 @@
 """The layout of Kafka's messages, from kio's generated classes.
 
 A *message* is a request or a response of one version; an *entity* is a message or a structure in
-one. `fields_of` returns the layout of an entity: its plain fields in order, then, in a flexible
+one. `fields_of` returns the layout of an entity: its regular fields in order, then, in a flexible
 version, its tagged fields (KIP-482).
 """
 
@@ -13,6 +13,8 @@ from collections.abc import Mapping
 from functools import cache
 from importlib import import_module
 from typing import Any, TypeAlias
+
+from tidings.protocol.wire.derived_versions import DERIVATIONS, derive
 
 Entity: TypeAlias = Any
 """An object of one of kio's generated classes. Its attributes are not typed."""
@@ -29,7 +31,7 @@ _ZERO: Mapping[str, object] = {
     "uuid": None,
     ENTITY_KIND: {},
 }
-"""Values of absent fields if the schema has no default; other kinds are numbers."""
+"""Values of absent fields for which the schema has no default. Numeric kinds get 0."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -44,9 +46,9 @@ class Field:
     is_nullable: bool
     """Whether the value, or the array as a whole, may be None."""
     tag: int | None
-    """The number of a tagged field; None for a plain one."""
+    """The number of a tagged field; None for a regular field."""
     default: object
-    """The value of an absent field; for a structure, a dictionary of those of its fields."""
+    """The value of an absent field; for a structure, a dictionary of its fields' defaults."""
 
 
 def request_class(module: str, version: int) -> Entity:
@@ -61,8 +63,10 @@ def response_class(module: str, version: int) -> Entity:
 
 @cache
 def _message_class(module: str, version: int, suffix: str) -> Entity:
-    # Imported from the module of this message only, because each class takes milliseconds to
-    # create.
+    if derivation := DERIVATIONS.get((module, version)):
+        changes = derivation.request if suffix == "Request" else derivation.response
+        return derive(_message_class(module, derivation.base_version, suffix), version, changes)
+    # Import only this message's module, because each class takes milliseconds to create.
     loaded = import_module(f"kio.schema.{module}.v{version}.{suffix.lower()}")
     name = "".join(word.capitalize() for word in module.split("_")) + suffix
     return getattr(loaded, name)
@@ -70,7 +74,7 @@ def _message_class(module: str, version: int, suffix: str) -> Entity:
 
 @cache
 def fields_of(entity: Entity) -> tuple[Field, ...]:
-    """Return an entity's fields in the order of the wire, tagged ones by their tags."""
+    """Return an entity's fields in wire order; tagged fields come last, sorted by tag."""
     fields = [_field(field) for field in dataclasses.fields(entity)]
     plain = [field for field in fields if field.tag is None]
     tagged = [field for field in fields if field.tag is not None]

@@ -1,0 +1,156 @@
+"""Message versions that kio lacks, each defined by its differences from a version that kio has.
+
+kio is generated from one Kafka release. It has neither the versions that Kafka 4.0 removed
+(KIP-896), which older clients still send, nor those of later releases. `derive` builds a class in
+kio's form for such a version, so the codec treats it like any other.
+"""
+
+import dataclasses
+import types
+import typing
+import uuid
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+_PYTHON_TYPES: Mapping[str, Any] = {
+    "bool": bool,
+    "int32": int,
+    "int64": int,
+    "string": str | None,
+    "uuid": uuid.UUID | None,
+}
+"""The annotation of an added field, by Kafka's type. All added strings are nullable."""
+
+
+class Remove(NamedTuple):
+    """A field that the derived version does not have."""
+
+    path: str
+    """Field names from the message down to the field, joined by dots."""
+
+
+class Add(NamedTuple):
+    """A field that only the derived version has."""
+
+    path: str
+    kind: str
+    """Kafka's name of its type."""
+    default: object
+    """Its value if a response leaves it out. The empty tuple makes the field an array."""
+    after: str
+    """The field of the base version that precedes it."""
+
+
+class Derivation(NamedTuple):
+    """The definition of one version."""
+
+    base_version: int
+    request: Sequence[Add | Remove] = ()
+    response: Sequence[Add | Remove] = ()
+
+
+DERIVATIONS: Mapping[tuple[str, int], Derivation] = {
+    # Removed in Kafka 4.0.
+    ("list_offsets", 0): Derivation(
+        1,
+        request=[Add("topics.partitions.max_num_offsets", "int32", 1, after="timestamp")],
+        response=[
+            Add("topics.partitions.old_style_offsets", "int64", (), after="error_code"),
+            Remove("topics.partitions.timestamp"),
+            Remove("topics.partitions.offset"),
+        ],
+    ),
+    ("offset_commit", 1): Derivation(
+        2,
+        request=[
+            Remove("retention_time"),
+            Add("topics.partitions.commit_timestamp", "int64", -1, after="committed_offset"),
+        ],
+    ),
+    ("create_topics", 0): Derivation(
+        2,
+        request=[Remove("validate_only")],
+        response=[Remove("throttle_time"), Remove("topics.error_message")],
+    ),
+    ("create_topics", 1): Derivation(2, response=[Remove("throttle_time")]),
+    ("delete_topics", 0): Derivation(1, response=[Remove("throttle_time")]),
+    ("describe_acls", 0): Derivation(
+        1, request=[Remove("pattern_type_filter")], response=[Remove("resources.pattern_type")]
+    ),
+    ("create_acls", 0): Derivation(1, request=[Remove("creations.resource_pattern_type")]),
+    ("delete_acls", 0): Derivation(
+        1,
+        request=[Remove("filters.pattern_type_filter")],
+        response=[Remove("filter_results.matching_acls.pattern_type")],
+    ),
+    ("describe_configs", 0): Derivation(
+        1,
+        request=[Remove("include_synonyms")],
+        response=[
+            Add("results.configs.is_default", "bool", default=False, after="read_only"),
+            Remove("results.configs.config_source"),
+            Remove("results.configs.synonyms"),
+        ],
+    ),
+    ("describe_log_dirs", 0): Derivation(1),
+    # Added in Kafka 4.4.
+    ("api_versions", 5): Derivation(
+        4,
+        request=[
+            Add("cluster_id", "string", None, after="client_software_version"),
+            Add("node_id", "int32", -1, after="client_software_version"),
+        ],
+    ),
+    ("txn_offset_commit", 6): Derivation(
+        5,
+        request=[Add("topics.topic_id", "uuid", None, after="name"), Remove("topics.name")],
+        response=[Add("topics.topic_id", "uuid", None, after="name"), Remove("topics.name")],
+    ),
+    ("delete_groups", 3): Derivation(
+        2, response=[Add("results.error_message", "string", None, after="error_code")]
+    ),
+}
+"""By kio's name of the API, and the version."""
+
+
+def derive(base: type, version: int, changes: Sequence[Add | Remove]) -> type:
+    """Return a class like kio's class `base`, with changes to its fields."""
+    fields: list[tuple[str, Any, Any]] = []
+    for field in dataclasses.fields(base):
+        if Remove(field.name) not in changes:
+            fields.append(_inherited(field, version, changes))
+        fields += [
+            _added(change)
+            for change in changes
+            if isinstance(change, Add) and "." not in change.path and change.after == field.name
+        ]
+    names = ("__type__", "__flexible__", "__api_key__", "__header_schema__")
+    constants = {"__version__": version, **{name: getattr(base, name) for name in names}}
+    return dataclasses.make_dataclass(
+        base.__name__, fields, namespace=constants, frozen=True, kw_only=True
+    )
+
+
+def _inherited(
+    field: dataclasses.Field[Any], version: int, changes: Sequence[Add | Remove]
+) -> tuple[str, Any, Any]:
+    """Return a field of the base class. If it is an array of structures, these may change."""
+    prefix = f"{field.name}."
+    nested = [
+        change._replace(path=change.path.removeprefix(prefix))
+        for change in changes
+        if change.path.startswith(prefix)
+    ]
+    annotation: Any = field.type
+    if nested:
+        item, _ = typing.get_args(annotation)
+        annotation = types.GenericAlias(tuple, (derive(item, version, nested), ...))
+    return field.name, annotation, dataclasses.field(default=field.default, metadata=field.metadata)
+
+
+def _added(change: Add) -> tuple[str, Any, Any]:
+    annotation = _PYTHON_TYPES[change.kind]
+    if change.default == ():
+        annotation = types.GenericAlias(tuple, (annotation, ...))
+    field = dataclasses.field(default=change.default, metadata={"kafka_type": change.kind})
+    return change.path, annotation, field
