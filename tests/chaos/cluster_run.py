@@ -91,9 +91,9 @@ def go_copier() -> list[str]:
     """Return the command of `chaos_copies` on franz-go.
 
     Raises:
-        Missing: See `fetched.franz_go_client`.
+        Missing: See `fetched.franz_go_copier`.
     """
-    return [str(fetched.franz_go_client()), "copier"]
+    return [str(fetched.franz_go_copier())]
 
 
 class ClusterChaos:

@@ -1,32 +1,33 @@
-"""The administration of aiokafka, which gives many answers as they came."""
+"""The admin client of aiokafka, 0.8 and later. It returns many responses unprocessed."""
+
+from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from importlib import import_module
 from typing import Any
 
 from aiokafka import (  # type: ignore[import-untyped]  # it comes without types
     AIOKafkaConsumer,
     TopicPartition,
+    __version__,
 )
-from aiokafka.admin import (  # type: ignore[import-untyped]  # as above
-    AIOKafkaAdminClient,
-    NewPartitions,
-    NewTopic,
-    RecordsToDelete,
-)
-from aiokafka.admin.config_resource import (  # type: ignore[import-untyped]  # as above
-    ConfigResource,
-    ConfigResourceType,
-)
+from aiokafka.admin import AIOKafkaAdminClient  # type: ignore[import-untyped]  # as above
 from aiokafka.errors import KafkaError  # type: ignore[import-untyped]  # as above
-from python_admin import SOURCES, Unable
+from python_admin import SOURCES
+from python_client import Unsupported
+
+# Release 0.8 takes the argument types from kafka-python.
+_PACKAGE = "kafka" if __version__.startswith("0.8.") else "aiokafka"
+arguments: Any = import_module(f"{_PACKAGE}.admin")
+configs: Any = import_module(f"{_PACKAGE}.admin.config_resource")
 
 
 class AiokafkaAdmin:
     """See `python_admin.Admin`."""
 
-    def __init__(self, runner: asyncio.Runner, address: str) -> None:
-        self._runner = runner
+    def __init__(self, loop: asyncio.AbstractEventLoop, address: str) -> None:
+        self._run = loop.run_until_complete
         self._address = address
 
     def _do(self, ask: Callable[[Any], Awaitable[Any]]) -> Any:
@@ -38,10 +39,10 @@ class AiokafkaAdmin:
             finally:
                 await admin.close()
 
-        return self._runner.run(main())
+        return self._run(main())
 
     def create_topic(self, topic: str, partitions: int, copies: int = 1) -> int:
-        new = NewTopic(topic, partitions, copies)
+        new = arguments.NewTopic(topic, partitions, copies)
         return int(self._do(lambda admin: admin.create_topics([new])).topic_errors[0][1])
 
     def partition_count(self, topic: str) -> int:
@@ -49,7 +50,7 @@ class AiokafkaAdmin:
         return len(found["partitions"])
 
     def grow(self, topic: str, partitions: int) -> int:
-        wanted = {topic: NewPartitions(partitions)}
+        wanted = {topic: arguments.NewPartitions(partitions)}
         try:
             self._do(lambda admin: admin.create_partitions(wanted))
         except KafkaError as error:
@@ -61,14 +62,14 @@ class AiokafkaAdmin:
         return int(answer.topic_error_codes[0][1])
 
     def config(self, topic: str, name: str) -> tuple[str, str]:
-        resource = ConfigResource(ConfigResourceType.TOPIC, topic)
+        resource = configs.ConfigResource("TOPIC", topic)
         (answer,) = self._do(lambda admin: admin.describe_configs([resource]))
-        (_, _, _, _, configs), *_ = answer.resources
-        ((value, source),) = [(one[1], one[3]) for one in configs if one[0] == name]
+        (_, _, _, _, entries), *_ = answer.resources
+        ((value, source),) = [(one[1], one[3]) for one in entries if one[0] == name]
         return value, SOURCES[source]
 
     def set_config(self, topic: str, name: str, value: str) -> int:
-        resource = ConfigResource(ConfigResourceType.TOPIC, topic, {name: value})
+        resource = configs.ConfigResource("TOPIC", topic, {name: value})
         (answer,) = self._do(lambda admin: admin.alter_configs([resource]))
         return int(answer.resources[0][0])
 
@@ -85,11 +86,13 @@ class AiokafkaAdmin:
         return int(found[TopicPartition(topic, 0)].offset)
 
     def delete_group(self, group: str) -> int:
-        raise Unable(f"it deletes no groups, not even {group}")
+        raise Unsupported(f"no DeleteGroups, so {group} stays")
 
     def delete_records(self, topic: str, before: int) -> tuple[int, int]:
+        if not hasattr(AIOKafkaAdminClient, "delete_records"):
+            raise Unsupported("no DeleteRecords")
         partition = TopicPartition(topic, 0)
-        wanted = {partition: RecordsToDelete(before)}
+        wanted = {partition: arguments.RecordsToDelete(before)}
         try:
             answer = self._do(lambda admin: admin.delete_records(wanted))
         except KafkaError as error:
@@ -106,4 +109,4 @@ class AiokafkaAdmin:
             finally:
                 await consumer.stop()
 
-        return self._runner.run(main())
+        return self._run(main())

@@ -1,4 +1,6 @@
-"""aiokafka, which speaks old versions of the protocol only; behind calls that wait."""
+"""The adapter for aiokafka, 0.7 and later. Each call blocks until its coroutine is done."""
+
+from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -8,8 +10,9 @@ from aiokafka import (  # type: ignore[import-untyped]  # it comes without types
     AIOKafkaConsumer,
     AIOKafkaProducer,
     TopicPartition,
+    __version__,
 )
-from aiokafka_admin import AiokafkaAdmin
+from python_admin import Admin
 from python_client import (
     EARLIEST,
     HEARTBEAT_MS,
@@ -21,16 +24,20 @@ from python_client import (
     Member,
     Reader,
     Transactional,
+    Unsupported,
+    connection_arguments,
 )
 
-PATIENCE_MS = 30_000
+TIMEOUT_MS = 30_000
+
+_IS_0_7 = __version__.startswith("0.7.")
 
 
 class _Reader:
     def __init__(
-        self, runner: asyncio.Runner, address: str, topic: str, start: int, isolation: str
+        self, loop: asyncio.AbstractEventLoop, address: str, topic: str, start: int, isolation: str
     ) -> None:
-        self._run = runner.run
+        self._run = loop.run_until_complete
         self._partition = TopicPartition(topic, 0)
         self._consumer = self._run(_consumer(address, self._partition, isolation))
         if start == EARLIEST:
@@ -41,7 +48,7 @@ class _Reader:
     def read(self, count: int) -> list[ClientRecord]:
         found: list[ClientRecord] = []
         while len(found) < count:
-            more = self._consumer.getmany(timeout_ms=PATIENCE_MS, max_records=count - len(found))
+            more = self._consumer.getmany(timeout_ms=TIMEOUT_MS, max_records=count - len(found))
             polled = self._run(more)
             if not polled:
                 break
@@ -62,7 +69,7 @@ class _Reader:
 
 async def _consumer(address: str, partition: TopicPartition, isolation: str) -> AIOKafkaConsumer:
     consumer = AIOKafkaConsumer(
-        bootstrap_servers=address, enable_auto_commit=False, isolation_level=isolation
+        **connection_arguments(address), enable_auto_commit=False, isolation_level=isolation
     )
     await consumer.start()
     consumer.assign([partition])
@@ -70,8 +77,8 @@ async def _consumer(address: str, partition: TopicPartition, isolation: str) -> 
 
 
 class _Transactional:
-    def __init__(self, runner: asyncio.Runner, address: str, name: str) -> None:
-        self._run = runner.run
+    def __init__(self, loop: asyncio.AbstractEventLoop, address: str, name: str) -> None:
+        self._run = loop.run_until_complete
         self._producer = self._run(_started(address, name))
 
     def write(self, topic: str, value: bytes, *, is_commit: bool) -> None:
@@ -84,14 +91,16 @@ class _Transactional:
 
 
 async def _started(address: str, name: str) -> AIOKafkaProducer:
-    producer = AIOKafkaProducer(bootstrap_servers=address, transactional_id=name)
+    producer = AIOKafkaProducer(**connection_arguments(address), transactional_id=name)
     await producer.start()
     return producer
 
 
 class _Member:
-    def __init__(self, runner: asyncio.Runner, address: str, topic: str, group: str) -> None:
-        self._run = runner.run
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, address: str, topic: str, group: str
+    ) -> None:
+        self._run = loop.run_until_complete
         self._consumer = self._run(_group_consumer(address, topic, group))
 
     def poll(self) -> Sequence[bytes | None]:
@@ -111,7 +120,7 @@ class _Member:
 async def _group_consumer(address: str, topic: str, group: str) -> AIOKafkaConsumer:
     consumer = AIOKafkaConsumer(
         topic,
-        bootstrap_servers=address,
+        **connection_arguments(address),
         group_id=group,
         enable_auto_commit=False,
         auto_offset_reset="earliest",
@@ -125,7 +134,8 @@ async def _group_consumer(address: str, topic: str, group: str) -> AIOKafkaConsu
 class _Library:
     def __init__(self, address: str) -> None:
         self._address = address
-        self._runner = asyncio.Runner()
+        self._loop = asyncio.new_event_loop()
+        asyncio.set_event_loop(self._loop)
 
     def produce(
         self,
@@ -136,12 +146,14 @@ class _Library:
         is_idempotent: bool = False,
         one_by_one: bool = False,
     ) -> list[int]:
+        if _IS_0_7 and compression == "zstd":
+            raise Unsupported("no zstd")
+
         async def send() -> list[int]:
             producer = AIOKafkaProducer(
-                bootstrap_servers=self._address,
+                **connection_arguments(self._address),
                 compression_type=None if compression == "none" else compression,
                 enable_idempotence=is_idempotent,
-                linger_ms=20,
             )
             await producer.start()
             sent = []
@@ -161,22 +173,26 @@ class _Library:
             await producer.stop()
             return offsets
 
-        return self._runner.run(send())
+        return self._loop.run_until_complete(send())
 
     def transactional(self, name: str) -> Transactional:
-        return _Transactional(self._runner, self._address, name)
+        return _Transactional(self._loop, self._address, name)
 
     def reader(self, topic: str, start: int, isolation: str = "read_uncommitted") -> Reader:
-        return _Reader(self._runner, self._address, topic, start, isolation)
+        return _Reader(self._loop, self._address, topic, start, isolation)
 
     def member(
         self, topic: str, group: str, on_assigned: Callable[[], None] = lambda: None
     ) -> Member:
         del on_assigned
-        return _Member(self._runner, self._address, topic, group)
+        return _Member(self._loop, self._address, topic, group)
 
-    def admin(self) -> AiokafkaAdmin:
-        return AiokafkaAdmin(self._runner, self._address)
+    def admin(self) -> Admin:
+        if _IS_0_7:
+            raise Unsupported("no admin client")
+        from aiokafka_admin import AiokafkaAdmin  # noqa: PLC0415 -- fails with 0.7
+
+        return AiokafkaAdmin(self._loop, self._address)
 
 
 def _record(record: Any) -> ClientRecord:

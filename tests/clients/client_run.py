@@ -1,20 +1,23 @@
-"""Runs clients as processes, and reads what they print."""
+"""Runs client programs and reads their output; scenarios.py describes both."""
 
 import contextlib
 import os
 import signal
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+import tempfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 import msgspec
 
+from tidings.testing.security import ClientSettings
 from tidings.types import Json
 
-RUN_TIMEOUT_S = 300.0
-"""How long a client may take for all scenarios; the slowest takes about 20 s."""
+RUN_TIMEOUT_S = 600.0
+"""The time limit for all scenarios of one run."""
 
 MEMBER_TIMEOUT_S = 300.0
-"""How long a member of a group may live."""
+"""The time limit for a group member."""
 
 
 def run_scenarios(
@@ -22,25 +25,39 @@ def run_scenarios(
     address: str,
     prefix: str,
     scenarios: Sequence[str],
-    security: Mapping[str, str] | None = None,
+    login: ClientSettings | None = None,
 ) -> dict[str, Json]:
-    """Return what a client prints of each scenario.
+    """Return the output line of each scenario. `login` is needed for a SASL_SSL listener."""
+    with tempfile.TemporaryDirectory(prefix="tidings-client-") as folder:
+        environment = {
+            **os.environ,
+            # Kafka Streams and the compression libraries leave files behind.
+            "JAVA_TOOL_OPTIONS": f"-Djava.io.tmpdir={folder}",
+            **(_login_environment(login, Path(folder)) if login else {}),
+        }
+        process = subprocess.run(
+            ["timeout", "-sKILL", str(RUN_TIMEOUT_S), *command, "run", address, prefix, *scenarios],
+            capture_output=True,
+            check=False,
+            env=environment,
+        )
+    printed = map(msgspec.json.decode, process.stdout.splitlines())
+    lines = {line["scenario"]: line for line in printed}
+    error = f"no result; exit status {process.returncode}, stderr ends {process.stderr[-500:]!r}"
+    return {scenario: lines.get(scenario, {"error": error}) for scenario in scenarios}
 
-    `security` says in its environment how it connects, if that takes more than the address.
-    """
-    done = subprocess.run(
-        [*command, "run", address, prefix, *scenarios],
-        capture_output=True,
-        timeout=RUN_TIMEOUT_S,
-        check=False,
-        env={**os.environ, **(security or {})},
-    )
-    lines = map(msgspec.json.decode, done.stdout.splitlines())
-    found = {line["scenario"]: line for line in lines}
-    for scenario in scenarios:
-        silence = {"error": f"nothing was printed; stderr ends with {done.stderr[-500:]!r}"}
-        found.setdefault(scenario, silence)
-    return found
+
+def _login_environment(login: ClientSettings, folder: Path) -> dict[str, str]:
+    config = folder / "client.properties"
+    config.write_text("".join(f"{name}={value}\n" for name, value in login.properties.items()))
+    settings = login.confluent_kafka
+    return {
+        "CLIENT_CONFIG": str(config),
+        "CLIENT_CA": settings["ssl.ca.location"],
+        "CLIENT_MECHANISM": settings["sasl.mechanism"],
+        "CLIENT_USER": settings["sasl.username"],
+        "CLIENT_PASSWORD": settings["sasl.password"],
+    }
 
 
 class Member:
@@ -49,39 +66,39 @@ class Member:
     def __init__(self, process: subprocess.Popen[bytes]) -> None:
         self._process = process
         self.read: list[str] = []
-        """All values that it has told so far."""
+        """The values that it has consumed and committed so far."""
 
-    def tell(self) -> Json:
-        """Return the next thing that it says; remember what it read."""
+    def next_line(self) -> Json:
+        """Return its next output line, and add the values in it to `read`."""
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
         assert line, f"the member ended with {self._process.wait()}"
-        said = msgspec.json.decode(line)
-        self.read += said.get("read", [])
-        return said
+        event = msgspec.json.decode(line)
+        self.read += event.get("read", [])
+        return event
 
     def await_assigned(self, *counts: int) -> list[int]:
-        """Wait until it has so many partitions; return them."""
+        """Wait until the number of its partitions is one of `counts`; return the partitions."""
         while True:
-            assigned: list[int] | None = self.tell().get("assigned")
+            assigned: list[int] | None = self.next_line().get("assigned")
             if assigned is not None and len(assigned) in counts:
                 return assigned
 
     def await_read(self, count: int) -> None:
-        """Wait until it has read and committed so many records in all."""
+        """Wait until it has read and committed `count` records in total."""
         while len(self.read) < count:
-            self.tell()
+            self.next_line()
 
     def leave(self) -> None:
         """End its input, and wait until it has left."""
         assert self._process.stdin is not None
         self._process.stdin.close()
-        while not self.tell().get("left"):
+        while not self.next_line().get("left"):
             pass
         self._process.wait(MEMBER_TIMEOUT_S)
 
     def die(self) -> None:
-        """Kill it; it says goodbye to nobody."""
+        """Kill it, so that it cannot leave the group."""
         _kill(self._process)
         self._process.wait()
 

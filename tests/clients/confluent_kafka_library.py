@@ -1,4 +1,6 @@
-"""confluent-kafka, which is librdkafka."""
+"""The adapter for confluent-kafka (librdkafka), 1.5 and later."""
+
+from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
@@ -19,8 +21,21 @@ from python_client import (
     Transactional,
 )
 
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 _STARTS = {EARLIEST: OFFSET_BEGINNING, LATEST: OFFSET_END}
+
+
+def _connection(address: str) -> dict[str, Any]:
+    if "CLIENT_CA" not in os.environ:
+        return {"bootstrap.servers": address}
+    return {
+        "bootstrap.servers": address,
+        "security.protocol": "SASL_SSL",
+        "ssl.ca.location": os.environ["CLIENT_CA"],
+        "sasl.mechanism": os.environ["CLIENT_MECHANISM"],
+        "sasl.username": os.environ["CLIENT_USER"],
+        "sasl.password": os.environ["CLIENT_PASSWORD"],
+    }
 
 
 class _Reader:
@@ -28,11 +43,11 @@ class _Reader:
         self._partition = TopicPartition(topic, 0)
         self._consumer = Consumer(
             {
-                "bootstrap.servers": address,
+                **_connection(address),
                 "group.id": "unused",
                 "enable.auto.commit": False,
                 "isolation.level": isolation,
-                # What is read next is then what was produced next, not what came before the seek.
+                # An offset out of range must not go unnoticed.
                 "auto.offset.reset": "error",
             }
         )
@@ -43,7 +58,7 @@ class _Reader:
     def read(self, count: int) -> list[ClientRecord]:
         found: list[ClientRecord] = []
         while len(found) < count:
-            message = self._consumer.poll(PATIENCE_S)
+            message = self._consumer.poll(TIMEOUT_S)
             if message is None:
                 break
             assert not message.error(), message.error()
@@ -51,12 +66,12 @@ class _Reader:
         return found
 
     def end(self) -> int:
-        _, end = self._consumer.get_watermark_offsets(self._partition, timeout=PATIENCE_S)
+        _, end = self._consumer.get_watermark_offsets(self._partition, timeout=TIMEOUT_S)
         return int(end)
 
     def offset_for_time(self, timestamp_ms: int) -> int | None:
         wanted = TopicPartition(self._partition.topic, 0, timestamp_ms)
-        (found,) = self._consumer.offsets_for_times([wanted], timeout=PATIENCE_S)
+        (found,) = self._consumer.offsets_for_times([wanted], timeout=TIMEOUT_S)
         return found.offset if found.offset >= 0 else None
 
     def close(self) -> None:
@@ -65,23 +80,23 @@ class _Reader:
 
 class _Transactional:
     def __init__(self, address: str, name: str) -> None:
-        self._producer = Producer({"bootstrap.servers": address, "transactional.id": name})
-        self._producer.init_transactions(PATIENCE_S)
+        self._producer = Producer({**_connection(address), "transactional.id": name})
+        self._producer.init_transactions(TIMEOUT_S)
 
     def write(self, topic: str, value: bytes, *, is_commit: bool) -> None:
         self._producer.begin_transaction()
         self._producer.produce(topic, value, partition=0)
-        self._producer.flush(PATIENCE_S)
+        self._producer.flush(TIMEOUT_S)
         if is_commit:
-            self._producer.commit_transaction(PATIENCE_S)
+            self._producer.commit_transaction(TIMEOUT_S)
         else:
-            self._producer.abort_transaction(PATIENCE_S)
+            self._producer.abort_transaction(TIMEOUT_S)
 
 
 class _Member:
     def __init__(self, address: str, topic: str, group: str) -> None:
         settings: dict[str, Any] = {
-            "bootstrap.servers": address,
+            **_connection(address),
             "group.id": group,
             "enable.auto.commit": False,
             "auto.offset.reset": "earliest",
@@ -89,7 +104,8 @@ class _Member:
         if os.environ.get("GROUP_PROTOCOL") == "consumer":
             settings["group.protocol"] = "consumer"
         else:
-            settings |= {"session.timeout.ms": SESSION_MS, "heartbeat.interval.ms": HEARTBEAT_MS}
+            settings["session.timeout.ms"] = SESSION_MS
+            settings["heartbeat.interval.ms"] = HEARTBEAT_MS
         self._consumer = Consumer(settings)
         self._consumer.subscribe([topic])
 
@@ -122,10 +138,9 @@ class _Library:
     ) -> list[int]:
         producer = Producer(
             {
-                "bootstrap.servers": self._address,
+                **_connection(self._address),
                 "compression.type": compression,
                 "enable.idempotence": is_idempotent,
-                "linger.ms": 20,
             }
         )
         offsets: list[int] = []
@@ -145,8 +160,8 @@ class _Library:
                 on_delivery=delivered,
             )
             if one_by_one:
-                producer.flush(PATIENCE_S)
-        producer.flush(PATIENCE_S)
+                producer.flush(TIMEOUT_S)
+        producer.flush(TIMEOUT_S)
         return offsets
 
     def transactional(self, name: str) -> Transactional:
@@ -162,7 +177,7 @@ class _Library:
         return _Member(self._address, topic, group)
 
     def admin(self) -> ConfluentAdmin:
-        return ConfluentAdmin(self._address)
+        return ConfluentAdmin(_connection(self._address))
 
 
 def _record(message: Any) -> ClientRecord:

@@ -1,4 +1,4 @@
-"""What members of a consumer group go through, each a process, in whatever language."""
+"""Consumer group scenarios. Each member is a process of a client program."""
 
 from collections.abc import Callable, Sequence
 
@@ -19,13 +19,13 @@ PARTITIONS = 4
 
 
 def _topic(address: str, name: str) -> None:
-    # It has to outlive its answer.
-    admin = AdminClient({"bootstrap.servers": address})
+    # The variable keeps the client alive until the response arrives.
+    admin = AdminClient({"bootstrap.servers": address, "log_level": 4})
     admin.create_topics([NewTopic(name, PARTITIONS)])[name].result(timeout=30)
 
 
 def let_share_group_begin_at_the_start(address: str, group: str) -> None:
-    """Do for a share group what others say themselves."""
+    """Set the offset reset of a share group, whose members cannot set it themselves."""
     admin = AdminClient({"bootstrap.servers": address})
     entry = ConfigEntry(
         "share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET
@@ -49,7 +49,7 @@ def _share(command: Sequence[str], address: str, name: str) -> Json:
         halves = [first.await_assigned(2), second.await_assigned(2)]
         first.leave()
         second.leave()
-    # Who gets which is the business of the client's assignor.
+    # The client's assignor decides which member gets which partitions.
     return [len(half) for half in halves], sorted(halves[0] + halves[1])
 
 
@@ -62,6 +62,10 @@ def _leave(command: Sequence[str], address: str, name: str) -> Json:
         second.await_assigned(2)
         second.leave()
         return first.await_assigned(PARTITIONS)
+
+
+def _leave_with_consumer_protocol(command: Sequence[str], address: str, name: str) -> Json:
+    return _leave(["env", "GROUP_PROTOCOL=consumer", *command], address, name)
 
 
 def _die(command: Sequence[str], address: str, name: str) -> Json:
@@ -92,13 +96,17 @@ GROUP_SCENARIOS: dict[str, tuple[Callable[[Sequence[str], str, str], Json], Json
     "group-leave": (_leave, [0, 1, 2, 3]),
     "group-die": (_die, [0, 1, 2, 3]),
     "group-resume": (_resume, [["a", "b", "c", "d"], ["e", "f", "g", "h"]]),
+    "group-protocol": (_leave_with_consumer_protocol, [0, 1, 2, 3]),
 }
-"""For each scenario, what carries it out and what has to come of it."""
+"""The function and the expected result of each scenario."""
+
+BASIC_SCENARIOS = [name for name in GROUP_SCENARIOS if name != "group-protocol"]
+"""The scenarios that take the group protocol from the environment."""
 
 
 def run_group_scenario(command: Sequence[str], address: str, name: str, scenario: str) -> Json:
-    """Return what was observed; the topic and the group are NAME-SCENARIO."""
-    carry_out, _ = GROUP_SCENARIOS[scenario]
+    """Return the result; the topic and the group are NAME-SCENARIO."""
+    run, _ = GROUP_SCENARIOS[scenario]
     topic = f"{name}-{scenario}"
     _topic(address, topic)
-    return carry_out(command, address, topic)
+    return run(command, address, topic)

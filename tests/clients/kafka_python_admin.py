@@ -1,9 +1,14 @@
-"""The administration of kafka-python."""
+"""The admin client of kafka-python."""
+
+from __future__ import annotations
 
 import re
 from collections.abc import Callable
 from importlib import import_module
 from typing import Any
+
+from python_admin import SOURCES
+from python_client import Unsupported
 
 # By name: the type checker takes the folder of tests of that name for the package.
 kafka: Any = import_module("kafka")
@@ -29,6 +34,7 @@ class KafkaPythonAdmin:
     """See `python_admin.Admin`."""
 
     def __init__(self, address: str) -> None:
+        self._address = address
         self._admin = kafka_admin.KafkaAdminClient(bootstrap_servers=address)
 
     def create_topic(self, topic: str, partitions: int, copies: int = 1) -> int:
@@ -71,6 +77,8 @@ class KafkaPythonAdmin:
         return _code_of(self._admin.delete_groups([group])[group])
 
     def delete_records(self, topic: str, before: int) -> tuple[int, int]:
+        if not hasattr(self._admin, "delete_records"):
+            raise Unsupported("no DeleteRecords")
         low_watermark = -1
         partition = kafka.TopicPartition(topic, 0)
 
@@ -85,3 +93,44 @@ class KafkaPythonAdmin:
         partition = kafka.TopicPartition(topic, 0)
         found = self._admin.list_partition_offsets({partition: kafka_admin.OffsetSpec.EARLIEST})
         return int(found[partition].offset)
+
+
+class KafkaPython2Admin(KafkaPythonAdmin):
+    """Release 2 has other method names, and returns many responses unprocessed."""
+
+    def grow(self, topic: str, partitions: int) -> int:
+        total = kafka_admin.NewPartitions(partitions)
+        return _code(lambda: self._admin.create_partitions({topic: total}))
+
+    def config(self, topic: str, name: str) -> tuple[str, str]:
+        (response,) = self._admin.describe_configs([kafka_admin.ConfigResource("TOPIC", topic)])
+        ((*_, entries),) = response.resources
+        ((value, source),) = [(entry[1], entry[3]) for entry in entries if entry[0] == name]
+        return value, SOURCES[source]
+
+    def set_config(self, topic: str, name: str, value: str) -> int:
+        resource = kafka_admin.ConfigResource("TOPIC", topic, {name: value})
+        return int(self._admin.alter_configs([resource]).resources[0][0])
+
+    def group(self, group: str) -> tuple[str, int]:
+        (description,) = self._admin.describe_consumer_groups([group])
+        return description.state, len(description.members)
+
+    def groups(self) -> list[str]:
+        return [group for group, _ in self._admin.list_consumer_groups()]
+
+    def committed(self, group: str, topic: str) -> int:
+        offsets = self._admin.list_consumer_group_offsets(group)
+        return int(offsets[kafka.TopicPartition(topic, 0)].offset)
+
+    def delete_group(self, group: str) -> int:
+        ((_, error),) = self._admin.delete_consumer_groups([group])
+        return int(error.errno)
+
+    def start(self, topic: str) -> int:
+        partition = kafka.TopicPartition(topic, 0)
+        consumer = kafka.KafkaConsumer(bootstrap_servers=self._address)
+        try:
+            return int(consumer.beginning_offsets([partition])[partition])
+        finally:
+            consumer.close()

@@ -1,4 +1,6 @@
-"""kafka-python, which is written in Python throughout."""
+"""The adapter for kafka-python, 2.0 and later."""
+
+from __future__ import annotations
 
 import select
 import signal
@@ -9,7 +11,7 @@ from collections.abc import Callable, Sequence
 from importlib import import_module
 from typing import Any
 
-from kafka_python_admin import KafkaPythonAdmin
+from kafka_python_admin import KafkaPython2Admin, KafkaPythonAdmin
 from python_client import (
     EARLIEST,
     HEARTBEAT_MS,
@@ -20,20 +22,27 @@ from python_client import (
     Member,
     Reader,
     Transactional,
+    Unsupported,
+    connection_arguments,
 )
 
 # By name: the type checker takes the folder of tests of that name for the package.
 kafka: Any = import_module("kafka")
 
-PATIENCE_S = 30.0
-PATIENCE_MS = 30_000
+TIMEOUT_S = 30.0
+TIMEOUT_MS = 30_000
+
+_HAS_TRANSACTIONS = "transactional_id" in kafka.KafkaProducer.DEFAULT_CONFIG
+"""Since 2.2, together with the idempotent producer."""
 
 
 class _Reader:
     def __init__(self, address: str, topic: str, start: int, isolation: str) -> None:
         self._partition = kafka.TopicPartition(topic, 0)
         self._consumer = kafka.KafkaConsumer(
-            bootstrap_servers=address, enable_auto_commit=False, isolation_level=isolation
+            **connection_arguments(address),
+            enable_auto_commit=False,
+            **({"isolation_level": isolation} if _HAS_TRANSACTIONS else {}),
         )
         self._consumer.assign([self._partition])
         if start == EARLIEST:
@@ -47,7 +56,7 @@ class _Reader:
     def read(self, count: int) -> list[ClientRecord]:
         found: list[ClientRecord] = []
         while len(found) < count:
-            polled = self._consumer.poll(PATIENCE_MS, max_records=count - len(found))
+            polled = self._consumer.poll(TIMEOUT_MS, max_records=count - len(found))
             if not polled:
                 break
             found += [_record(record) for record in polled[self._partition]]
@@ -66,12 +75,12 @@ class _Reader:
 
 class _Transactional:
     def __init__(self, address: str, name: str) -> None:
-        self._producer = kafka.KafkaProducer(bootstrap_servers=address, transactional_id=name)
+        self._producer = kafka.KafkaProducer(**connection_arguments(address), transactional_id=name)
         self._producer.init_transactions()
 
     def write(self, topic: str, value: bytes, *, is_commit: bool) -> None:
         self._producer.begin_transaction()
-        self._producer.send(topic, value, partition=0).get(PATIENCE_S)
+        self._producer.send(topic, value, partition=0).get(TIMEOUT_S)
         if is_commit:
             self._producer.commit_transaction()
         else:
@@ -105,7 +114,7 @@ class _Member:
         self, address: str, topic: str, group: str, on_assigned: Callable[[], None]
     ) -> None:
         self._consumer = kafka.KafkaConsumer(
-            bootstrap_servers=address,
+            **connection_arguments(address),
             group_id=group,
             enable_auto_commit=False,
             auto_offset_reset="earliest",
@@ -163,11 +172,12 @@ class _Library:
         is_idempotent: bool = False,
         one_by_one: bool = False,
     ) -> list[int]:
+        if is_idempotent and not _HAS_TRANSACTIONS:
+            raise Unsupported("no idempotent producer")
         producer = kafka.KafkaProducer(
-            bootstrap_servers=self._address,
+            **connection_arguments(self._address),
             compression_type=None if compression == "none" else compression,
-            enable_idempotence=is_idempotent,
-            linger_ms=20,
+            **({"enable_idempotence": True} if is_idempotent else {}),
         )
         futures = []
         for record in records:
@@ -180,13 +190,15 @@ class _Library:
                 headers=list(record.headers),
             )
             if one_by_one:
-                future.get(PATIENCE_S)
+                future.get(TIMEOUT_S)
             futures.append(future)
-        offsets = [future.get(PATIENCE_S).offset for future in futures]
+        offsets = [future.get(TIMEOUT_S).offset for future in futures]
         producer.close()
         return offsets
 
     def transactional(self, name: str) -> Transactional:
+        if not _HAS_TRANSACTIONS:
+            raise Unsupported("no transactions")
         return _Transactional(self._address, name)
 
     def reader(self, topic: str, start: int, isolation: str = "read_uncommitted") -> Reader:
@@ -198,6 +210,8 @@ class _Library:
         return _Member(self._address, topic, group, on_assigned)
 
     def admin(self) -> KafkaPythonAdmin:
+        if kafka.__version__.startswith("2."):
+            return KafkaPython2Admin(self._address)
         return KafkaPythonAdmin(self._address)
 
 

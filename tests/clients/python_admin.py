@@ -1,11 +1,14 @@
-"""What the Python clients do as administrators. scenarios.py says what they have to see."""
+"""The admin scenarios for Python clients; scenarios.py has the expected results."""
+
+from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from python_client import COUNT, EARLIEST, RECORDS, Library, Member, read_from, text
 
-from tidings.types import Json
+if TYPE_CHECKING:
+    from tidings.types import Json
 
 SOURCES = {1: "DYNAMIC_TOPIC_CONFIG", 4: "STATIC_BROKER_CONFIG", 5: "DEFAULT_CONFIG"}
 """Where the value of a config comes from, by the numbers of DescribeConfigs."""
@@ -13,12 +16,8 @@ SOURCES = {1: "DYNAMIC_TOPIC_CONFIG", 4: "STATIC_BROKER_CONFIG", 5: "DEFAULT_CON
 POLLS_MAX = 300
 
 
-class Unable(Exception):
-    """The client has no call for this."""
-
-
 class Admin(Protocol):
-    """A client's administration. What may be refused returns Kafka's code, 0 if it was not."""
+    """An admin client. Operations that the broker may refuse return Kafka's error code."""
 
     def create_topic(self, topic: str, partitions: int, copies: int = 1) -> int:
         """Create a topic."""

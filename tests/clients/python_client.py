@@ -1,12 +1,16 @@
-"""What the three Python clients do with a broker. scenarios.py says what they have to see."""
+"""The produce and consume scenarios for Python clients; scenarios.py has the expected results."""
 
+from __future__ import annotations
+
+import os
+import ssl
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, NamedTuple, Protocol
-
-from tidings.types import Json
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 if TYPE_CHECKING:
     from python_admin import Admin
+
+    from tidings.types import Json
 
 FIRST_MS = 1_000_000
 COUNT = 10
@@ -17,6 +21,24 @@ SESSION_MS = 6000
 """How long the others wait for a member that died: the shortest that brokers allow."""
 
 HEARTBEAT_MS = 500
+
+
+class Unsupported(Exception):
+    """This release of the client has no API for the operation."""
+
+
+def connection_arguments(address: str) -> dict[str, Any]:
+    """Return the keyword arguments with which kafka-python and aiokafka connect."""
+    if "CLIENT_CA" not in os.environ:
+        return {"bootstrap_servers": address}
+    return {
+        "bootstrap_servers": address,
+        "security_protocol": "SASL_SSL",
+        "ssl_context": ssl.create_default_context(cafile=os.environ["CLIENT_CA"]),
+        "sasl_mechanism": os.environ["CLIENT_MECHANISM"],
+        "sasl_plain_username": os.environ["CLIENT_USER"],
+        "sasl_plain_password": os.environ["CLIENT_PASSWORD"],
+    }
 
 
 class ClientRecord(NamedTuple):
@@ -33,7 +55,7 @@ class Reader(Protocol):
     """A consumer of partition 0 of one topic."""
 
     def read(self, count: int) -> list[ClientRecord]:
-        """Return the next records, so many; fewer when none come for a while."""
+        """Return the next `count` records; fewer after a timeout."""
 
     def end(self) -> int:
         """Return the end offset, as the consumer learns it."""
@@ -42,7 +64,7 @@ class Reader(Protocol):
         """Return the offset of the first record from then on."""
 
     def close(self) -> None:
-        """Say goodbye."""
+        """Close the consumer."""
 
 
 class Transactional(Protocol):
@@ -96,7 +118,7 @@ class Library(Protocol):
         It may call `on_assigned` while it polls, when it has other partitions than before.
         """
 
-    def admin(self) -> "Admin":
+    def admin(self) -> Admin:
         """Return what administers the broker."""
 
 

@@ -1,67 +1,72 @@
-"""The program that is the three Python clients.
+"""The client program for confluent-kafka, kafka-python and aiokafka.
 
     python python_program.py LIBRARY run HOST:PORT PREFIX SCENARIO…
     python python_program.py LIBRARY member HOST:PORT TOPIC GROUP
 
-scenarios.py says what these print.
+scenarios.py describes the output. Old releases need Python 3.8, so this module and those that it
+imports use neither newer features nor Tidings.
 """
 
+from __future__ import annotations
+
+import json
 import select
 import sys
 from collections.abc import Sequence
 from importlib import import_module
+from typing import TYPE_CHECKING
 
-import msgspec
-from python_admin import ADMIN_SCENARIOS, Unable
-from python_client import SCENARIOS, Library, text
+from python_admin import ADMIN_SCENARIOS
+from python_client import SCENARIOS, Library, Unsupported, text
 
-from tidings.types import Json
+if TYPE_CHECKING:
+    from tidings.types import Json
 
 
-def say(said: Json) -> None:
-    sys.stdout.buffer.write(msgspec.json.encode(said) + b"\n")
-    sys.stdout.buffer.flush()
+def emit(line: Json) -> None:
+    sys.stdout.write(json.dumps(line) + "\n")
+    sys.stdout.flush()
 
 
 def run(library: Library, prefix: str, names: Sequence[str]) -> None:
-    """Carry out scenarios, and print what was seen."""
+    """Run scenarios and print their results."""
     for name in names:
         scenario = {**SCENARIOS, **ADMIN_SCENARIOS}[name]
         try:
-            said: Json = {"observed": scenario(library, f"{prefix}-{name}")}
-        except Unable as unable:
-            said = {"unsupported": str(unable)}
+            line: Json = {"observed": scenario(library, f"{prefix}-{name}")}
+        except Unsupported as reason:
+            line = {"unsupported": str(reason)}
         except Exception as error:  # noqa: BLE001 -- whatever a library raises is an outcome
-            said = {"error": repr(error)}
-        say({"scenario": name, **said})
+            line = {"error": repr(error)}
+        emit({"scenario": name, **line})
 
 
-def be_member(library: Library, topic: str, group: str) -> None:
+def run_member(library: Library, topic: str, group: str) -> None:
     """Be a member of a group until the input ends; print what is assigned, and what was read."""
-    known: list[int] = []
+    assignment: list[int] = []
 
-    def tell_if_new() -> None:
-        nonlocal known
-        if (assigned := member.assigned()) != known:
-            known = assigned
-            say({"assigned": known})
+    def emit_new_assignment() -> None:
+        nonlocal assignment
+        if (assigned := member.assigned()) != assignment:
+            assignment = assigned
+            emit({"assigned": assignment})
 
-    member = library.member(topic, group, tell_if_new)
+    member = library.member(topic, group, emit_new_assignment)
     while not select.select([sys.stdin], [], [], 0)[0]:
         read = [text(value) for value in member.poll()]
-        tell_if_new()
+        emit_new_assignment()
         if read:
             member.commit()
-            say({"read": read})
+            emit({"read": read})
     member.leave()
-    say({"left": True})
+    emit({"left": True})
 
 
 def main(name: str, command: str, address: str, *arguments: str) -> None:
     """Do what the command line says."""
     library = import_module(f"{name}_library").library(address)
     if command == "member":
-        be_member(library, *arguments)
+        run_member(library, *arguments)
     else:
         run(library, arguments[0], arguments[1:])
 

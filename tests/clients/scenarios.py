@@ -1,16 +1,16 @@
-"""What every client does with a broker, and what it has to see. The same for each language.
+"""The scenarios that client programs run, and their expected results.
 
-A client is a program:
+A client program has two commands:
 
-    PROGRAM run HOST:PORT PREFIX SCENARIO…     carries out scenarios; the topic is PREFIX-SCENARIO
-    PROGRAM member HOST:PORT TOPIC GROUP       is a member of a group until its input ends
+    PROGRAM run HOST:PORT PREFIX SCENARIO…     runs scenarios; the topic is PREFIX-SCENARIO
+    PROGRAM member HOST:PORT TOPIC GROUP       is a group member until its input ends
 
-`run` prints a line of JSON for each scenario: {"scenario": …} with "observed", "error", or
+`run` prints one line of JSON per scenario: {"scenario": …} with "observed", "error", or
 "unsupported" (a reason). `member` prints {"assigned": [partitions]} after each rebalance, {"read":
-[values]} for what it read and committed, and {"left": true} when it has left.
+[values]} for records that it has consumed and committed, and {"left": true} at the end.
 
-Records are k0:v0 to k9:v9, one second apart from 1,000,000 ms on. Errors are observed as Kafka's
-codes. Whatever is observed here was observed of Apache Kafka 4.2: compare.py asks it again.
+Records are k0:v0 to k9:v9, one second apart from 1,000,000 ms on. Errors are Kafka's error codes.
+The results in `EXPECTED` are those of Apache Kafka 4.2.
 """
 
 from tidings.types import Json
@@ -78,26 +78,64 @@ EXPECTED: dict[str, Json] = {
     "admin-records": {"low_watermark": 4, "beyond": 1, "start": 4, "first": "v4"},
 }
 
-MEANINGS = {
+APPLICATION_EXPECTED: dict[str, Json] = {
+    # The counts of a, b and c.
+    "streams-count": [3, 2, 1],
+    "streams-exactly-once": [3, 2, 1],
+    "streams-protocol": [3, 2, 1],
+    # The invoices for three orders, of which the second is processed twice.
+    "spring-listeners": [1, 2, 2, 3],
+    "spring-transactions": [1, 2, 3],
+}
+"""The results of the programs in applications/."""
+
+LOGINS = {"login-plain": "PLAIN", "login-scram": "SCRAM-SHA-256"}
+"""The SASL mechanism of each login scenario."""
+
+CLIENT_SCENARIOS = {
     "produce-none": "produce without compression",
     "produce-gzip": "produce with gzip",
     "produce-snappy": "produce with snappy",
     "produce-lz4": "produce with lz4",
     "produce-zstd": "produce with zstd",
-    "records": "null and empty keys and values, headers, timestamps",
+    "records": "null and empty keys and values, repeated headers, timestamps",
     "earliest": "consume from the earliest offset",
-    "offset": "consume from an offset",
+    "offset": "consume from a given offset",
     "latest": "consume from the latest offset",
-    "timestamp": "offsets by time, consume from there",
+    "timestamp": "look up offsets by timestamp, and consume from there",
     "idempotent": "idempotent produce",
-    "transactions": "transactions: commit, abort, fence the producer before",
-    "admin-topics": "topics: create, grow, delete, and their errors",
-    "admin-configs": "configs: describe, alter, and their errors",
-    "admin-groups": "groups: describe, list, offsets, delete",
+    "transactions": "transactions: commit, abort, fence the previous producer",
+    "admin-topics": "topics: create, add partitions, delete, and the errors of each",
+    "admin-configs": "configs: describe, alter, and the errors of each",
+    "admin-groups": "groups: describe, list, fetch offsets, delete",
     "admin-records": "delete records",
-    "group-share": "two members share the partitions",
-    "group-leave": "one leaves, the other takes over",
-    "group-die": "one dies, the other takes over",
-    "group-resume": "a new member continues from the committed offset",
+    "group-share": "two group members share the partitions",
+    "group-leave": "a member leaves, and the other takes over",
+    "group-die": "a member is killed, and the other takes over",
+    "group-resume": "a new member resumes from the committed offsets",
+    "group-protocol": "a member leaves, with `group.protocol=consumer`",
+    "login-plain": "TLS with SASL/PLAIN",
+    "login-scram": "TLS with SASL/SCRAM-SHA-256",
 }
-"""Each scenario in words, in the order of docs/clients.md."""
+"""The description of each scenario for client libraries, in the order of docs/clients.md."""
+
+APPLICATION_SCENARIOS = {
+    "streams-count": "Kafka Streams: count words, then restore the counts in a new instance",
+    "streams-exactly-once": "the same with `exactly_once_v2`",
+    "streams-protocol": "the same with `exactly_once_v2` and `group.protocol=streams`",
+    "spring-listeners": "Spring Boot: create topics, consume and produce, retry a failed listener",
+    "spring-transactions": "the same in transactions, without a duplicate",
+}
+
+NOT_REPORTED = "not reported"
+"""What a client program prints for a single value that its release does not expose."""
+
+
+def matches(observed: Json, expected: Json) -> bool:
+    """Whether a result equals the expected one, except for values that are `NOT_REPORTED`."""
+    if isinstance(observed, dict) and isinstance(expected, dict):
+        same_keys = observed.keys() == expected.keys()
+        return same_keys and all(matches(observed[key], expected[key]) for key in expected)
+    if isinstance(observed, list | tuple) and isinstance(expected, list | tuple):
+        return len(observed) == len(expected) and all(map(matches, observed, expected))
+    return observed in (expected, NOT_REPORTED)

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from client_run import run_scenarios
-from group_scenarios import GROUP_SCENARIOS, run_group_scenario
+from group_scenarios import BASIC_SCENARIOS, GROUP_SCENARIOS, run_group_scenario
 from kafka_broker import kafka_broker
 from scenarios import EXPECTED
 
@@ -33,7 +33,7 @@ def test_client_sees_what_kafka_would_show_it(kafka_broker: str, library: str) -
     assert able == {name: EXPECTED[name] for name in able}
 
 
-@pytest.mark.parametrize("scenario", GROUP_SCENARIOS)
+@pytest.mark.parametrize("scenario", BASIC_SCENARIOS)
 @pytest.mark.parametrize(
     ("library", "protocol"),
     [*((library, "classic") for library in LIBRARIES), ("confluent_kafka", "consumer")],

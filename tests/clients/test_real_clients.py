@@ -1,84 +1,78 @@
-"""Unmodified clients of other languages against a broker: each has to see what Kafka would show it.
+"""A small part of the matrix of client releases. `make clients` runs all of it.
 
-A client that cannot be had on this machine is skipped; where CI is set to true, that is a failure.
+A release that cannot be fetched is skipped, or fails if CI is set to true.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
-import brokers
+import matrix
 import pytest
-from client_run import run_scenarios
 from group_scenarios import (
+    BASIC_SCENARIOS,
     GROUP_SCENARIOS,
     let_share_group_begin_at_the_start,
     run_group_scenario,
 )
-from kafka_broker import QUICK_GROUPS
 from obtaining import needed
-from real_clients import CLIENTS, GROUP_CLIENTS
+from releases import RELEASES
 from scenarios import EXPECTED
-
-from tidings.kafka.apis import API_OF_KEY
 
 pytestmark = pytest.mark.real
 
-TOPIC_APIS = (19, 20, 32, 37, 44)
-DATA_APIS = (0, 1, 2, 8, 9, 11, 12, 13, 14, 15, 16, 21, 22, 42)
-"""Produce, Fetch, ListOffsets, groups, DeleteRecords, InitProducerId: what the rest needs."""
-
-ADMINISTRATION = ("admin-topics", "admin-configs")
-
-
-def is_served(*keys: int) -> bool:
-    return all(key in API_OF_KEY for key in keys)
-
-
-WANTED = list(EXPECTED) if is_served(*DATA_APIS) else list(ADMINISTRATION)
-
 
 @pytest.fixture(scope="module")
-def address() -> Iterator[str]:
-    """The address of one broker for all clients; each has topics of its own."""
-    with brokers.tidings(*QUICK_GROUPS) as broker:
-        yield broker.address
+def target() -> Iterator[matrix.Target]:
+    """One broker for all clients; each uses its own topics."""
+    with matrix.tidings() as running:
+        yield running
 
 
-def obtained(client: Callable[[], Sequence[str]]) -> Sequence[str]:
+def command_of(name: str) -> Sequence[str]:
     with needed():
-        return client()
+        return RELEASES[name].command()
 
 
-@pytest.mark.parametrize("client", CLIENTS)
-def test_client_sees_what_kafka_would_show_it(client: str, address: str) -> None:
-    seen = run_scenarios(obtained(CLIENTS[client]), address, client.split(maxsplit=1)[0], WANTED)
-    able = {name: line for name, line in seen.items() if "unsupported" not in line}
-    assert able
-    expected = {name: {"scenario": name, "observed": EXPECTED[name]} for name in able}
-    assert able == expected
-
-
-@pytest.mark.skipif(not is_served(*DATA_APIS), reason="groups are not served yet")
-@pytest.mark.parametrize("scenario", GROUP_SCENARIOS)
 @pytest.mark.parametrize(
-    ("client", "protocol"),
+    ("name", "scenarios", "unsupported_count"),
     [
-        *((name, "classic") for name in GROUP_CLIENTS if name in CLIENTS),
-        *((name, "consumer") for name in CLIENTS if name.startswith(("Java", "franz-go"))),
+        ("Java-4.2.0", [*EXPECTED, *BASIC_SCENARIOS], 0),
+        ("franz-go-1.22.4", [*EXPECTED, *BASIC_SCENARIOS], 0),
+        ("KafkaJS-2.2.4", [*EXPECTED, *BASIC_SCENARIOS], 2),
+        ("kafka-tools-4.2.0", list(EXPECTED), 10),
+        ("kcat-1.7.1", list(EXPECTED), 8),
+        # It rejects features that start at level 0.
+        ("Java-3.4.1", ["produce-none", "transactions", "admin-groups"], 0),
+        # It sends OffsetCommit v1 and DescribeConfigs v0, which Kafka 4 removed.
+        ("Sarama-1.33.0", ["admin-configs", "group-resume", "login-plain"], 0),
+        # It repeats its SCRAM nonce.
+        ("confluent-kafka-2.3.0", ["login-scram"], 0),
     ],
+    ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_members_of_a_group_share_take_over_and_resume(
-    client: str, protocol: str, scenario: str, address: str, monkeypatch: pytest.MonkeyPatch
+def test_release_gets_the_same_results_as_from_kafka(
+    target: matrix.Target, name: str, scenarios: list[str], unsupported_count: int
 ) -> None:
-    monkeypatch.setenv("GROUP_PROTOCOL", protocol)
-    command = obtained(CLIENTS[client])
+    command_of(name)
+    lines = matrix.run_release(RELEASES[name], target, scenarios)
+    assert {failed: lines[failed] for failed in matrix.failures(RELEASES[name], lines)} == {}
+    assert sum("unsupported" in line for line in lines.values()) == unsupported_count
+
+
+@pytest.mark.parametrize("scenario", BASIC_SCENARIOS)
+@pytest.mark.parametrize("name", ["Java-4.2.0", "franz-go-1.22.4"])
+def test_members_with_the_consumer_protocol_share_take_over_and_resume(
+    target: matrix.Target, name: str, scenario: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("GROUP_PROTOCOL", "consumer")
     _, expected = GROUP_SCENARIOS[scenario]
-    name = f"{client.split(maxsplit=1)[0]}-{protocol}"
-    assert run_group_scenario(command, address, name, scenario) == expected
+    assert run_group_scenario(command_of(name), target.address, name, scenario) == expected
 
 
-def test_members_of_a_queue_resume(address: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_members_of_a_share_group_resume(
+    target: matrix.Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("GROUP_PROTOCOL", "share")
-    command = obtained(CLIENTS["Java kafka-clients 4.2.0"])
+    command = command_of("Java-4.2.0")
     _, expected = GROUP_SCENARIOS["group-resume"]
-    let_share_group_begin_at_the_start(address, "Java-share-group-resume")
-    assert run_group_scenario(command, address, "Java-share", "group-resume") == expected
+    let_share_group_begin_at_the_start(target.address, "Java-share-group-resume")
+    assert run_group_scenario(command, target.address, "Java-share", "group-resume") == expected

@@ -15,7 +15,7 @@ from client_run import run_scenarios
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 from kafka.errors import KafkaError as KafkaPythonError
 from obtaining import needed
-from real_clients import CLIENTS as CLIENTS_OF_ALL
+from releases import RELEASES
 from scenarios import EXPECTED
 
 import kafka
@@ -31,7 +31,7 @@ pytestmark = [
 
 TOPIC = "orders"
 
-OF_OTHERS = [name for name in CLIENTS_OF_ALL if name.split()[0] not in ("kafka-tools", "kcat")]
+OF_OTHERS = ["Java-4.2.0", "franz-go-1.22.4", "KafkaJS-2.2.4"]
 """Clients in other languages that have a login of their own; kcat has that of librdkafka."""
 
 PATIENCE_MS = [30_000]
@@ -236,23 +236,13 @@ SCENARIOS = ("produce-none", "idempotent", "admin-topics")
 @pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
 @pytest.mark.parametrize("client", OF_OTHERS)
 def test_client_in_another_language_sees_the_same_after_its_login(
-    client: str, mechanism: str, tmp_path: Path
+    client: str, mechanism: str
 ) -> None:
     with needed():
-        command = CLIENTS_OF_ALL[client]()
+        command = RELEASES[client].command()
     with broker(security=Security(mechanism=mechanism), auto_create_topics=False) as secure:
-        told = secure.client("alice").properties
-        config = tmp_path / "client.properties"
-        config.write_text("\n".join(f"{name}={value}" for name, value in told.items()))
-        security = {
-            "CLIENT_CONFIG": str(config),
-            "CLIENT_CA": told["ssl.truststore.location"],
-            "CLIENT_MECHANISM": mechanism,
-            "CLIENT_USER": "alice",
-            "CLIENT_PASSWORD": secure.client("alice").confluent_kafka["sasl.password"],
-        }
         address = secure.bootstrap_servers
-        seen = run_scenarios(command, address, "news", SCENARIOS, security)
+        seen = run_scenarios(command, address, "news", SCENARIOS, secure.client("alice"))
     able = {name: line for name, line in seen.items() if "unsupported" not in line}
     assert "produce-none" in able
     assert able == {name: {"scenario": name, "observed": EXPECTED[name]} for name in able}

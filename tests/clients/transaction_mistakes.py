@@ -1,7 +1,7 @@
 """Mistakes of transactional producers, each sent as a request, and the error that a broker answers.
 
 Clients hide most of these errors, or never make the mistakes. `KAFKA` has what Apache Kafka 4.2
-answers; compare.py asks it again.
+answers; compare_transactions.py checks that.
 """
 
 import socket

@@ -66,6 +66,7 @@ def kafka(
     heap: str = HEAP,
     patience_s: float | None = None,
     is_measured: bool = True,
+    version: str | None = None,
 ) -> Iterator[Broker]:
     """Run Apache Kafka: one node, KRaft, a folder of its own.
 
@@ -78,11 +79,12 @@ def kafka(
         heap: Java's option for the most memory of its objects.
         patience_s: See `tidings`.
         is_measured: Whether Java has its defaults. Otherwise it starts with less CPU time.
+        version: A release other than the default of `fetched.kafka_jars`.
 
     Raises:
         Missing: See `fetched.kafka_jars`.
     """
-    jars = ["-cp", f"{fetched.kafka_jars()}/*"]
+    jars = ["-cp", f"{fetched.kafka_jars(version)}/*"]
     java = [fetched.program("java"), heap, *jars] if is_measured else fetched.java(heap, *jars)
     with tempfile.TemporaryDirectory(prefix="tidings-kafka-") as own:
         folder = str(kept or own)

@@ -14,19 +14,18 @@ import java.util.Properties;
 import java.util.TreeMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
-import java.util.concurrent.atomic.AtomicBoolean;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.DescribeTopicsResult;
 import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.admin.RecordsToDelete;
-import org.apache.kafka.clients.consumer.AcknowledgeType;
+import org.apache.kafka.clients.admin.TopicDescription;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
-import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndTimestamp;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -39,10 +38,14 @@ import org.apache.kafka.common.errors.WakeupException;
 import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.protocol.Errors;
 
-/** What the Java client sees of a broker. See ../scenarios.py for the commands and what they print. */
+/**
+ * The scenarios for the Java client. ../scenarios.py describes the commands and their output.
+ *
+ * <p>It is compiled once and runs with every release since 2.8, so it uses only APIs that all of them have.
+ */
 public final class Client {
     private static final int RECORD_COUNT = 10;
-    private static final Duration PATIENCE = Duration.ofSeconds(30);
+    private static final Duration TIMEOUT = Duration.ofSeconds(30);
     private static final Duration POLL = Duration.ofMillis(200);
 
     private interface Scenario {
@@ -97,9 +100,9 @@ public final class Client {
         return Admin.create(settings(broker));
     }
 
-    private static Properties settings(String broker) {
+    static Properties settings(String broker) {
         Properties settings = new Properties();
-        // How to connect where the environment says that there are TLS and logins.
+        // The TLS and SASL settings, if the listener needs them.
         String file = System.getenv("CLIENT_CONFIG");
         if (file != null) {
             try (Reader reader = Files.newBufferedReader(Path.of(file))) {
@@ -109,13 +112,12 @@ public final class Client {
             }
         }
         settings.put("bootstrap.servers", broker);
-        settings.put("enable.metrics.push", "false");
         return settings;
     }
 
-    private static KafkaProducer<String, String> producer(String broker, String codec) {
+    private static KafkaProducer<String, String> producer(String broker, String name, String value) {
         Properties settings = settings(broker);
-        settings.put("compression.type", codec);
+        settings.put(name, value);
         settings.put("key.serializer", "org.apache.kafka.common.serialization.StringSerializer");
         settings.put("value.serializer", "org.apache.kafka.common.serialization.StringSerializer");
         return new KafkaProducer<>(settings);
@@ -133,7 +135,6 @@ public final class Client {
         } else {
             settings.put("session.timeout.ms", "6000");
             settings.put("heartbeat.interval.ms", "500");
-            settings.put("partition.assignment.strategy", "org.apache.kafka.clients.consumer.RangeAssignor");
         }
         settings.put("key.deserializer", "org.apache.kafka.common.serialization.StringDeserializer");
         settings.put("value.deserializer", "org.apache.kafka.common.serialization.StringDeserializer");
@@ -146,12 +147,12 @@ public final class Client {
         }
     }
 
-    private static List<Long> produce(String broker, String codec, List<ProducerRecord<String, String>> made)
+    private static List<Long> produce(String broker, String codec, List<ProducerRecord<String, String>> records)
             throws Exception {
         List<Long> offsets = new ArrayList<>();
-        try (KafkaProducer<String, String> producer = producer(broker, codec)) {
+        try (KafkaProducer<String, String> producer = producer(broker, "compression.type", codec)) {
             List<Future<RecordMetadata>> sent = new ArrayList<>();
-            made.forEach(record -> sent.add(producer.send(record)));
+            records.forEach(record -> sent.add(producer.send(record)));
             for (Future<RecordMetadata> each : sent) {
                 offsets.add(each.get().offset());
             }
@@ -160,14 +161,14 @@ public final class Client {
     }
 
     private static List<ProducerRecord<String, String>> numbered(String topic) {
-        List<ProducerRecord<String, String>> made = new ArrayList<>();
+        List<ProducerRecord<String, String>> records = new ArrayList<>();
         for (int i = 0; i < RECORD_COUNT; i++) {
-            made.add(new ProducerRecord<>(topic, 0, 1_000_000L + 1000L * i, "k" + i, "v" + i));
+            records.add(new ProducerRecord<>(topic, 0, 1_000_000L + 1000L * i, "k" + i, "v" + i));
         }
-        return made;
+        return records;
     }
 
-    private static void whenInputEnds(Runnable end) {
+    static void whenInputEnds(Runnable end) {
         Thread ending = new Thread(() -> {
             try {
                 System.in.read();
@@ -181,45 +182,16 @@ public final class Client {
         ending.start();
     }
 
-    // A member of a share group, which accepts what it has told.
-
-    private static void share(String broker, String topic, String group) {
-        Properties settings = settings(broker);
-        settings.put("group.id", group);
-        settings.put("share.acknowledgement.mode", "explicit");
-        settings.put("key.deserializer", "org.apache.kafka.common.serialization.StringDeserializer");
-        settings.put("value.deserializer", "org.apache.kafka.common.serialization.StringDeserializer");
-        try (KafkaShareConsumer<String, String> consumer = new KafkaShareConsumer<>(settings)) {
-            AtomicBoolean isOver = new AtomicBoolean();
-            whenInputEnds(() -> isOver.set(true));
-            consumer.subscribe(List.of(topic));
-            while (!isOver.get()) {
-                List<Object> got = new ArrayList<>();
-                for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(200))) {
-                    got.add(record.value());
-                    consumer.acknowledge(record, AcknowledgeType.ACCEPT);
-                }
-                consumer.commitSync().values().forEach(error -> error.ifPresent(raised -> {
-                    throw raised;
-                }));
-                if (!got.isEmpty()) {
-                    emit(values("read", got));
-                }
-            }
-        }
-        emit(values("left", true));
-    }
-
     private static List<ConsumerRecord<String, String>> poll(KafkaConsumer<String, String> consumer, int count) {
-        List<ConsumerRecord<String, String>> got = new ArrayList<>();
-        long deadline = System.nanoTime() + PATIENCE.toNanos();
-        while (got.size() < count) {
+        List<ConsumerRecord<String, String>> received = new ArrayList<>();
+        long deadline = System.nanoTime() + TIMEOUT.toNanos();
+        while (received.size() < count) {
             if (System.nanoTime() > deadline) {
-                throw new IllegalStateException("only " + got.size() + " of " + count + " records came");
+                throw new IllegalStateException("only " + received.size() + " of " + count + " records came");
             }
-            consumer.poll(POLL).forEach(got::add);
+            consumer.poll(POLL).forEach(received::add);
         }
-        return got;
+        return received;
     }
 
     private static List<String> read(String broker, String topic, long offset, int count) {
@@ -233,9 +205,9 @@ public final class Client {
         }
     }
 
-    private static List<String> texts(List<ConsumerRecord<String, String>> got) {
+    private static List<String> texts(List<ConsumerRecord<String, String>> received) {
         List<String> found = new ArrayList<>();
-        got.forEach(record -> found.add(record.value()));
+        received.forEach(record -> found.add(record.value()));
         return found;
     }
 
@@ -313,7 +285,7 @@ public final class Client {
 
     private static Map<String, Object> idempotent(String broker, String topic) throws Exception {
         create(broker, topic, 1);
-        try (KafkaProducer<String, String> producer = producer(broker, "none")) {
+        try (KafkaProducer<String, String> producer = producer(broker, "enable.idempotence", "true")) {
             for (ProducerRecord<String, String> record : numbered(topic)) {
                 producer.send(record).get();
             }
@@ -322,11 +294,7 @@ public final class Client {
     }
 
     private static KafkaProducer<String, String> transactional(String broker, String id) {
-        Properties settings = settings(broker);
-        settings.put("transactional.id", id);
-        settings.put("key.serializer", "org.apache.kafka.common.serialization.StringSerializer");
-        settings.put("value.serializer", "org.apache.kafka.common.serialization.StringSerializer");
-        KafkaProducer<String, String> producer = new KafkaProducer<>(settings);
+        KafkaProducer<String, String> producer = producer(broker, "transactional.id", id);
         producer.initTransactions();
         return producer;
     }
@@ -383,7 +351,15 @@ public final class Client {
     }
 
     private static int partitionCount(Admin admin, String topic) throws Exception {
-        return admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic).partitions().size();
+        DescribeTopicsResult result = admin.describeTopics(List.of(topic));
+        Object futures;
+        try {
+            futures = DescribeTopicsResult.class.getMethod("topicNameValues").invoke(result);
+        } catch (NoSuchMethodException before31) {
+            futures = DescribeTopicsResult.class.getMethod("values").invoke(result);
+        }
+        KafkaFuture<?> description = (KafkaFuture<?>) ((Map<?, ?>) futures).get(topic);
+        return ((TopicDescription) description.get()).partitions().size();
     }
 
     private static Map<String, Object> adminTopics(String broker, String topic) throws Exception {
@@ -405,7 +381,6 @@ public final class Client {
 
     private static List<String> retention(Admin admin, ConfigResource resource) throws Exception {
         ConfigEntry entry = admin.describeConfigs(List.of(resource)).all().get().get(resource).get("retention.ms");
-        // The library's name of a source is not the protocol's.
         return List.of(entry.value(), entry.source().name());
     }
 
@@ -427,6 +402,7 @@ public final class Client {
         }
     }
 
+    @SuppressWarnings({"deprecation", "removal"})
     private static Map<String, Object> adminGroups(String broker, String topic) throws Exception {
         create(broker, topic, 1);
         produce(broker, "none", numbered(topic));
@@ -440,11 +416,12 @@ public final class Client {
                 poll(consumer, RECORD_COUNT);
                 consumer.commitSync();
                 var described = admin.describeConsumerGroups(groups).all().get().get(group);
-                stable = List.of(described.groupState().toString(), described.members().size());
+                stable = List.of(described.state().toString(), described.members().size());
                 busy = code(admin.deleteConsumerGroups(groups).all());
             }
-            String empty = admin.describeConsumerGroups(groups).all().get().get(group).groupState().toString();
-            boolean listed = admin.listGroups().all().get().stream().anyMatch(each -> each.groupId().equals(group));
+            String empty = admin.describeConsumerGroups(groups).all().get().get(group).state().toString();
+            boolean listed = admin.listConsumerGroups().all().get().stream()
+                    .anyMatch(listing -> listing.groupId().equals(group));
             long committed = admin.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get()
                     .get(new TopicPartition(topic, 0)).offset();
             admin.deleteConsumerGroups(groups).all().get();
@@ -469,11 +446,11 @@ public final class Client {
         }
     }
 
-    // A member of a group: tells its partitions and what it reads, and leaves when its input ends.
+    // A group member: prints its assignment and the records it consumes, and leaves at the end of its input.
 
     private static void member(String broker, String topic, String group) {
         if ("share".equals(System.getenv("GROUP_PROTOCOL"))) {
-            share(broker, topic, group);
+            ShareMember.run(broker, topic, group);
             return;
         }
         KafkaConsumer<String, String> consumer = consumer(broker, group, "earliest");
@@ -486,34 +463,34 @@ public final class Client {
             @Override
             public void onPartitionsAssigned(Collection<TopicPartition> partitions) {
                 List<Object> assigned = new ArrayList<>();
-                // Only some of them are new, where the broker assigns.
+                // With incremental rebalancing the argument has only the new partitions.
                 consumer.assignment().stream().mapToInt(TopicPartition::partition).sorted().forEach(assigned::add);
                 emit(values("assigned", assigned));
             }
         });
         try {
             while (true) {
-                List<ConsumerRecord<String, String>> got = poll(consumer);
-                if (!got.isEmpty()) {
+                List<ConsumerRecord<String, String>> received = poll(consumer);
+                if (!received.isEmpty()) {
                     consumer.commitSync();
-                    emit(values("read", texts(got)));
+                    emit(values("read", texts(received)));
                 }
             }
-        } catch (WakeupException asked) {
+        } catch (WakeupException endOfInput) {
             consumer.close();
             emit(values("left", true));
         }
     }
 
     private static List<ConsumerRecord<String, String>> poll(KafkaConsumer<String, String> consumer) {
-        List<ConsumerRecord<String, String>> got = new ArrayList<>();
-        consumer.poll(Duration.ofSeconds(1)).forEach(got::add);
-        return got;
+        List<ConsumerRecord<String, String>> received = new ArrayList<>();
+        consumer.poll(Duration.ofSeconds(1)).forEach(received::add);
+        return received;
     }
 
     // JSON
 
-    private static Map<String, Object> values(Object... pairs) {
+    static Map<String, Object> values(Object... pairs) {
         Map<String, Object> found = new LinkedHashMap<>();
         for (int i = 0; i < pairs.length; i += 2) {
             found.put((String) pairs[i], pairs[i + 1]);
@@ -521,7 +498,7 @@ public final class Client {
         return found;
     }
 
-    private static synchronized void emit(Map<String, Object> line) {
+    static synchronized void emit(Map<String, Object> line) {
         System.out.println(json(line));
         System.out.flush();
     }

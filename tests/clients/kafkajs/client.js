@@ -1,4 +1,4 @@
-// What kafkajs sees of a broker. See ../scenarios.py for the commands and what they print.
+// The scenarios for KafkaJS, 1.15 and later. ../scenarios.py describes the commands and their output.
 
 "use strict";
 
@@ -13,12 +13,16 @@ kafkajs.CompressionCodecs[CompressionTypes.ZSTD] = () => ({
   decompress: async (data) => Buffer.from(zstd.decompress(data)),
 });
 
+const IS_RELEASE_1 = require("kafkajs/package.json").version.startsWith("1.");
+
 const RECORD_COUNT = 10;
-const PATIENCE_MS = 30000;
+const TIMEOUT_MS = 30000;
+
+class Unsupported extends Error {}
 
 const emit = (line) => process.stdout.write(`${JSON.stringify(line)}\n`);
 
-// How to connect where the environment says that there are TLS and logins.
+// The TLS and SASL settings, if the listener needs them.
 const { CLIENT_CA, CLIENT_MECHANISM, CLIENT_USER, CLIENT_PASSWORD } = process.env;
 const security = CLIENT_CA && {
   ssl: { ca: [readFileSync(CLIENT_CA, "utf8")] },
@@ -30,7 +34,7 @@ const security = CLIENT_CA && {
 };
 
 const client = (broker) =>
-  new Kafka({ brokers: [broker], logLevel: logLevel.NOTHING, retry: { retries: 3 }, ...security });
+  new Kafka({ brokers: [broker], logLevel: logLevel.NOTHING, ...security });
 const text = (data) => (data === null ? null : data.toString());
 const values = (messages) => messages.map((message) => text(message.value));
 
@@ -65,15 +69,16 @@ async function produce(broker, topic, messages, compression = CompressionTypes.N
 }
 
 // Reads `count` messages of partition 0; `place` runs as soon as the consumer has joined.
-async function read(broker, topic, count, { fromBeginning = true, place = async () => {} } = {}) {
+async function read(broker, topic, count, { place = async () => {}, ...settings } = {}) {
   const groupId = `${topic}-reader-${process.pid}-${count}`;
-  return connected(client(broker).consumer({ groupId, maxWaitTimeInMs: 200 }), async (consumer) => {
-    await consumer.subscribe({ topics: [topic], fromBeginning });
+  const options = { groupId, maxWaitTimeInMs: 200, ...settings };
+  return connected(client(broker).consumer(options), async (consumer) => {
+    await consumer.subscribe({ topic, fromBeginning: true });
     const got = [];
     await new Promise((resolve, reject) => {
       const limit = setTimeout(
         () => reject(new Error(`${got.length} of ${count} records came`)),
-        PATIENCE_MS,
+        TIMEOUT_MS,
       );
       consumer.on(consumer.events.GROUP_JOIN, () => place(consumer).catch(reject));
       consumer
@@ -100,6 +105,7 @@ const produceWith = (compression) => async (broker, topic) => {
 };
 
 async function records(broker, topic) {
+  if (IS_RELEASE_1) throw new Unsupported("no repeated headers");
   await create(broker, topic, 1);
   const timestamp = "1234567";
   await produce(broker, topic, [
@@ -165,12 +171,39 @@ async function idempotent(broker, topic) {
   return { read: values(got), end: (await ends(broker, topic))[1] };
 }
 
-// An error that tells of several items holds theirs; one that gave up holds the last try's.
+async function transactional(broker, transactionalId) {
+  const producer = client(broker).producer({ transactionalId, maxInFlightRequests: 1 });
+  await producer.connect();
+  return async (value, isCommit) => {
+    const transaction = await producer.transaction();
+    if (!value) return;
+    await transaction.send({ topic: transactionalId, messages: [{ value }] });
+    await (isCommit ? transaction.commit() : transaction.abort());
+  };
+}
+
+async function transactions(broker, topic) {
+  await create(broker, topic, 1);
+  const write = await transactional(broker, topic);
+  for (const i of [0, 1, 2]) await write(`v${i}`, i !== 1);
+  // A producer fences its predecessor when it begins its first transaction.
+  await (await transactional(broker, topic))();
+  const fenced = await write("v3", true).then(
+    () => false,
+    () => true,
+  );
+  const committed = values(await read(broker, topic, 2));
+  const all = values(await read(broker, topic, 3, { readUncommitted: true }));
+  return { committed, all, fenced };
+}
+
+// Unwraps aggregate errors, and errors that report exhausted retries.
 function rootOf(error) {
   if (error.errors) return error.errors[0];
   if (error.groups) return error.groups[0].error;
   if (error.partitions) return error.partitions[0].error;
-  return error.code === undefined && error.cause ? rootOf(error.cause) : error;
+  const cause = error.cause ?? error.originalError;
+  return error.code === undefined && cause ? rootOf(cause) : error;
 }
 
 async function code(call) {
@@ -215,7 +248,7 @@ async function adminConfigs(broker, topic) {
         resources: [{ ...resource, configNames: ["retention.ms"] }],
       });
       const [entry] = described.resources[0].configEntries;
-      return [entry.configValue, SOURCES[entry.configSource]];
+      return [entry.configValue, SOURCES[entry.configSource] ?? "not reported"];
     };
     const alter = (name, value) =>
       admin.alterConfigs({
@@ -241,7 +274,7 @@ async function adminGroups(broker, topic) {
     await connected(
       client(broker).consumer({ groupId, maxWaitTimeInMs: 200 }),
       async (consumer) => {
-        await consumer.subscribe({ topics: [topic], fromBeginning: true });
+        await consumer.subscribe({ topic, fromBeginning: true });
         let seen = 0;
         await new Promise((resolve, reject) => {
           consumer
@@ -261,7 +294,9 @@ async function adminGroups(broker, topic) {
     );
     const empty = (await describe()).state;
     const listed = (await admin.listGroups()).groups.some((group) => group.groupId === groupId);
-    const [{ partitions }] = await admin.fetchOffsets({ groupId, topics: [topic] });
+    const partitions = IS_RELEASE_1
+      ? await admin.fetchOffsets({ groupId, topic })
+      : (await admin.fetchOffsets({ groupId, topics: [topic] }))[0].partitions;
     await admin.deleteGroups([groupId]);
     const gone = await code(() => admin.deleteGroups([groupId]));
     return { stable, busy, empty, listed, committed: Number(partitions[0].offset), gone };
@@ -272,6 +307,7 @@ async function adminRecords(broker, topic) {
   await create(broker, topic, 1);
   await produce(broker, topic, numbered());
   return withAdmin(broker, async (admin) => {
+    if (!admin.deleteTopicRecords) throw new Unsupported("no DeleteRecords");
     const before = (offset) =>
       admin.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset }] });
     // It deletes records only of topics whose metadata it has happened to load.
@@ -294,6 +330,7 @@ const SCENARIOS = {
   offset: readFrom(7),
   timestamp,
   idempotent,
+  transactions,
   "admin-topics": adminTopics,
   "admin-configs": adminConfigs,
   "admin-groups": adminGroups,
@@ -315,7 +352,7 @@ async function run(broker, prefix, wanted) {
     try {
       emit({ scenario, observed: await SCENARIOS[scenario](broker, `${prefix}-${scenario}`) });
     } catch (error) {
-      emit({ scenario, error: String(error) });
+      emit({ scenario, [error instanceof Unsupported ? "unsupported" : "error"]: String(error) });
     }
   }
 }
@@ -334,7 +371,7 @@ async function member(broker, topic, groupId) {
     emit({ assigned: [...assigned].sort((a, b) => a - b) });
   });
   await consumer.connect();
-  await consumer.subscribe({ topics: [topic], fromBeginning: true });
+  await consumer.subscribe({ topic, fromBeginning: true });
   await consumer.run({
     autoCommit: false,
     eachBatch: async ({ batch }) => {

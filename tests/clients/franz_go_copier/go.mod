@@ -2,10 +2,7 @@ module example.invalid/tidings-clients
 
 go 1.26.0
 
-require (
-	github.com/twmb/franz-go v1.22.0
-	github.com/twmb/franz-go/pkg/kadm v1.19.0
-)
+require github.com/twmb/franz-go v1.22.0
 
 require (
 	github.com/klauspost/compress v1.20.0 // indirect

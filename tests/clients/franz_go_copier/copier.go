@@ -1,3 +1,4 @@
+// The franz-go counterpart of tests/chaos/copier.py. Arguments: BROKERS NAME.
 package main
 
 import (
@@ -17,7 +18,7 @@ const (
 	copiesAtOnce = 100
 )
 
-// copier is what tests/chaos/copier.py is in Python. It ends at the first error.
+// copier copies records in transactions until the first error.
 func copier(brokers, name string) error {
 	session, err := kgo.NewGroupTransactSession(
 		kgo.SeedBrokers(strings.Split(brokers, ",")...),
@@ -50,8 +51,8 @@ func copier(brokers, name string) error {
 	}
 }
 
-func runCopier(brokers, name string) {
-	if err := copier(brokers, name); err != nil {
+func main() {
+	if err := copier(os.Args[1], os.Args[2]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
