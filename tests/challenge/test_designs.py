@@ -28,6 +28,8 @@ def run_challenge(store: Path, *options: str) -> Json:
 def assert_valid(results: Json) -> None:
     """The run is valid, and something was done. How much depends on the machine."""
     assert results["verdict"]["bad"] == [], results["verdict"]["anomalies"]
+    assert results["commits"]["anomalies"] == {}
+    assert results["protocol_errors"] == []
     for kind in ("send", "poll"):
         assert results["verdict"]["tallies"][kind]["ok"] > 0, results["verdict"]["tallies"]
 

@@ -130,6 +130,13 @@ def _executable(
     return file and file.absolute()
 
 
+_strict_commits_option = click.option(
+    "--strict-commits",
+    is_flag=True,
+    help="Treat lost, rewound and phantom commits as fatal. Maelstrom does not check commits.",
+)
+
+
 @click.command()
 @click.option(
     "-w",
@@ -248,6 +255,7 @@ def _executable(
     callback=_availability,
     help="The part of all operations that must succeed: a number from 0 to 1, or total.",
 )
+@_strict_commits_option
 @click.option(
     "--test-count",
     type=POSITIVE,
@@ -297,6 +305,7 @@ def challenge(
     txn: bool,
     max_txn_length: int,
     availability: float | None,
+    strict_commits: bool,
     test_count: int,
     recovery_time: float,
     seed: int | None,
@@ -346,6 +355,7 @@ def challenge(
         txn=txn,
         max_txn_length=max_txn_length,
         availability=availability,
+        strict_commits=strict_commits,
         recovery_s=recovery_time,
         seed=random.SystemRandom().randrange(2**32) if seed is None else seed,
         log_stderr=log_stderr,
@@ -386,8 +396,16 @@ def _echo_error(text: str) -> None:
 @click.option(
     "--ww-deps", is_flag=True, help="Also report cycles of sends, which Kafka allows (G0)."
 )
+@_strict_commits_option
 @promise_options
-def check(history: Path, report: Path | None, *, ww_deps: bool, promised: Promise | None) -> None:
+def check(
+    history: Path,
+    report: Path | None,
+    *,
+    ww_deps: bool,
+    strict_commits: bool,
+    promised: Promise | None,
+) -> None:
     """Judge a saved history: of the kafka workload, or of an application.
 
     HISTORY is a file, this project's history.jsonl or Maelstrom's history.edn, or the folder of a
@@ -397,11 +415,17 @@ def check(history: Path, report: Path | None, *, ww_deps: bool, promised: Promis
     try:
         path = find_history(history)
         if is_application_history(path):
-            refuse(path, "the kafka workload", {"--ww-deps": ww_deps})
+            refuse(
+                path,
+                "the kafka workload",
+                {"--ww-deps": ww_deps, "--strict-commits": strict_commits},
+            )
             status = check_application(path, promised, report)
         else:
             refuse(path, "applications", {"--source": promised is not None})
-            status = workbench.check_file(history, say=say_text, report=report, ww_deps=ww_deps)
+            status = workbench.check_file(
+                history, say=say_text, report=report, ww_deps=ww_deps, strict_commits=strict_commits
+            )
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     sys.exit(status)

@@ -15,6 +15,7 @@ from tidings.challenge.checker.history import (
     load_history,
     save_history,
 )
+from tidings.challenge.checker.kafka import check
 from tidings.errors import InvalidRequest
 
 EVENTS = [
@@ -199,3 +200,28 @@ def test_rebalances_in_jepsens_history_are_loaded(tmp_path: Path) -> None:
         ":rebalance-log [{:keys [1 2], :type :assigned} {:keys []}]}"
     )
     assert load_history(path)[0].rebalanced == ["1", "2"]
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        (
+            "history.edn",
+            (
+                "{:index 0, :time 1, :type :invoke, :process 0, :f :poll, :value [[:poll]]}\n"
+                '{:index 1, :time 2, :type :ok, :process 0, :f :poll, :value [[:poll {"9" nil}]]}\n'
+            ),
+        ),
+        (
+            "history.jsonl",
+            (
+                '{"index":0,"time":1,"type":"invoke","process":0,"f":"poll","value":[["poll"]]}\n'
+                '{"index":1,"time":2,"type":"ok","process":0,"f":"poll","value":[["poll",{"9":null}]]}'
+            ),
+        ),
+    ],
+)
+def test_history_with_null_for_no_records_is_valid(tmp_path: Path, name: str, text: str) -> None:
+    (tmp_path / name).write_text(text)
+    verdict = check(load_history(tmp_path / name))
+    assert (verdict.valid, verdict.tallies["poll"].ok) == (True, 1)

@@ -31,7 +31,6 @@ def completed(f: str, asked: Json, answered: Json, ends: Any = "ok") -> Recorded
         ([["poll", {"k": [[0, 1, 2]]}]], r"is not \[offset, message\]"),
         ([["poll", {"k": [{"offset": 0, "message": 1}]}]], r"is not \[offset, message\]"),
         ([["poll", {"k": ["ab"]}]], r"'ab' in key 'k' is not \[offset, message\]"),
-        ([["poll", {"k": None}]], "expected a list of records, not None"),
         ([["poll", {"k": {"0": 1}}]], "expected a list of records"),
         ([["poll", {None: []}]], "the key None is neither a string nor an integer"),
         ([["poll", [["k", 0, 1]]]], "does not belong in a poll"),

@@ -17,9 +17,10 @@ from tidings.challenge.checker.kafka import check
 from tidings.challenge.checker.verdict import Verdict
 from tidings.challenge.node.designs import load
 from tidings.challenge.node.node import Node
-from tidings.challenge.workbench.client import Connection, InitOk
+from tidings.challenge.workbench.client import Connection
 from tidings.challenge.workbench.cluster import Cluster, NodeState
 from tidings.challenge.workbench.network import Latency, Message, Network, default_services
+from tidings.challenge.workbench.replies import InitOk
 from tidings.challenge.workbench.runner import Outcome, Run
 from tidings.challenge.workbench.settings import Fault, LatencyDistribution, Settings
 from tidings.testing import loop as virtual_time

@@ -12,6 +12,7 @@ import msgspec
 import pytest
 from simulated_cluster import FINAL_POLLS_S, RECOVERY_S, Intercept, SimulatedCluster, simulate
 
+from tidings.challenge.checker.commits import check_commits
 from tidings.challenge.node.designs import gossip
 from tidings.challenge.node.records import TOMBSTONE, Record
 from tidings.challenge.workbench.network import Message
@@ -30,6 +31,7 @@ def assert_valid(design: str, seed: int, *, ok_share: float, **conditions: Any) 
     verdict, outcome = simulate(design, seed, **conditions)
     found = [anomalies[0].sentence for anomalies in verdict.anomalies.values()]
     assert verdict.valid, found
+    assert check_commits(outcome.commit_history).anomalies == {}
     sends, polls = verdict.tallies["send"], verdict.tallies["poll"]
     assert sends.ok > 20
     assert polls.ok > 20

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 from simulated_cluster import simulate
 
+from tidings.challenge.checker.commits import check_commits
 from tidings.challenge.checker.verdict import Verdict
 from tidings.challenge.node.design import Polled
 from tidings.challenge.node.designs import MODULES, TRANSACTIONAL
@@ -25,7 +26,9 @@ def judge(seed: int, **conditions: Any) -> Verdict:
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("conditions", [{}, KILLS, {**KILLS, "faults": (Fault.PARTITION,)}])
 def test_transactions_of_the_journal_are_valid(conditions: Any, seed: int) -> None:
-    verdict = judge(seed, **conditions)
+    verdict, outcome = simulate("journal", seed, txn=True, **conditions)
+    assert verdict.tallies["txn"].ok > 50
+    assert check_commits(outcome.commit_history).anomalies == {}
     assert verdict.valid, [found[0].sentence for found in verdict.anomalies.values()]
 
 

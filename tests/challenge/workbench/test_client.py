@@ -86,16 +86,16 @@ def test_client_poll_advances_past_holes() -> None:
     )
     _, requests = perform(node, assign("k"), POLL, POLL)
     assert requests[2]["offsets"] == {"k": 8}
-    assert requests[3] == {"type": "poll", "offsets": {"k": 9}}
+    assert requests[3] == {"type": "poll", "offsets": {"k": 9, "empty": 0}}
 
 
-def test_client_assign_prefers_the_held_offset_then_the_committed_one_then_zero() -> None:
+def test_client_assign_keeps_held_offsets_and_starts_new_keys_at_zero() -> None:
     log = Log()
     log.messages = {"held": [1, 2], "new": [1], "committed": [1, 2, 3]}
     log.committed = {"committed": 2}
     operations = (assign("held"), POLL, assign("held", "committed", "new"), POLL)
     _, requests = perform(log.handle, *operations)
-    assert requests[-2] == {"type": "poll", "offsets": {"held": 2, "committed": 2, "new": 0}}
+    assert requests[-2] == {"type": "poll", "offsets": {"held": 2, "committed": 0, "new": 0}}
 
 
 def test_client_assign_forgets_keys_that_are_no_longer_assigned() -> None:
@@ -141,11 +141,11 @@ def test_client_silence_is_info_after_the_timeout() -> None:
 
     now_s, completion = run(main())
     assert now_s == pytest.approx(TIMEOUT_S)
-    assert completion == Completion("info", [["send", "k", 1]], "no reply in time")
+    assert completion == Completion("info", [["send", "k", 1]], "send: no reply in time")
 
 
-@pytest.mark.parametrize("answer", [None, error(0), error(11), {"type": "init_ok"}])
-def test_client_assign_that_goes_wrong_is_always_a_failure(answer: Body | None) -> None:
+@pytest.mark.parametrize("answer", [None, error(0), error(11)])
+def test_client_assign_that_times_out_or_gets_an_error_is_a_failure(answer: Body | None) -> None:
     [completion], _ = perform(replies(list_committed_offsets=answer), assign("k"))
     assert completion.type == "fail"
 
@@ -159,7 +159,7 @@ def test_client_failed_assign_keeps_what_was_assigned() -> None:
         return {"type": "poll_ok", "msgs": {}} if body["type"] == "poll" else next(answers)
 
     perform(node, assign("a"), assign("b"), POLL)
-    assert requests[-1]["offsets"] == {"a": 4}
+    assert requests[-1]["offsets"] == {"a": 0}
 
 
 def test_client_poll_whose_commit_fails_is_not_ok_but_has_been_read() -> None:
@@ -174,20 +174,35 @@ def test_client_poll_whose_commit_fails_is_not_ok_but_has_been_read() -> None:
 
 
 @pytest.mark.parametrize(
-    "answer",
+    ("reply", "advice"),
     [
-        {"type": "send_ok"},
-        {"type": "send_ok", "offset": "7"},
-        {"type": "send_ok", "offset": True},
-        {"type": "poll_ok", "msgs": {}},
+        ({"type": "poll", "msgs": {}}, 'Set "type" to "poll_ok"'),
+        ({"type": "poll_ok"}, 'even if it is 0 or empty: "msgs"'),
+        ({"type": "poll_ok", "msgs": None}, "In Go, create the map with make"),
+        ({"type": "poll_ok", "msgs": {"k": [[0.0, 1]]}}, "with integers as offsets"),
+        ({"type": "poll_ok", "msgs": {}, "offsets": {}}, "Build a new body"),
+        ({"type": "poll_ok", "msgs": {}, "msg_id": None}, 'Omit "msg_id"'),
+        ({"type": "error", "code": "11"}, "Use 13"),
     ],
 )
-def test_client_malformed_reply_is_info_and_shown(answer: Body) -> None:
-    [completion], _ = perform(replies(send=answer), send("k", 1))
-    assert completion.type == "info"
-    assert completion.error is not None
-    assert "malformed reply" in completion.error
-    assert answer["type"] in completion.error
+@on_virtual_time
+async def test_client_invalid_reply_is_counted_with_advice(reply: Body, advice: str) -> None:
+    network = make_network()
+    FakeNode(network, "n0", replies(poll=reply))
+    client = KafkaClient(Connection(network, "n0", network.diagnostics), timeout_s=TIMEOUT_S)
+    assert [(await client.perform(POLL)).type for _ in range(3)] == ["info"] * 3
+    [protocol_error] = network.diagnostics.errors
+    assert protocol_error.count == 3
+    assert advice in protocol_error.advice
+
+
+@on_virtual_time
+async def test_client_offset_too_large_for_maelstrom_is_reported() -> None:
+    network = make_network()
+    FakeNode(network, "n0", replies(send={"type": "send_ok", "offset": 10**15}))
+    client = KafkaClient(Connection(network, "n0", network.diagnostics), timeout_s=TIMEOUT_S)
+    assert (await client.perform(send("k", 1))).type == "ok"
+    assert "Count offsets from 0" in network.diagnostics.errors[0].advice
 
 
 def test_client_reply_to_an_earlier_request_is_ignored() -> None:

@@ -13,7 +13,7 @@ from tidings.challenge.workbench.network import (
     Message,
     Network,
     Tap,
-    UnknownDestination,
+    UnknownAddress,
 )
 from tidings.challenge.workbench.services import LinKV
 from tidings.challenge.workbench.settings import LatencyDistribution
@@ -286,13 +286,47 @@ def test_network_message_to_a_closed_client_is_an_error_and_does_not_count() -> 
 
 
 def test_network_unknown_destination_is_an_error() -> None:
-    with pytest.raises(UnknownDestination, match="n9"):
+    with pytest.raises(UnknownAddress, match="n9"):
         World().send("n0", "n9")
 
 
-def test_network_body_that_is_no_object_is_an_error_for_a_service() -> None:
-    with pytest.raises(msgspec.DecodeError):
-        World().network.send(Message("n0", "lin-kv", msgspec.Raw(b"[1]")))
+def test_network_unknown_source_is_an_error() -> None:
+    with pytest.raises(UnknownAddress, match="n9") as raised:
+        World().send("n9", "n0")
+    assert raised.value.field == "src"
+
+
+def test_network_message_from_a_closed_client_is_an_error() -> None:
+    world = World()
+    world.network.detach_client(world.client)
+    with pytest.raises(ClientClosed, match=world.client):
+        world.send(world.client, "n0")
+
+
+def test_network_service_replies_to_a_client_that_is_the_source() -> None:
+    world = World()
+    world.send(world.client, "lin-kv", **READ)
+    assert world.arrived == [(world.client, ABSENT)]
+    assert (world.network.traffic.clients, world.network.traffic.servers) == (2, 0)
+
+
+@pytest.mark.parametrize(
+    ("body", "replies", "problem"),
+    [
+        ({"type": "delete", "key": "k", "msg_id": 1}, 0, "a request of an unknown type"),
+        ({"type": "read", "key": "k"}, 1, 'a read without "msg_id"'),
+        ({"type": "write", "key": "k"}, 1, 'a write without "value"'),
+        ({"type": "cas", "key": "k", "to": 1, "msg_id": 1}, 1, 'a cas without "from"'),
+    ],
+)
+def test_network_invalid_request_to_a_service_is_reported(
+    body: dict[str, Any], replies: int, problem: str
+) -> None:
+    world = World(mean_ms=0)
+    world.send("n0", "lin-kv", **body)
+    [error] = world.network.diagnostics.errors
+    assert (len(world.arrived), error.problem) == (replies, f"sent lin-kv {problem}")
+    assert msgspec.json.decode(error.line)["body"] == body
 
 
 def test_traffic_counts_each_message_once_by_who_is_involved() -> None:

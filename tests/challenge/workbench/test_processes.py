@@ -101,12 +101,14 @@ def test_node_that_exits_later_is_reported(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("line", "reason"),
     [
-        ("starting up...", "is not a message"),
-        ('{"src":"n0","body":{}}', "is not a message"),
-        ('{"src":"n0","dest":"c0"}', "is not a message"),
-        ('{"src":"n0","dest":"n9","body":{}}', "to n9, which does not exist"),
-        ('{"src":"n0","dest":"n0","body":[]}', "whose body is not an object"),
-        ('{"src":"n1","dest":"n0","body":{}}', "whose src is not n0"),
+        ("starting up...", "Logs belong on stderr"),
+        ("", "exactly one newline"),
+        ("{", "without pretty-printing"),
+        ('{"src":"n0","body":{}}', 'without a string in "dest"'),
+        ('{"src":"n0","dest":"c0","type":"init_ok"}', '"type" outside its body'),
+        ('{"src":"n0","dest":"n9","body":{}}', 'whose "dest" does not exist'),
+        ('{"src":"n0","dest":"n0","body":"{}"}', "whose body is not an object"),
+        ('{"src":"n1","dest":"n0","body":{}}', 'whose "src" does not exist'),
     ],
 )
 def test_node_that_prints_garbage_is_reported_with_the_line(

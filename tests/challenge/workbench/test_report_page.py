@@ -24,13 +24,13 @@ def test_report_says_the_verdict_first(tmp_path: Path) -> None:
     text = re.sub(r"<style>.*?</style>|<[^>]*>", " ", page, flags=re.DOTALL)
     assert "forgetful" in text[:300]
     assert "Invalid" in text[:300]
-    assert text.index("1 int-poll-skip") < text.index("What went wrong")
+    assert text.index("1 int-poll-skip") < text.index("Anomalies")
 
 
 def test_report_of_a_valid_run_has_no_anomalies() -> None:
     page = render_report(record(history(*sent(0, "k", 0, 1), *polled(1, {"k": [[0, 1]]}))))
     assert ">Valid<" in page
-    assert "What went wrong" not in page
+    assert "<h2>Anomalies" not in page
 
 
 def test_report_says_since_when_and_why_a_node_was_not_heard() -> None:
@@ -99,7 +99,7 @@ def test_report_of_an_interrupted_run_says_so(tmp_path: Path) -> None:
     path = store_run(tmp_path)
     results = (tmp_path / RESULTS).read_text().replace("{", '{"interrupted":true,', 1)
     (tmp_path / RESULTS).write_text(results)
-    assert "Interrupted: this judges only" in render_report(load_record(path))
+    assert "Interrupted: the verdict covers only" in render_report(load_record(path))
 
 
 def test_invalid_results_file_is_refused(tmp_path: Path) -> None:

@@ -287,3 +287,15 @@ def test_run_same_seed_asks_and_breaks_the_same_however_nodes_answer() -> None:
     shared = min(len(first[0]), len(then[0]))
     assert shared > 300
     assert first[0][:shared] == then[0][:shared]
+
+
+def test_run_on_a_log_that_drops_committed_records_has_poll_skips() -> None:
+    log = Log()
+
+    def handle(body: Body) -> Body:
+        if body["type"] == "poll":
+            starts = {k: max(o, log.committed.get(k, -1) + 1) for k, o in body["offsets"].items()}
+            body = {**body, "offsets": starts}
+        return log.handle(body)
+
+    assert check(run_fake(handle, max_writes_per_key=200).history).bad == ["poll-skip"]

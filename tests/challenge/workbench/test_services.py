@@ -12,7 +12,7 @@ from tidings.challenge.workbench.services import (
     LwwKV,
     SeqKV,
     Service,
-    _Stamped,
+    UnsupportedRequest,
 )
 
 STATES_MAX = 32
@@ -121,30 +121,38 @@ def test_kv_keys_that_differ_are_kept_apart() -> None:
 
 
 @pytest.mark.parametrize("make", SERVICES)
-@pytest.mark.parametrize(
-    ("body", "expected"),
-    [
-        ({"type": "read"}, 12),
-        ({"type": "write", "key": "k"}, 12),
-        ({"type": "cas", "key": "k", "from": 1}, 12),
-        ({"type": "append", "key": "k"}, 10),
-        ({"type": ["read"], "key": "k"}, 10),
-        ({"key": "k"}, 10),
-    ],
-)
-def test_kv_malformed_request_is_refused(make: Any, body: Body, expected: int) -> None:
-    assert code(make().handle("n0", body)) == expected
+@pytest.mark.parametrize("body", [{"type": "append", "key": "k"}, {"type": ["read"]}, {"key": "k"}])
+def test_kv_request_of_an_unknown_type_is_unsupported(make: Any, body: Body) -> None:
+    with pytest.raises(UnsupportedRequest):
+        make().handle("n0", body)
 
 
-def test_lin_kv_create_flag_that_is_no_boolean_is_refused() -> None:
-    assert code(LinKV().handle("n0", cas("k", 1, 2, create_if_not_exists="yes"))) == 12
+def test_kv_missing_field_is_null() -> None:
+    service = LinKV()
+    assert service.handle("n0", {"type": "write"}) == {"type": "write_ok"}
+    assert service.handle("n0", {"type": "cas", "to": 1}) == {"type": "cas_ok"}
+    assert service.handle("n0", read(None)) == {"type": "read_ok", "value": 1}
+
+
+@pytest.mark.parametrize(("flag", "creates"), [(0, True), ("no", True), (None, False)])
+def test_kv_create_flag_is_true_unless_null_or_false(flag: Any, creates: bool) -> None:
+    reply = LinKV().handle("n0", cas("k", 1, 2, create_if_not_exists=flag))
+    assert (reply["type"] == "cas_ok") == creates
+
+
+def test_kv_failed_cas_shows_the_values_as_maelstrom_does() -> None:
+    service = LinKV()
+    service.handle("n0", write("k", [1, 'x\n"é', None, True, 1.5, {"a": 1, "b": []}]))
+    text = 'current value [1 "x\\n\\"é" nil true 1.5 {"a" 1, "b" []}] is not "z"'
+    assert service.handle("n0", cas("k", "z", 1))["text"] == text
 
 
 def test_lin_tso_timestamps_count_up() -> None:
     service = LinTSO()
     replies = [service.handle("n0", {"type": "ts"}) for _ in range(3)]
     assert [reply["ts"] for reply in replies] == [0, 1, 2]
-    assert code(service.handle("n0", {"type": "read"})) == 10
+    with pytest.raises(UnsupportedRequest):
+        service.handle("n0", {"type": "read"})
 
 
 # seq-kv's staleness.
@@ -290,43 +298,8 @@ def test_seq_kv_no_client_goes_back_or_falls_behind_32_states(
 # lww-kv.
 
 
-def first_read_after_write(seed: int) -> Body:
-    service = LwwKV(Random(seed))
-    service.handle("n0", write("k", 1))
-    return service.handle("n0", read("k"))
-
-
-def test_lww_kv_write_may_be_missed_at_first() -> None:
-    replies = [first_read_after_write(seed) for seed in range(20)]
-    assert {reply["type"] for reply in replies} == {"read_ok", "error"}
-
-
-def test_lww_kv_write_is_visible_in_the_end() -> None:
+def test_lww_kv_replicas_never_converge() -> None:
     service = LwwKV(Random(1))
     service.handle("n0", write("k", 1))
-    replies = [service.handle("n0", read("k")) for _ in range(50)]
-    assert replies[-1] == {"type": "read_ok", "value": 1}
-
-
-def test_lww_kv_later_timestamp_wins_everywhere() -> None:
-    service = LwwKV(Random(3))
-    for number in range(20):
-        service.handle("n0", write("k", number))
-    values = [service.handle("n0", read("k"))["value"] for _ in range(100)]
-    assert len(set(values[50:])) == 1
-    assert not service._differing
-
-
-@pytest.mark.parametrize("newer", [0, 1])
-def test_lww_kv_merge_keeps_the_value_with_the_later_timestamp(newer: int) -> None:
-    service = LwwKV(Random(0))
-    older = 1 - newer
-    for place, timestamp, value in ((newer, 5, "new"), (older, 3, "old")):
-        service._replicas[place].values["k"] = _Stamped(timestamp, value)
-        service._replicas[place].clock = timestamp + 1
-    service._differing["k"] = None
-    service._merge(service._replicas[older], service._replicas[newer])
-    assert [replica.values["k"].value for replica in service._replicas].count("old") == 1
-    service._merge(service._replicas[newer], service._replicas[older])
-    assert [replica.values["k"].value for replica in service._replicas] == ["new", "new"]
-    assert [replica.clock for replica in service._replicas] == [6, 6]
+    replies = [service.handle("n0", read("k"))["type"] for _ in range(200)]
+    assert set(replies[100:]) == {"read_ok", "error"}

@@ -11,7 +11,8 @@ from tidings.challenge.workbench.summary import (
     figure_lines,
     join,
     message_lines,
-    verdict_lines,
+    reasons,
+    verdict_line,
 )
 
 
@@ -44,7 +45,7 @@ LOST = history(
 def test_summary_valid_history_says_so() -> None:
     good = history(*sent(0, "k", 0, 1), *polled(1, {"k": [[0, 1]]}))
     verdict = check(good)
-    assert join(verdict_lines(verdict)) == "VALID"
+    assert verdict_line(reasons(verdict)) == "VALID"
     assert join(anomaly_lines(verdict, good)) == ""
 
 
@@ -53,7 +54,7 @@ def test_summary_run_in_which_nothing_of_a_kind_succeeded_is_invalid() -> None:
     failed = history(send, (0, "fail", "send", [["send", "k", 1]]), *polled(1, {}))
     verdict = check(failed)
     assert verdict.valid
-    assert join(verdict_lines(verdict)) == "INVALID: no send succeeded"
+    assert verdict_line(reasons(verdict)) == "INVALID: no send succeeded"
 
 
 def test_summary_crashes_need_not_succeed() -> None:
@@ -61,13 +62,13 @@ def test_summary_crashes_need_not_succeed() -> None:
     verdict = check(
         history(crash, (0, "info", "crash", None), *sent(1, "k", 0, 1), *polled(1, {"k": [[0, 1]]}))
     )
-    assert join(verdict_lines(verdict)) == "VALID"
+    assert verdict_line(reasons(verdict)) == "VALID"
 
 
 def test_summary_lost_write_is_shown_with_the_operations_that_prove_it() -> None:
     verdict = check(LOST)
-    assert "INVALID" in join(verdict_lines(verdict))
-    assert "1 lost-write" in join(verdict_lines(verdict))
+    assert "INVALID" in verdict_line(reasons(verdict))
+    assert "1 lost-write" in verdict_line(reasons(verdict))
     text = join(anomaly_lines(verdict, LOST))
     assert "lost-write: 1 found" in text
     assert '[["send","k",[20,21]]]' in text

@@ -1,10 +1,11 @@
-"""Judges a history of a Kafka-style log, with the anomalies of Jepsen's kafka workload.
+"""Checks a history of a Kafka-style log for the anomalies of Jepsen's kafka workload.
 
-`kafka` has `check`. It reads a `history` (`edn` for those of Jepsen) into `operations`, and works
-out each key's `version_order`. `evidence` is what the judges share.
+The entry point is `check` in `kafka`. It parses a `history` (`edn` is Jepsen's format) into
+`operations`, and infers each key's `version_order`. `evidence` is the index that all checks share.
 
-- `records` judges lost and duplicate records, `polls` and `sends` their order, by `steps`.
-- `cycles` finds operations that precede themselves; `components` has the graph algorithms.
-- `lag` measures how late polls were.
-- `verdict` says which anomalies make a history invalid.
+- `records` finds lost and duplicate records. `polls` and `sends` check their order, using `steps`.
+- `cycles` finds dependency cycles, using the graph algorithms in `components`.
+- `lag` measures how far polls were behind.
+- `verdict` defines which anomalies make a history invalid.
+- `commits` checks committed offsets, which Jepsen does not.
 """

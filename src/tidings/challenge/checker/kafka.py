@@ -27,7 +27,7 @@ from tidings.challenge.checker.operations import (
 from tidings.challenge.checker.polls import judge_polls
 from tidings.challenge.checker.records import judge_records
 from tidings.challenge.checker.sends import judge_sends
-from tidings.challenge.checker.verdict import INSTANCES_MAX, Findings, Tally, Verdict, bad_names
+from tidings.challenge.checker.verdict import INSTANCES_MAX, Findings, Verdict, bad_names, tally
 from tidings.errors import InvalidRequest
 
 
@@ -64,7 +64,7 @@ def check(
         bad=bad,
         anomalies=dict(sorted(findings.anomalies.items())),
         anomaly_counts=dict(sorted(findings.counts.items())),
-        tallies=_tally(operations),
+        tallies=tally((operation.f, operation.type) for operation in operations),
         worst_realtime_lag=worst_realtime_lag(operations),
         unplaced_event_indexes=_unplaced(operations),
         event_count=len(history),
@@ -98,17 +98,3 @@ def _unplaced(operations: Sequence[Operation]) -> list[int]:
         )
     )
     return list(itertools.islice(indexes, INSTANCES_MAX))
-
-
-def _tally(operations: Sequence[Operation]) -> dict[str, Tally]:
-    tallies: dict[str, Tally] = {}
-    for operation in operations:
-        tally = tallies.setdefault(operation.f, Tally())
-        match operation.type:
-            case "ok":
-                tally.ok += 1
-            case "fail":
-                tally.fail += 1
-            case _:
-                tally.info += 1
-    return dict(sorted(tallies.items()))

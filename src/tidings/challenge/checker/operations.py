@@ -117,6 +117,13 @@ def describe(message: Message) -> str:
     return text if len(text) <= 40 else text[:37] + "…"
 
 
+def hashable_message(value: Json) -> Message:
+    """Return a JSON value as a message that can be compared and hashed."""
+    if type(value) is int or type(value) is str:
+        return value
+    return Composite(msgspec.json.encode(value, order="deterministic").decode())
+
+
 def plain(message: Message) -> Json:
     """Return a message as the JSON value it was."""
     return msgspec.json.decode(message.text) if isinstance(message, Composite) else message
@@ -200,7 +207,8 @@ def _read_payload(event: Event, payload: Json) -> tuple[int, Message]:
 
 
 def _read_records(event: Event, key: Json, records: Json, batch: Batch) -> None:
-    for record in _read_list(event, records, "records"):
+    # Go encodes an empty slice as null, which Maelstrom accepts and saves as nil.
+    for record in () if records is None else _read_list(event, records, "records"):
         if not isinstance(record, _SEQUENCES) or len(record) != 2:
             raise _refuse(
                 event, f"{_abridge(record)} in key {_abridge(key)} is not [offset, message]"
@@ -226,10 +234,8 @@ def _read_offset(event: Event, offset: Json) -> int:
 
 
 def _read_message(event: Event, message: Json) -> Message:
-    if type(message) is int or type(message) is str:
-        return message
     try:
-        return Composite(msgspec.json.encode(message, order="deterministic").decode())
+        return hashable_message(message)
     except (TypeError, ValueError, OverflowError, RecursionError) as no:
         raise _refuse(event, f"a message cannot be expressed in JSON: {no}") from no
 

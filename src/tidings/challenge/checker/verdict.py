@@ -1,6 +1,6 @@
 """The result of the checker, and which anomalies make a history invalid."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
 import msgspec
@@ -109,6 +109,21 @@ class Findings:
     def keep(self, anomaly: Anomaly) -> None:
         """Keep an instance that was admitted."""
         self.anomalies.setdefault(anomaly.name, []).append(anomaly)
+
+
+def tally(outcomes: Iterable[tuple[str, str]]) -> dict[str, Tally]:
+    """Count (operation name, outcome) pairs. The result is sorted by name."""
+    tallies: dict[str, Tally] = {}
+    for name, outcome in outcomes:
+        counts = tallies.setdefault(name, Tally())
+        match outcome:
+            case "ok":
+                counts.ok += 1
+            case "fail":
+                counts.fail += 1
+            case _:
+                counts.info += 1
+    return dict(sorted(tallies.items()))
 
 
 def bad_names(names: Collection[str], *, sub_via: Collection[str], ww_deps: bool) -> list[str]:

@@ -1,10 +1,12 @@
-"""Runs nodes under the kafka workload with faults, and judges the clients' history.
+"""Runs nodes under the kafka workload with faults, and checks the clients' history.
 
-`challenge` implements `tidings challenge`. `runner` carries out the phases of a run. `cluster`
-starts the nodes, each as one of `processes`. `workload` generates the operations, and a client of
-`client` sends each through `network` to a node. `services` answers the nodes.
+`challenge` implements `tidings challenge`, and `runner` executes the phases of a run. `cluster`
+starts the nodes as `processes`. `workload` generates the operations, and a `client` sends each one
+through the `network` to a node. `services` implements lin-kv and the other services.
 
-- `schedule` draws faults from the seed, `partitions` draws partitions, `nemesis` applies both.
+- `envelope` and `replies` are Maelstrom's message schemas. `diagnostics` collects violations.
+- `schedule` plans faults from the seed, `partitions` generates partitions, and `nemesis` injects
+  the faults.
 - `operations` and `message_log` record the run. `progress`, `sentinel` and `spectators` show it
   live.
 - `figures`, `summary` and `report` present the result.

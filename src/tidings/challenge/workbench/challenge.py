@@ -1,13 +1,13 @@
-"""Implements `tidings challenge` and `tidings check`: run, save, judge and report.
+"""Implements `tidings challenge` and `tidings check`: run, save, check and report.
 
-Exit statuses: 0 valid, 1 anomalies, 2 could not run, 130 interrupted. An interrupt ends the run
-at once; the history until then is saved and judged. Without final polls it is unknown which records
-would have stayed unseen, so the status is 130 whatever the verdict.
+Exit statuses: 0 valid, 1 invalid, 2 could not run, 130 interrupted. An interrupt ends the run
+immediately, and the partial history is saved and checked. Without final polls it is unknown which
+records would have stayed unseen, so the status is 130 regardless of the verdict.
 """
 
 import asyncio
 import signal
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -16,7 +16,7 @@ import msgspec
 from tidings.challenge.checker.history import find_history, load_history, save_history
 from tidings.challenge.checker.kafka import check, require_kafka_workload
 from tidings.challenge.checker.verdict import Verdict
-from tidings.challenge.workbench.figures import Figures, MessageFigures, measure, measure_messages
+from tidings.challenge.workbench.figures import measure_messages
 from tidings.challenge.workbench.report.compare import (
     COMPARISON,
     Compared,
@@ -24,21 +24,29 @@ from tidings.challenge.workbench.report.compare import (
     table_lines,
     write_comparison,
 )
-from tidings.challenge.workbench.report.load import HISTORY, INTERRUPTED, RESULTS, load_record
+from tidings.challenge.workbench.report.load import (
+    COMMITS,
+    HISTORY,
+    INTERRUPTED,
+    RESULTS,
+    Results,
+    load_record,
+)
 from tidings.challenge.workbench.report.page import REPORT, write_report
 from tidings.challenge.workbench.report.record import RunRecord
 from tidings.challenge.workbench.runner import Outcome, Say, Spectator, precise_loop
-from tidings.challenge.workbench.runner import run as carry_out_run
+from tidings.challenge.workbench.runner import run as execute_run
 from tidings.challenge.workbench.settings import Settings
 from tidings.challenge.workbench.summary import (
     anomaly_lines,
+    commit_summary,
     figure_lines,
     join,
     lag_lines,
     message_lines,
     muted_lines,
-    reasons,
-    verdict_lines,
+    protocol_error_lines,
+    verdict_line,
 )
 from tidings.errors import InvalidRequest
 from tidings.types import Json
@@ -50,29 +58,29 @@ EXIT_INTERRUPTED: Final = 130
 
 
 def challenge(settings: Settings, spectator: Spectator) -> int:
-    """Carry out one run, save and judge it, and return the exit status.
+    """Execute one run, save and check it, and return the exit status.
 
     Args:
-        settings: The options of the run; `settings.store` is where everything is saved.
-        spectator: Watches, and takes the report, line by line.
+        settings: The options of the run. Everything is saved in `settings.store`.
+        spectator: Shows the progress and the summary.
     """
-    status, _ = _carry_out(settings, spectator)
+    status, _ = _execute(settings, spectator)
     return status
 
 
 def compare(all_settings: Sequence[Settings], store: Path, spectator: Spectator) -> int:
-    """Carry out several runs in turn, show them side by side, and return the worst exit status.
+    """Execute several runs in turn, show them side by side, and return the worst exit status.
 
     Args:
-        all_settings: The options of the runs; each has its own name and store.
-        store: Where the comparison is saved.
-        spectator: Watches, and takes the reports, line by line.
+        all_settings: The options of the runs, each with its own name and store.
+        store: The folder for the comparison.
+        spectator: Shows the progress and the summaries.
     """
     compared: list[Compared] = []
     worst = EXIT_VALID
     for settings in all_settings:
         spectator.say(f"\n{settings.name}")
-        status, run = _carry_out(settings, spectator)
+        status, run = _execute(settings, spectator)
         worst = max(worst, status)
         if run is not None:
             compared.append(summarize(run))
@@ -85,54 +93,54 @@ def compare(all_settings: Sequence[Settings], store: Path, spectator: Spectator)
     return worst
 
 
-def _carry_out(settings: Settings, spectator: Spectator) -> tuple[int, RunRecord | None]:
-    with asyncio.Runner(loop_factory=precise_loop) as runner:
-        outcome = runner.run(_run_until_signal(settings, spectator))
-    save_history(settings.store / HISTORY, outcome.history)
-    if outcome.failure is not None:
-        _save_results(settings, {"failure": outcome.failure})
-        spectator.say(f"could not run: {outcome.failure}")
-        return EXIT_COULD_NOT_RUN, None
-    return _judge_outcome(settings, outcome, spectator.say)
-
-
-def check_file(path: Path, *, say: Say, report: Path | None = None, ww_deps: bool = False) -> int:
-    """Judge the history in `path`, write a report if `report` is given, and return the exit status.
+def check_file(
+    path: Path,
+    *,
+    say: Say,
+    report: Path | None = None,
+    ww_deps: bool = False,
+    strict_commits: bool = False,
+) -> int:
+    """Check a saved history, and return the exit status.
 
     Args:
         path: A history, or the folder of a run.
-        say: Takes the verdict.
-        report: Where to write a report.
+        say: Prints the summary.
+        report: Where to write an HTML report.
         ww_deps: Whether the order of sends counts as a dependency.
+        strict_commits: Whether anomalies of committed offsets make the history invalid.
 
     Raises:
-        InvalidRequest: There is no history of the kafka workload.
+        InvalidRequest: `path` is not a history of the kafka workload.
     """
     path = find_history(path)
     history = load_history(path)
     try:
         require_kafka_workload(history)
-    except InvalidRequest as no:
-        raise InvalidRequest(f"{path}: {no}") from no
-    run = load_record(path, history, check(history, ww_deps=ww_deps))
-    text = join(
-        anomaly_lines(run.verdict, run.history),
-        [""],
-        figure_lines(run.figures),
-        lag_lines(run.verdict),
-        [""],
-        muted_lines(run.history),
-        verdict_lines(run.verdict, run.availability),
-    )
-    say(text)
+    except InvalidRequest as error:
+        raise InvalidRequest(f"{path}: {error}") from error
+    verdict = check(history, ww_deps=ww_deps)
+    run = load_record(path, history, verdict, strict_commits=strict_commits)
+    say(join(_summary_lines(run, lag_lines(verdict))))
     if report is not None:
         write_report(report, run)
         say(f"report    {report}")
     return _status(run)
 
 
-def _status(run: RunRecord) -> int:
-    return EXIT_ANOMALIES if run.reasons else EXIT_VALID
+def _execute(settings: Settings, spectator: Spectator) -> tuple[int, RunRecord | None]:
+    with asyncio.Runner(loop_factory=precise_loop) as runner:
+        outcome = runner.run(_run_until_signal(settings, spectator))
+    save_history(settings.store / HISTORY, outcome.history)
+    save_history(settings.store / COMMITS, outcome.commit_history)
+    if outcome.failure is not None:
+        errors = outcome.protocol_errors
+        _save_results(settings, {"failure": outcome.failure, "protocol_errors": errors})
+        spectator.say(
+            join([""], protocol_error_lines(errors), [f"could not run: {outcome.failure}"])
+        )
+        return EXIT_COULD_NOT_RUN, None
+    return _check_outcome(settings, outcome, spectator.say)
 
 
 async def _run_until_signal(settings: Settings, spectator: Spectator) -> Outcome:
@@ -140,69 +148,75 @@ async def _run_until_signal(settings: Settings, spectator: Spectator) -> Outcome
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, interrupt.set)
-    return await carry_out_run(settings, spectator=spectator, interrupt=interrupt)
+    return await execute_run(settings, spectator=spectator, interrupt=interrupt)
 
 
-def _judge_outcome(settings: Settings, outcome: Outcome, say: Say) -> tuple[int, RunRecord]:
+def _check_outcome(settings: Settings, outcome: Outcome, say: Say) -> tuple[int, RunRecord]:
     verdict = check(outcome.history)
     if outcome.is_interrupted:
         verdict = _without_unseen(verdict)
-    figures = measure(outcome.history)
-    messages = measure_messages(outcome.traffic, figures.operations)
-    _save_results(settings, _results(outcome, verdict, figures, messages, settings.availability))
-    run = load_record(settings.store / HISTORY, outcome.history, verdict)
-    write_report(settings.store / REPORT, run)
-    say(
-        join(
-            anomaly_lines(verdict, outcome.history),
-            [""],
-            figure_lines(figures),
-            [_rate_line(settings, outcome)],
-            message_lines(messages),
-            lag_lines(verdict),
-            [f"{'report':<10}{settings.store / REPORT}", ""],
-            muted_lines(outcome.history),
-            verdict_lines(verdict, settings.availability),
-        )
+    operations = sum(event.type == "invoke" for event in outcome.history)
+    messages = measure_messages(outcome.traffic, operations)
+    results = Results(
+        settings=settings.as_json(),
+        interrupted=outcome.is_interrupted,
+        main_phase_s=outcome.main_phase_s,
+        main_phase_operations=outcome.main_phase_operations,
+        messages=messages,
+        protocol_errors=outcome.protocol_errors,
     )
+    run = load_record(settings.store / HISTORY, outcome.history, verdict, results=results)
+    _save_results(
+        settings,
+        {
+            "valid": not run.reasons,
+            **msgspec.structs.asdict(results),
+            "muted": list(muted_lines(outcome.history)),
+            "verdict": verdict,
+            "commits": run.commits,
+            "figures": run.figures,
+        },
+    )
+    write_report(settings.store / REPORT, run)
+    rate = f"{run.rate or 0:>9.1f} operations per second over {outcome.main_phase_s:.1f} s"
+    details = [
+        f"{'rate':<10}{rate} (target: {settings.rate:g})",
+        *message_lines(messages),
+        *lag_lines(verdict),
+        f"{'report':<10}{settings.store / REPORT}",
+    ]
+    say(join(_summary_lines(run, details)))
     if outcome.is_interrupted:
         say(INTERRUPTED)
         return EXIT_INTERRUPTED, run
     return _status(run), run
 
 
+def _summary_lines(run: RunRecord, details: Iterable[str]) -> Iterator[str]:
+    """Yield the summary of a run, with the verdict last."""
+    yield from anomaly_lines(run.verdict, run.history)
+    if run.commits is not None:
+        yield from anomaly_lines(run.commits, run.commit_history)
+    yield ""
+    yield from figure_lines(run.figures)
+    yield from details
+    yield ""
+    yield from protocol_error_lines(run.protocol_errors)
+    yield from muted_lines(run.history)
+    if run.commits is not None:
+        yield f"committed offsets: {commit_summary(run.commits, is_strict=run.strict_commits)}"
+    yield verdict_line(run.reasons)
+
+
+def _status(run: RunRecord) -> int:
+    return EXIT_ANOMALIES if run.reasons else EXIT_VALID
+
+
 def _without_unseen(verdict: Verdict) -> Verdict:
-    """Return the verdict of a run without final polls, in which everything recent is unseen."""
+    """Remove `unseen`: without final polls, every recent record is unseen."""
     bad = [name for name in verdict.bad if name != "unseen"]
-    anomalies = {name: found for name, found in verdict.anomalies.items() if name != "unseen"}
+    anomalies = {name: cases for name, cases in verdict.anomalies.items() if name != "unseen"}
     return msgspec.structs.replace(verdict, valid=not bad, bad=bad, anomalies=anomalies)
-
-
-def _rate_line(settings: Settings, outcome: Outcome) -> str:
-    rate = outcome.main_phase_operations / max(outcome.main_phase_s, 1e-9)
-    return (
-        f"{'rate':<10}{rate:>9.1f} operations a second over {outcome.main_phase_s:.1f} s "
-        f"({settings.rate:g} wanted)"
-    )
-
-
-def _results(
-    outcome: Outcome,
-    verdict: Verdict,
-    figures: Figures,
-    messages: MessageFigures,
-    availability: float | None,
-) -> dict[str, Json]:
-    return {
-        "valid": not reasons(verdict, availability),
-        "interrupted": outcome.is_interrupted,
-        "muted": list(muted_lines(outcome.history)),
-        "main_phase_s": outcome.main_phase_s,
-        "main_phase_operations": outcome.main_phase_operations,
-        "verdict": verdict,
-        "figures": figures,
-        "messages": messages,
-    }
 
 
 def _save_results(settings: Settings, results: dict[str, Json]) -> None:

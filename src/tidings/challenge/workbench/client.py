@@ -1,30 +1,49 @@
-"""A client of the kafka workload. It keeps its own offsets and checks each reply.
+"""A client of the kafka workload: tracks its own offsets and validates each reply.
 
-A client has one request in flight. After a crash, or a request of unknown outcome, a new client
-replaces it, with another name and no assigned keys.
+A client has one request in flight. After a crash, or a request with an unknown outcome, it is
+replaced by a client with a new name and no assigned keys.
 
 Source: Maelstrom's client.clj and workload/kafka.clj.
 """
 
 import asyncio
-from collections.abc import Callable
-from typing import Final, Protocol, TypeVar
+from collections.abc import Awaitable, Callable
+from typing import Final, Protocol
 
 import msgspec
 
+from tidings.challenge.workbench.diagnostics import Diagnostics
+from tidings.challenge.workbench.envelope import MalformedMessage
 from tidings.challenge.workbench.network import Message
-from tidings.challenge.workbench.operations import Completion, Operation
+from tidings.challenge.workbench.operations import Completion, Operation, Recorder
+from tidings.challenge.workbench.replies import (
+    AnyReply,
+    CommitOk,
+    CommittedOk,
+    CompletedSend,
+    PollOk,
+    RecordsByKey,
+    SendOk,
+    TxnOk,
+    parse_reply,
+)
 from tidings.types import Json
 
 DEFINITE_ERRORS: Final = frozenset({1, 10, 11, 12, 14, 20, 21, 22, 30})
-"""The codes of definite errors: the request did not happen and will not."""
+"""Error codes that guarantee that the request did not and will not take effect."""
+
+LARGE_OFFSET: Final = 1_000_000
+"""Higher offsets get a warning: Jepsen's checker allocates a slot for every lower offset."""
+
+_encode = msgspec.json.Encoder().encode
+_decode_body = msgspec.json.Decoder(dict[str, Json]).decode
 
 
 class RequestFailed(Exception):
-    """A request without a result.
+    """A request timed out, or its reply was an error or malformed.
 
     Attributes:
-        definite: Whether it certainly did not happen and will not.
+        definite: Whether the request certainly did not and will not take effect.
     """
 
     def __init__(self, text: str, *, definite: bool) -> None:
@@ -32,164 +51,156 @@ class RequestFailed(Exception):
         self.definite = definite
 
 
-class _Header(msgspec.Struct, gc=False):
-    type: str
-    in_reply_to: int | None = None
-    code: int = 13
-    text: str = ""
+class MalformedReply(RequestFailed):
+    """A reply violates its schema, so the outcome of the request is unknown."""
 
-
-class InitOk(msgspec.Struct, tag="init_ok"):
-    """The node is ready."""
-
-
-class SendOk(msgspec.Struct, tag="send_ok"):
-    """The message is durable at `offset`."""
-
-    offset: int
-
-
-class PollOk(msgspec.Struct, tag="poll_ok"):
-    """For each key its (offset, message) pairs."""
-
-    msgs: dict[str, list[tuple[int, Json]]]
-
-
-class Sent(msgspec.Struct, array_like=True, tag="send"):
-    """A send of a transaction, and the record that it became: its offset and the message."""
-
-    key: str
-    record: tuple[int, Json]
-
-
-class Polled(msgspec.Struct, array_like=True, tag="poll"):
-    """A poll of a transaction, and what it returned; see `PollOk`."""
-
-    msgs: dict[str, list[tuple[int, Json]]]
-
-
-class TxnOk(msgspec.Struct, tag="txn_ok"):
-    """All steps of a transaction, in their order."""
-
-    txn: list[Sent | Polled]
-
-
-class CommitOk(msgspec.Struct, tag="commit_offsets_ok"):
-    """The offsets are committed."""
-
-
-class CommittedOk(msgspec.Struct, tag="list_committed_offsets_ok"):
-    """The committed offset of each key that has one."""
-
-    offsets: dict[str, int]
-
-
-_Reply = TypeVar("_Reply", InitOk, SendOk, PollOk, TxnOk, CommitOk, CommittedOk)
-
-_encode = msgspec.json.Encoder().encode
-_decode_header = msgspec.json.Decoder(_Header).decode
+    def __init__(self, problem: str) -> None:
+        super().__init__(f"malformed reply: the node {problem}", definite=False)
 
 
 class Carrier(Protocol):
-    """What clients need of a network; see `tidings.challenge.workbench.network.Network`."""
+    """The part of `tidings.challenge.workbench.network.Network` that clients use."""
 
     def attach_client(self, endpoint: Callable[[Message], None]) -> str:
-        """Give a new client its name and let `endpoint` receive what is sent to it."""
+        """Register a client and return its name. `endpoint` receives its messages."""
 
     def detach_client(self, name: str) -> None:
-        """Close the client `name`. No node may send to it from now on."""
+        """Close a client. Nodes must not send to it afterwards."""
 
     def send(self, message: Message) -> None:
-        """Send `message` on its way."""
+        """Send a message."""
 
 
 class Connection:
-    """Sends requests to one node, one at a time."""
+    """Sends requests to one node, one at a time.
 
-    def __init__(self, network: Carrier, node_id: str) -> None:
+    Attributes:
+        label: The names of the client and its node, such as `c5@n1`.
+    """
+
+    def __init__(
+        self, network: Carrier, node_id: str, diagnostics: Diagnostics | None = None
+    ) -> None:
         self._network = network
         self._node_id = node_id
+        self._diagnostics = diagnostics or Diagnostics()
         self._name = network.attach_client(self._receive)
+        self.label = f"{self._name}@{node_id}"
         self._last_id = 0
-        self._awaited: asyncio.Future[msgspec.Raw] | None = None
+        self._last_timed_out_id = 0
+        # Resolves to the reply and its decoded body, or to None on timeout.
+        self._pending: asyncio.Future[tuple[Message, dict[str, Json]] | None] | None = None
 
     async def request(
-        self, body: dict[str, Json], reply_type: type[_Reply], *, timeout_s: float
-    ) -> _Reply:
+        self, body: dict[str, Json], reply_type: type[AnyReply], *, timeout_s: float
+    ) -> AnyReply:
         """Send `body` and return the reply.
 
         Raises:
-            RequestFailed: No reply came in time, or an error, or one that is malformed.
+            RequestFailed: The request timed out, or the reply is an error or malformed.
         """
         self._last_id += 1
-        raw = msgspec.Raw(_encode({**body, "msg_id": self._last_id}))
+        raw_body = msgspec.Raw(_encode({**body, "msg_id": self._last_id}))
+        request = Message(self._name, self._node_id, raw_body)
         loop = asyncio.get_running_loop()
-        self._awaited = loop.create_future()
-        self._network.send(Message(self._name, self._node_id, raw))
-        patience = loop.call_later(timeout_s, _give_up, self._awaited)
+        self._pending = loop.create_future()
+        self._network.send(request)
+        timer = loop.call_later(timeout_s, self._time_out)
         try:
-            reply = await self._awaited
+            response = await self._pending
         finally:
-            patience.cancel()
-            self._awaited = None
-        return _interpret(reply, reply_type)
+            timer.cancel()
+            self._pending = None
+        if response is None:
+            self._last_timed_out_id = self._last_id
+            line = _encode(request)
+            self._diagnostics.record_timeout(self._name, self._last_id, self._node_id, line)
+            raise RequestFailed(f"{body['type']}: no reply in time", definite=False)
+        return self._interpret(*response, reply_type)
 
     def close(self) -> None:
-        """Leave the network; a node that still replies has broken the protocol."""
+        """Leave the network. A node that replies afterwards is muted."""
         self._network.detach_client(self._name)
 
+    def _time_out(self) -> None:
+        if self._pending is not None and not self._pending.done():
+            self._pending.set_result(None)
+
     def _receive(self, message: Message) -> None:
+        body = _decode_body(message.body)
+        msg_id = body.get("in_reply_to")
+        if msg_id is None:
+            problem = 'sent a reply without "in_reply_to"'
+        elif type(msg_id) is not int:
+            problem = 'sent a reply whose "in_reply_to" is not an integer'
+        elif msg_id == self._last_id and self._pending is not None and not self._pending.done():
+            self._pending.set_result((message, body))
+            return
+        elif 0 < msg_id <= self._last_timed_out_id:
+            return  # Late, which the history already shows as a timeout.
+        else:
+            problem = 'sent a reply whose "in_reply_to" matches no pending request'
+        advice = 'Reply once to each request, and copy its "msg_id" unchanged to "in_reply_to".'
+        self._report(problem, message, advice)
+
+    def _interpret(
+        self, message: Message, body: dict[str, Json], reply_type: type[AnyReply]
+    ) -> AnyReply:
+        if body.get("type") == "error":
+            raise self._error(message, body)
         try:
-            header = _decode_header(message.body)
-        except msgspec.DecodeError:
-            return  # no reply to anything
-        awaited = self._awaited
-        if awaited is not None and not awaited.done() and header.in_reply_to == self._last_id:
-            awaited.set_result(message.body)
+            reply = parse_reply(body, reply_type)
+        except MalformedMessage as error:
+            self._report(error.problem, message, error.advice)
+            raise MalformedReply(error.problem) from None
+        if isinstance(reply, SendOk) and reply.offset > LARGE_OFFSET:
+            self._report(
+                f"assigned an offset above {LARGE_OFFSET:,}",
+                message,
+                "Count offsets from 0. Maelstrom's checker allocates memory for every lower offset "
+                "of every key, and may run out of memory before it reaches a verdict.",
+            )
+        return reply
 
+    def _error(self, message: Message, body: dict[str, Json]) -> RequestFailed:
+        code = body.get("code")
+        if type(code) is not int:
+            self._report(
+                'sent an error without an integer "code"',
+                message,
+                "Use 13 if the request may have taken effect, and 14 if it did not.",
+            )
+        is_definite = type(code) is int and code in DEFINITE_ERRORS
+        return RequestFailed(f"error {code}: {body.get('text') or ''}", definite=is_definite)
 
-def _give_up(awaited: asyncio.Future[msgspec.Raw]) -> None:
-    if not awaited.done():
-        awaited.set_exception(RequestFailed("no reply in time", definite=False))
-
-
-def _interpret(reply: msgspec.Raw, reply_type: type[_Reply]) -> _Reply:
-    header = _decode_header(reply)
-    if header.type == "error":
-        raise RequestFailed(
-            f"error {header.code}: {header.text}", definite=header.code in DEFINITE_ERRORS
-        )
-    try:
-        return msgspec.json.decode(reply, type=reply_type)
-    except msgspec.DecodeError as error:
-        shown = bytes(reply)[:200].decode(errors="replace")
-        raise RequestFailed(f"malformed reply ({error}): {shown}", definite=False) from None
-
-
-def _asked(step: Json) -> Json:
-    """Return the request that a completed step of a transaction belongs to."""
-    match step:
-        case ["send", key, [_, message]]:
-            return ["send", key, message]
-        case _:
-            return ["poll"]
+    def _report(self, problem: str, message: Message, advice: str) -> None:
+        self._diagnostics.report(self._node_id, problem, _encode(message), advice)
 
 
 class KafkaClient:
-    """Performs the workload's operations on one node."""
+    """Performs the workload's operations on one node.
 
-    def __init__(self, connection: Connection, *, timeout_s: float) -> None:
+    Args:
+        connection: The connection to the node.
+        timeout_s: The timeout of each request.
+        commit_recorder: Records commits and lists for `tidings.challenge.checker.commits`.
+    """
+
+    def __init__(
+        self, connection: Connection, *, timeout_s: float, commit_recorder: Recorder | None = None
+    ) -> None:
         self._connection = connection
         self._timeout_s = timeout_s
-        # The next offset to read of each assigned key.
+        self._commit_recorder = commit_recorder
+        # The next offset to read from each assigned key.
         self._offsets: dict[str, int] = {}
 
     def close(self) -> None:
-        """End the client."""
+        """Close the connection."""
         self._connection.close()
 
     async def perform(self, operation: Operation) -> Completion:
-        """Perform `operation` and return its outcome. Every failed assign is a definite failure."""
+        """Perform `operation` and return its outcome."""
         try:
             match operation.f:
                 case "send":
@@ -203,59 +214,121 @@ class KafkaClient:
                 case "crash":
                     return Completion("info", operation.value)
                 case unknown:
-                    raise AssertionError(f"the workload makes no {unknown}")
-        except RequestFailed as failed:
-            is_definite = failed.definite or operation.f == "assign"
-            return Completion("fail" if is_definite else "info", operation.value, str(failed))
+                    raise AssertionError(f"unknown operation: {unknown}")
+        except MalformedReply as error:
+            # Maelstrom's client crashes on a malformed reply, even during an assign.
+            return Completion("info", operation.value, str(error))
+        except RequestFailed as error:
+            is_definite = error.definite or operation.f == "assign"
+            return Completion("fail" if is_definite else "info", operation.value, str(error))
         return Completion("ok", value)
 
-    async def _request(self, body: dict[str, Json], reply_type: type[_Reply]) -> _Reply:
+    async def list_committed_offsets(self, keys: list[str]) -> dict[str, int]:
+        """Return the committed offsets of `keys`.
+
+        Raises:
+            RequestFailed: The request timed out, or the reply is an error or malformed.
+        """
+
+        async def request() -> dict[str, int]:
+            body = {"keys": keys, "type": "list_committed_offsets"}
+            return (await self._request(body, CommittedOk)).offsets
+
+        return await self._record(Operation("list", keys), request)
+
+    async def _request(self, body: dict[str, Json], reply_type: type[AnyReply]) -> AnyReply:
         return await self._connection.request(body, reply_type, timeout_s=self._timeout_s)
+
+    async def _record(
+        self, operation: Operation, request: Callable[[], Awaitable[dict[str, int]]]
+    ) -> dict[str, int]:
+        """Call `request`, and record it in the commit history with the offsets it returns."""
+        recorder, process = self._commit_recorder, self._connection.label
+        if recorder is None:
+            return await request()
+        recorder.invoke(process, operation)
+        try:
+            offsets = await request()
+        except RequestFailed as error:
+            failure = Completion("fail" if error.definite else "info", operation.value, str(error))
+            recorder.complete(process, operation, failure)
+            raise
+        recorder.complete(process, operation, Completion("ok", offsets))
+        return offsets
 
     async def _send(self, operation: Operation) -> Json:
         [[_, key, message]] = operation.value
-        reply = await self._request({"type": "send", "key": key, "msg": message}, SendOk)
+        reply = await self._request({"key": key, "msg": message, "type": "send"}, SendOk)
         return [["send", key, [reply.offset, message]]]
 
     async def _poll(self) -> Json:
-        reply = await self._request({"type": "poll", "offsets": self._offsets}, PollOk)
-        highest = {
-            key: max(offset for offset, _ in pairs) for key, pairs in reply.msgs.items() if pairs
-        }
-        # The offsets advance BEFORE the commit: a poll whose commit fails has been read, and
-        # its records are not read again.
-        for key, offset in highest.items():
-            self._offsets[key] = max(self._offsets.get(key, 0), offset + 1)
-        if highest:
-            await self._request({"type": "commit_offsets", "offsets": highest}, CommitOk)
-        return [["poll", {key: [list(pair) for pair in reply.msgs[key]] for key in reply.msgs}]]
+        reply = await self._request({"offsets": self._offsets, "type": "poll"}, PollOk)
+        # Advance before committing: if the commit fails, the records are not read again.
+        if highest := self._advance(reply.msgs):
+            await self._commit(highest)
+        return [_poll_step(reply.msgs)]
+
+    def _advance(self, records_by_key: RecordsByKey) -> dict[str, int]:
+        """Move past polled records, and return the offsets to commit.
+
+        As in Maelstrom, every key in the reply becomes assigned, even one without records.
+        """
+        highest = {}
+        for key, records in records_by_key.items():
+            last = max((offset for offset, _ in records or ()), default=-1)
+            self._offsets[key] = max(self._offsets.get(key, 0), last + 1)
+            if records:
+                highest[key] = max(last, 0)
+        return highest
+
+    async def _commit(self, offsets: dict[str, int]) -> None:
+        async def request() -> dict[str, int]:
+            await self._request({"offsets": offsets, "type": "commit_offsets"}, CommitOk)
+            return offsets
+
+        await self._record(Operation("commit", offsets), request)
 
     async def _transact(self, operation: Operation) -> Json:
-        """Perform a transaction with one message. The node commits what the transaction polled."""
-        body: dict[str, Json] = {"type": "txn", "txn": operation.value, "offsets": self._offsets}
-        reply = await self._request(body, TxnOk)
+        """Perform a transaction in one request. The node commits the offsets that it polls."""
         steps: list[Json] = []
-        for done in reply.txn:
-            if isinstance(done, Sent):
-                steps.append(["send", done.key, list(done.record)])
-                continue
-            steps.append(["poll", {key: list(map(list, done.msgs[key])) for key in done.msgs}])
-            for key, pairs in done.msgs.items():
-                beyond = (offset + 1 for offset, _ in pairs)
-                self._offsets[key] = max(self._offsets.get(key, 0), *beyond, 0)
-        if list(map(_asked, steps)) != operation.value:
-            raise RequestFailed(
-                f"the reply is to another transaction: {steps!r:.200}", definite=False
-            )
+
+        async def request() -> dict[str, int]:
+            body = {"type": "txn", "txn": operation.value, "offsets": self._offsets}
+            committed: dict[str, int] = {}
+            for step in (await self._request(body, TxnOk)).txn:
+                if isinstance(step, CompletedSend):
+                    steps.append(["send", step.key, list(step.record)])
+                else:
+                    steps.append(_poll_step(step.msgs))
+                    committed |= self._advance(step.msgs)
+            if list(map(_requested_step, steps)) != operation.value:
+                raise MalformedReply(f"replied to another transaction: {steps!r:.200}")
+            return committed
+
+        await self._record(Operation("commit"), request)
         return steps
 
     async def _assign(self, operation: Operation) -> Json:
         keys: list[str] = operation.value
         if operation.seek_to_beginning:
             self._offsets = dict.fromkeys(keys, 0)
-            return keys
-        body: dict[str, Json] = {"type": "list_committed_offsets", "keys": keys}
-        committed = (await self._request(body, CommittedOk)).offsets
-        held = self._offsets
-        self._offsets = {key: held.get(key, committed.get(key, 0)) for key in keys}
+        else:
+            # Maelstrom 0.2.4 requests the committed offsets but, contrary to its documentation,
+            # never uses them: a newly assigned key starts at 0.
+            await self.list_committed_offsets(keys)
+            self._offsets = {key: self._offsets.get(key, 0) for key in keys}
         return keys
+
+
+def _poll_step(records_by_key: RecordsByKey) -> Json:
+    """Return a completed poll in the format of a history."""
+    return ["poll", {key: list(map(list, pairs or ())) for key, pairs in records_by_key.items()}]
+
+
+def _requested_step(step: Json) -> Json:
+    """Return the request for a completed step of a transaction."""
+    match step:
+        case ["send", key, [_, message]]:
+            return ["send", key, message]
+        case _:
+            return ["poll"]

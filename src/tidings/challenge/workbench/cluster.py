@@ -1,6 +1,7 @@
 """Starts, initialises, kills, pauses, restarts and ends the nodes of a run."""
 
 import asyncio
+import itertools
 from collections.abc import Callable
 from enum import Enum, auto
 from functools import partial
@@ -8,7 +9,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from tidings.challenge.node.posix import CONTINUE, STOP
-from tidings.challenge.workbench.client import Connection, InitOk, RequestFailed
+from tidings.challenge.workbench.client import Connection, RequestFailed
 from tidings.challenge.workbench.network import Network
 from tidings.challenge.workbench.processes import (
     NodeFailed,
@@ -16,6 +17,7 @@ from tidings.challenge.workbench.processes import (
     first_failure,
     start_process,
 )
+from tidings.challenge.workbench.replies import InitOk
 from tidings.challenge.workbench.settings import INIT_TIMEOUT_S, Settings
 
 LOGS: Final = "node-logs"
@@ -40,6 +42,7 @@ class Cluster:
         self._settings = settings
         self._network = network
         self._echo = echo
+        self._message_ids = itertools.count()
         self._logs: dict[str, BinaryIO] = {}
         self._processes: dict[str, NodeProcess] = {}
         self._failure: asyncio.Future[NodeFailed] = asyncio.get_running_loop().create_future()
@@ -62,6 +65,8 @@ class Cluster:
         try:
             async with asyncio.TaskGroup() as group:
                 for node_id in self.in_state(NodeState.DOWN):
+                    # Its name must exist before any process can write a message.
+                    self._network.detach_node(node_id)
                     group.create_task(self._start_node(node_id))
         except ExceptionGroup as failures:
             raise first_failure(failures) from None
@@ -90,6 +95,13 @@ class Cluster:
         """
         raise await asyncio.shield(self._failure)
 
+    async def drain(self) -> None:
+        """Find out why requests timed out; see `NodeProcess.drain`. Only `stop` may follow."""
+        async with asyncio.TaskGroup() as group:
+            for node_id, process in self._processes.items():
+                if self.states[node_id] is not NodeState.PAUSED:
+                    group.create_task(process.drain())
+
     async def stop(self) -> None:
         """End every process; return when all are gone."""
         try:
@@ -108,6 +120,8 @@ class Cluster:
             send=self._network.send,
             fail=self._fail,
             mute=partial(self.mute, node_id),
+            next_id=self._message_ids.__next__,
+            diagnostics=self._network.diagnostics,
             log=self._log(node_id),
             echo=self._echo,
         )
@@ -120,7 +134,7 @@ class Cluster:
 
     async def _introduce(self, process: NodeProcess) -> None:
         """Send the init, always the first message to a node, and await its answer."""
-        connection = Connection(self._network, process.node_id)
+        connection = Connection(self._network, process.node_id, self._network.diagnostics)
         body = {
             "type": "init",
             "node_id": process.node_id,
@@ -128,9 +142,10 @@ class Cluster:
         }
         try:
             await connection.request(body, InitOk, timeout_s=INIT_TIMEOUT_S)
-        except RequestFailed as failed:
-            text = f"node {process.node_id} did not answer its init with init_ok: {failed}"
-            raise NodeFailed(process.explain(text)) from None
+        except RequestFailed as error:
+            reason = str(error).removeprefix("init: ")
+            text = f"node {process.node_id} did not answer its init with init_ok: {reason}"
+            raise NodeFailed(process.with_stderr(text)) from None
         finally:
             connection.close()
 

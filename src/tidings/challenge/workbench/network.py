@@ -1,19 +1,21 @@
 """The network between nodes, services and clients.
 
-It delays, reorders, drops and counts messages, as Maelstrom's does:
+It delays, reorders, drops and counts messages as Maelstrom's network does:
 
-- Maelstrom takes a moment to pass on any message. Messages between nodes and services also have
-  latency; those of clients do not.
-- In a partition a receiver drops the messages of certain senders, also those already on their way.
-  It never cuts off services or clients.
-- Loss, slowness and duplicates (`lose`, `slow`, `duplicate`) do not affect clients either: a lost
-  answer says nothing about the log. Only messages between nodes are duplicated; a connection
-  carries each call to a service.
-- A message is for the incarnation of a node that existed when it was sent: a killed node never gets
-  messages that were on their way, nor the replies of services to its requests.
+- Every message takes a short time to relay. Messages between nodes and services also have latency;
+  messages to and from clients do not.
+- A message may name any existing node, service or client as its source, so a node can forward a
+  request on behalf of a client.
+- During a partition, a receiver drops messages from certain senders, including those already in
+  flight. Services and clients are never cut off.
+- Loss, slowness and duplication (`lose`, `slow`, `duplicate`) do not affect clients either, because
+  a lost reply reveals nothing about the log. Only messages between nodes are duplicated; calls to a
+  service behave as if they used a connection.
+- A message is addressed to the incarnation of a node that existed when it was sent. A restarted
+  node receives neither the messages that were in flight nor the replies to its earlier requests.
 
-It uses no processes and no clock: endpoints are functions, and `call_later` handles delays. A `Tap`
-sees every message, and whether it arrives.
+The network has no processes and no clock: endpoints are functions, and `call_later` implements
+delays. A `Tap` observes every message and whether it arrives.
 
 Source: Maelstrom's net.clj and net/checker.clj.
 """
@@ -25,7 +27,17 @@ from typing import Final, Protocol
 
 import msgspec
 
-from tidings.challenge.workbench.services import Body, LinKV, LinTSO, LwwKV, SeqKV, Service
+from tidings.challenge.workbench.diagnostics import Diagnostics
+from tidings.challenge.workbench.services import (
+    Body,
+    LinKV,
+    LinTSO,
+    LwwKV,
+    SeqKV,
+    Service,
+    UnsupportedRequest,
+    missing_field,
+)
 from tidings.challenge.workbench.settings import LatencyDistribution
 
 SLOW_LATENCY_MIN_S: Final = 0.01
@@ -49,12 +61,24 @@ Endpoint = Callable[[Message], None]
 """Takes a message that has arrived. One endpoint is one incarnation of a node."""
 
 
-class UnknownDestination(Exception):
-    """A message has a receiver that never existed."""
+class UnknownAddress(Exception):
+    """The source or destination of a message has never existed.
+
+    Attributes:
+        field: "src" or "dest".
+    """
+
+    def __init__(self, field: str, name: str) -> None:
+        super().__init__(name)
+        self.field = field
 
 
 class ClientClosed(Exception):
-    """A message is for a client that has been closed; the text is its name."""
+    """The source or destination of a message is a client that has been closed."""
+
+    def __init__(self, client: str) -> None:
+        super().__init__(client)
+        self.client = client
 
 
 class Tap(Protocol):
@@ -155,7 +179,8 @@ class Network:
         rng: Decides which messages are lost or duplicated.
         call_later: Schedules the delayed deliveries.
         handling_s: The delay of every message, a client's too.
-        tap: Sees every message and its fate.
+        tap: Observes every message and its fate.
+        diagnostics: Collects invalid requests to services.
     """
 
     def __init__(
@@ -167,8 +192,10 @@ class Network:
         call_later: CallLater,
         handling_s: float = 0.0,
         tap: Tap | None = None,
+        diagnostics: Diagnostics | None = None,
     ) -> None:
         self.traffic = Traffic(by_peer=dict.fromkeys((BETWEEN_NODES, *services), 0))
+        self.diagnostics = diagnostics or Diagnostics()
         self._services = services
         self._latency = latency
         self._rng = rng
@@ -219,27 +246,31 @@ class Network:
         self._duplication = probability
 
     def send(self, message: Message) -> None:
-        """Send `message` on its way.
+        """Send a message, whose body must be a JSON object.
 
         Raises:
-            UnknownDestination: There is no such node, service or client, and never was.
-            ClientClosed: It is for a client that has been closed.
-            msgspec.DecodeError: It is for a service and its body is not a JSON object.
+            UnknownAddress: The source or destination has never existed.
+            ClientClosed: The source or destination is a closed client.
         """
-        destination = message.dest
-        if destination in self._nodes:
-            if message.src in self._nodes:
-                self._send_between_nodes(message)
-            else:
-                self._send_for_client(message, self._nodes[destination])
-        elif destination in self._services:
+        source, destination = message.src, message.dest
+        self._check_address("src", source)
+        self._check_address("dest", destination)
+        if destination in self._services:
             self._send_to_service(message)
-        elif destination in self._clients:
-            if self._clients[destination] is None:
-                raise ClientClosed(destination)
-            self._send_for_client(message, self._clients[destination])
+        elif source in self._clients or destination in self._clients:
+            self._send_for_client(message, self._endpoint(destination))
         else:
-            raise UnknownDestination(destination)
+            self._send_between_nodes(message)
+
+    def _check_address(self, field: str, name: str) -> None:
+        if name in self._clients:
+            if self._clients[name] is None:
+                raise ClientClosed(name)
+        elif name not in self._nodes and name not in self._services:
+            raise UnknownAddress(field, name)
+
+    def _endpoint(self, name: str) -> Endpoint | None:
+        return self._nodes[name] if name in self._nodes else self._clients.get(name)
 
     def _send_between_nodes(self, message: Message) -> None:
         endpoint = self._nodes[message.dest]
@@ -253,11 +284,13 @@ class Network:
         self._carry(self._deliver, self._tap.sent(message), message, endpoint)
 
     def _send_to_service(self, message: Message) -> None:
-        service = message.dest
-        request = self._decode_body(message.body)
-        self.traffic.by_peer[service] += 1
-        requester = message.src, self._nodes.get(message.src)
-        self._carry(self._serve, self._tap.sent(message), service, request, requester)
+        number, reply_endpoint = self._tap.sent(message), self._endpoint(message.src)
+        if message.src in self._clients:
+            self.traffic.clients += 1
+            self._delay(0.0, self._serve, number, message, reply_endpoint)
+        else:
+            self.traffic.by_peer[message.dest] += 1
+            self._carry(self._serve, number, message, reply_endpoint)
 
     def _send_for_client(self, message: Message, endpoint: Endpoint | None) -> None:
         self.traffic.clients += 1
@@ -285,10 +318,9 @@ class Network:
 
     def _deliver(self, number: int, message: Message, endpoint: Endpoint | None) -> None:
         receiver = message.dest
-        known = self._nodes if receiver in self._nodes else self._clients
         if (
             endpoint is None
-            or known[receiver] is not endpoint
+            or self._endpoint(receiver) is not endpoint
             or message.src in self._unheard.get(receiver, ())
         ):
             self._lose(number)
@@ -296,12 +328,24 @@ class Network:
             self._tap.arrived(number)
             endpoint(message)
 
-    def _serve(
-        self, number: int, service: str, request: Body, requester: tuple[str, Endpoint | None]
-    ) -> None:
+    def _serve(self, number: int, message: Message, reply_endpoint: Endpoint | None) -> None:
         self._tap.arrived(number)
-        name, endpoint = requester
-        reply = self._services[service].handle(name, request)
-        reply["in_reply_to"] = request.get("msg_id")
-        answer = Message(service, name, msgspec.Raw(self._encode(reply)))
-        self._send_to_node(answer, service, endpoint)
+        service, request = message.dest, self._decode_body(message.body)
+        try:
+            body = self._services[service].handle(message.src, request)
+        except UnsupportedRequest as error:
+            advice = f'Such a request gets no reply. Set "type" to {error}.'
+            self._report(message, f"sent {service} a request of an unknown type", advice)
+            return
+        if (name := missing_field(request)) is not None:
+            advice = "The service reads a missing field as null. Include it, even if it is 0."
+            self._report(message, f'sent {service} a {request["type"]} without "{name}"', advice)
+        body["in_reply_to"] = request.get("msg_id")
+        reply = Message(service, message.src, msgspec.Raw(self._encode(body)))
+        if message.src in self._clients:
+            self._send_for_client(reply, reply_endpoint)
+        else:
+            self._send_to_node(reply, service, reply_endpoint)
+
+    def _report(self, message: Message, problem: str, advice: str) -> None:
+        self.diagnostics.report(message.src, problem, self._encode(message), advice)

@@ -44,11 +44,11 @@ class Recorder:
         self._observe = observe
         self._started_s = now_s()
 
-    def invoke(self, process: int, operation: Operation) -> Event:
+    def invoke(self, process: int | str, operation: Operation) -> Event:
         """Record that `process` begins `operation`."""
         return self._add("invoke", process, operation, operation.value, None)
 
-    def complete(self, process: int, operation: Operation, completion: Completion) -> Event:
+    def complete(self, process: int | str, operation: Operation, completion: Completion) -> Event:
         """Record how `operation` ended."""
         return self._add(completion.type, process, operation, completion.value, completion.error)
 

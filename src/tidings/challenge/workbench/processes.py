@@ -1,12 +1,13 @@
-"""Runs a node as a process, with JSON lines on stdin and stdout.
+"""Runs a node as a process that exchanges JSON lines on stdin and stdout.
 
-A process gets its own process group, so that its children end with it and an interrupt of the
-terminal reaches only the workbench. Every fault of it becomes one `NodeFailed` with the end of its
-stderr, except for a message to a closed client: as in Maelstrom, all that it prints after that is
-ignored.
+Each process has its own process group, so that its children exit with it and Ctrl-C reaches only
+the workbench. An exit or an unacceptable line becomes a `NodeFailed` that includes the end of the
+node's stderr. The exception is a message to or from a closed client: as in Maelstrom, it mutes the
+node, and all further output is ignored.
 """
 
 import asyncio
+import contextlib
 import signal
 from collections.abc import Callable, Sequence
 from typing import BinaryIO, Final, cast
@@ -14,49 +15,51 @@ from typing import BinaryIO, Final, cast
 import msgspec
 
 from tidings.challenge.node.posix import CONTINUE, KILL, signal_group
-from tidings.challenge.workbench.network import ClientClosed, Message, UnknownDestination
+from tidings.challenge.workbench.diagnostics import Diagnostics, excerpt
+from tidings.challenge.workbench.envelope import MalformedMessage, format_line, parse_line
+from tidings.challenge.workbench.network import ClientClosed, Message, UnknownAddress
+from tidings.types import Json
 
 LINE_BYTES_MAX: Final = 16 * 2**20
-"""A longer line on a node's stdout is garbage."""
+"""Maximum length of a line on a node's stdout."""
 
 STDIN_BYTES_MAX: Final = 64 * 2**20
-"""How many bytes may wait for a node that does not read; further messages are lost."""
+"""Maximum input buffered for a node that does not read. Further messages are dropped."""
 
 LOG_BYTES_MAX: Final = 64 * 2**20
-"""How much of a node's stderr is kept in its log file."""
+"""Maximum size of a node's log file."""
 
 STDERR_TAIL_BYTES: Final = 2000
 """How much of a node's stderr a failure shows."""
 
 TERMINATION_S: Final = 2.0
-"""How long a node has from SIGTERM to SIGKILL."""
+"""The grace period between SIGTERM and SIGKILL."""
+
+DRAIN_S: Final = 3.0
+"""How long a node has to flush its output and exit after its stdin is closed."""
 
 PIPE_CLOSE_S: Final = 1.0
-"""How long the last output of a process that has exited is waited for."""
+"""How long to wait for the remaining output of a process that has exited."""
 
-_SHOWN_LINE_CHARS: Final = 200
-
-_encode = msgspec.json.Encoder().encode
-_decode = msgspec.json.Decoder(Message).decode
+_NEWLINE_ADVICE: Final = "End every message with a newline, and then flush stdout."
 
 
 class NodeFailed(Exception):
-    """A node broke the protocol or exited; the text says how, and shows its stderr."""
+    """A node violated the protocol or exited. The message says how, and shows its stderr."""
 
 
 class NodeProcess(asyncio.SubprocessProtocol):
-    """One incarnation of a node. `start_process` creates it.
-
-    Attributes:
-        node_id: The node's name; the only source its messages may have.
+    """One incarnation of a node. Start it with `start_process`.
 
     Args:
-        node_id: See above.
-        send: Takes the node's messages.
-        fail: Called when the node has failed.
-        mute: Called with the name of a closed client when the node has answered it.
-        log: Takes what the node prints to stderr.
-        echo: Takes each line of that as well.
+        node_id: The node's name.
+        send: Called with each message that the node writes.
+        fail: Called when the node fails.
+        mute: Called with the name of a closed client when the node replies to it.
+        next_id: Returns the `id` of the next message to the node.
+        diagnostics: Collects the protocol errors that do not end the run.
+        log: Receives the node's stderr.
+        echo: Called with each line of the node's stderr.
     """
 
     def __init__(
@@ -66,6 +69,8 @@ class NodeProcess(asyncio.SubprocessProtocol):
         send: Callable[[Message], None],
         fail: Callable[[NodeFailed], None],
         mute: Callable[[str], None],
+        next_id: Callable[[], int],
+        diagnostics: Diagnostics,
         log: BinaryIO,
         echo: Callable[[str], None] | None,
     ) -> None:
@@ -73,29 +78,30 @@ class NodeProcess(asyncio.SubprocessProtocol):
         self._send = send
         self._fail = fail
         self._mute = mute
+        self._next_id = next_id
+        self._diagnostics = diagnostics
         self._log = log
         self._echo = echo
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.SubprocessTransport | None = None
         self._stdin: asyncio.WriteTransport | None = None
         self._exited = self._loop.create_future()
-        # Whether the workbench is ending it; from then on an exit is no failure.
-        self._is_ending = False
-        # Whether it has answered a closed client; from then on its output is ignored.
+        # Set once the workbench stops the process, so that its exit is not a failure.
+        self._is_stopping = False
+        self._is_draining = False
         self._is_muted = False
-        # Lines for stdin that are written together at the end of this turn of the loop.
+        # Lines for stdin, written together at the end of this loop iteration.
         self._outgoing: list[bytes] = []
-        # The unfinished line on stdout.
+        # The unterminated line on stdout, and the number of lines before it.
         self._partial = b""
+        self._line_count = 0
         self._stderr_tail = b""
-
-    # What the rest of the workbench asks of it.
 
     def receive(self, message: Message) -> None:
         """Queue `message` for the node's stdin."""
         if not self._outgoing:
             self._loop.call_soon(self._flush)
-        self._outgoing.append(_encode(message))
+        self._outgoing.append(format_line(message, self._next_id()))
 
     def signal(self, number: signal.Signals) -> None:
         """Send a signal to the process and its children."""
@@ -104,14 +110,14 @@ class NodeProcess(asyncio.SubprocessProtocol):
             signal_group(transport.get_pid(), number)
 
     async def kill(self) -> None:
-        """End the process at once, as a crash would; return when it is gone."""
-        self._is_ending = True
+        """Kill the process, as a crash would, and wait for it to exit."""
+        self._is_stopping = True
         self.signal(KILL)
         await asyncio.shield(self._exited)
 
     async def stop(self) -> None:
-        """End the process with SIGTERM, then SIGKILL; return when it is gone."""
-        self._is_ending = True
+        """Stop the process with SIGTERM, then SIGKILL, and wait for it to exit."""
+        self._is_stopping = True
         self.signal(signal.SIGTERM)
         self.signal(CONTINUE)
         try:
@@ -120,39 +126,63 @@ class NodeProcess(asyncio.SubprocessProtocol):
         except TimeoutError:
             await self.kill()
 
-    def close(self) -> None:
-        """End the process at once without waiting; for when there is no time left."""
-        self._is_ending = True
-        self.signal(KILL)
+    async def drain(self) -> None:
+        """Close stdin, and report replies that were missing a newline or a flush.
 
-    # What asyncio reports.
+        Most programs exit at the end of their input and flush stdout as they do, which reveals
+        the replies that were stuck in their buffers. The node is unusable afterwards.
+        """
+        if self._is_stopping or self._is_muted:
+            return
+        self._is_stopping = self._is_draining = True
+        line_count = self._line_count
+        if self._stdin is not None:
+            self._stdin.close()
+            self._stdin = None
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(DRAIN_S):
+                await asyncio.shield(self._exited)
+        # A node that is still writing lines may just be in the middle of one.
+        if self._line_count == line_count:
+            self._check_unterminated_line()
+        self._is_draining = False
+
+    def with_stderr(self, text: str) -> str:
+        """Return `text`, followed by the last lines of the node's stderr."""
+        tail = self._stderr_tail.decode(errors="replace").strip()
+        if not tail:
+            return f"{text}\nIt printed nothing to stderr."
+        lines = "\n".join(f"    {line}" for line in tail.splitlines())
+        return f"{text}\nIts last lines on stderr ({self._log.name}):\n{lines}"
+
+    # The callbacks of `asyncio.SubprocessProtocol`.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Take the transport; see `asyncio.SubprocessProtocol`."""
+        """Store the transport."""
         self._transport = cast("asyncio.SubprocessTransport", transport)
         self._stdin = cast("asyncio.WriteTransport", self._transport.get_pipe_transport(0))
 
     def pipe_data_received(self, fd: int, data: bytes) -> None:
-        """Take what the process wrote to stdout or stderr."""
+        """Handle output on stdout or stderr."""
         if fd == 1:
             self._read_stdout(data)
         else:
             self._read_stderr(data)
 
     def pipe_connection_lost(self, fd: int, exc: Exception | None) -> None:
-        """Notice a closed pipe; only a closed stdin matters."""
+        """Stop writing if stdin was closed."""
         del exc
         if fd == 0:
             self._stdin = None
 
     def process_exited(self) -> None:
-        """End the children that are left; the last output may still be in the pipe."""
+        """Kill the remaining children. Some output may still be in the pipes."""
         assert self._transport is not None
         signal_group(self._transport.get_pid(), KILL)
         self._loop.call_later(PIPE_CLOSE_S, self._finish)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Note that the process is gone and all of its output has been read."""
+        """Finish: the process has exited, and all of its output has been read."""
         del exc
         self._finish()
 
@@ -162,8 +192,9 @@ class NodeProcess(asyncio.SubprocessProtocol):
         assert self._transport is not None
         self._exited.set_result(None)
         self._transport.close()
-        if not self._is_ending:
-            self._report(f"exited by itself with {_status(self._transport.get_returncode())}")
+        if not self._is_stopping:
+            self._check_unterminated_line()
+            self._abort(f"exited by itself with {_status(self._transport.get_returncode())}")
 
     def _flush(self) -> None:
         lines = b"\n".join(self._outgoing) + b"\n"
@@ -173,31 +204,62 @@ class NodeProcess(asyncio.SubprocessProtocol):
             stdin.write(lines)
 
     def _read_stdout(self, data: bytes) -> None:
-        lines = (self._partial + data).split(b"\n")
-        self._partial = lines.pop()
+        *lines, self._partial = (self._partial + data).split(b"\n")
+        self._line_count += len(lines)
         for line in lines:
-            self._read_line(line)
+            if self._is_draining:
+                self._check_unflushed_line(line)
+            elif not self._is_stopping and not self._is_muted:
+                self._read_line(line)
         if len(self._partial) > LINE_BYTES_MAX:
-            self._report(f"printed a line of more than {LINE_BYTES_MAX} bytes", self._partial)
+            line, self._partial = self._partial, b""
+            self._reject(line, f"wrote a line of more than {LINE_BYTES_MAX} bytes", _NEWLINE_ADVICE)
 
     def _read_line(self, line: bytes) -> None:
-        if self._is_ending or self._is_muted:
-            return
         try:
-            message = _decode(line)
-            if bytes(message.body)[:1] != b"{":
-                self._report("printed a message whose body is not an object", line)
-            elif message.src != self.node_id:
-                self._report(f"printed a message whose src is not {self.node_id}", line)
-            else:
-                self._send(message)
-        except ClientClosed as client:
+            message, has_trailing_text = parse_line(line)
+            self._send(message)
+        except MalformedMessage as error:
+            self._reject(line, error.problem, error.advice)
+            return
+        except UnknownAddress as error:
+            self._reject(
+                line,
+                f'wrote a message whose "{error.field}" does not exist',
+                'Set "src" to the "node_id" from init. Set "dest" to the "src" of the request, to '
+                'one of "node_ids", or to a service such as "lin-kv".',
+            )
+            return
+        except ClientClosed as error:
             self._is_muted = True
-            self._mute(str(client))
-        except UnknownDestination as unknown:
-            self._report(f"printed a message to {unknown}, which does not exist", line)
-        except msgspec.DecodeError as error:
-            self._report(f"printed a line that is not a message ({error})", line)
+            self._mute(error.client)
+            return
+        if has_trailing_text:
+            advice = f"Maelstrom ignores the rest of the line. {_NEWLINE_ADVICE}"
+            self._diagnostics.report(self.node_id, "wrote text after a message", line, advice)
+        if message.dest == self.node_id != message.src and _in_reply_to(message) is not None:
+            advice = 'Swap "src" and "dest": a reply goes to the "src" of the request.'
+            self._diagnostics.report(self.node_id, "sent a reply to itself", line, advice)
+
+    def _check_unflushed_line(self, line: bytes) -> None:
+        try:
+            message = parse_line(line).message
+        except MalformedMessage:
+            return
+        msg_id = _in_reply_to(message)
+        if type(msg_id) is int and (message.dest, msg_id) in self._diagnostics.unanswered:
+            self._diagnostics.report(
+                self.node_id,
+                "wrote a reply only after its stdin was closed",
+                line,
+                "Flush stdout after every message. Handle each line as it arrives, without waiting "
+                "for the end of the input.",
+            )
+
+    def _check_unterminated_line(self) -> None:
+        if self._partial.strip():
+            problem = "wrote to stdout without a newline"
+            self._diagnostics.report(self.node_id, problem, self._partial, _NEWLINE_ADVICE)
 
     def _read_stderr(self, data: bytes) -> None:
         self._stderr_tail = (self._stderr_tail + data)[-STDERR_TAIL_BYTES:]
@@ -207,23 +269,19 @@ class NodeProcess(asyncio.SubprocessProtocol):
             for line in data.decode(errors="replace").splitlines():
                 self._echo(f"{self.node_id}: {line}")
 
-    def _report(self, what: str, line: bytes | None = None) -> None:
-        if self._is_ending:
-            return
-        self.close()
-        text = f"node {self.node_id} {what}"
-        if line is not None:
-            shown = line[:_SHOWN_LINE_CHARS].decode(errors="replace")
-            text += f":\n    {shown}\nOnly messages may go to stdout; print the rest to stderr."
-        self._fail(NodeFailed(self.explain(text)))
+    def _reject(self, line: bytes, problem: str, advice: str) -> None:
+        self._abort(f"{problem}:\n    {excerpt(line)}\n{advice}")
 
-    def explain(self, what: str) -> str:
-        """Return `what` with the last lines of the node's stderr."""
-        said = self._stderr_tail.decode(errors="replace").strip()
-        if not said:
-            return f"{what}\nIt printed nothing to stderr."
-        lines = "\n".join(f"    {line}" for line in said.splitlines())
-        return f"{what}\nIts last lines on stderr ({self._log.name}):\n{lines}"
+    def _abort(self, problem: str) -> None:
+        if self._is_stopping:
+            return
+        self._is_stopping = True
+        self.signal(KILL)
+        self._fail(NodeFailed(self.with_stderr(f"node {self.node_id} {problem}")))
+
+
+def _in_reply_to(message: Message) -> Json:
+    return msgspec.json.decode(message.body).get("in_reply_to")
 
 
 def _status(returncode: int | None) -> str:
@@ -236,7 +294,7 @@ async def start_process(process: NodeProcess, command: Sequence[str]) -> None:
     """Start `command` as `process`.
 
     Raises:
-        NodeFailed: The operating system refused.
+        NodeFailed: The command could not be executed.
     """
     try:
         await asyncio.get_running_loop().subprocess_exec(
@@ -245,11 +303,11 @@ async def start_process(process: NodeProcess, command: Sequence[str]) -> None:
     except OSError as error:
         raise NodeFailed(
             f"node {process.node_id} did not start: {error.strerror} ({command[0]}).\n"
-            "--bin must name an executable file with a valid first line (#!…)."
+            "--bin must name an executable file. A script needs a valid shebang line (#!…)."
         ) from error
 
 
 def first_failure(failures: BaseExceptionGroup[BaseException]) -> BaseException:
-    """Return one exception of a group of them, however deep it lies."""
+    """Return the first exception in a possibly nested group."""
     first = failures.exceptions[0]
     return first_failure(first) if isinstance(first, BaseExceptionGroup) else first

@@ -1,25 +1,33 @@
 """Carries out one run.
 
-    start the nodes → main phase: workload and nemesis → heal → quiet → final polls → stop
+    start the nodes → main phase: workload and nemesis → heal → quiet → final polls → audit → stop
 
 A worker performs one operation at a time, on the node that its number gives it. After an operation
 of unknown outcome (info) its process ends: the worker continues as process + concurrency, with a
 new client. The old client is closed only when the next operation begins; until then a late answer
 does no harm.
 
+The audit is not part of Maelstrom's test, so it affects neither the verdict nor the figures. It
+lists committed offsets on every node, and looks for the cause of any timeouts.
+
 Source: jepsen.generator.interpreter and Maelstrom's core.clj.
 """
 
 import asyncio
+import contextlib
+import copy
+import math
 import selectors
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from random import Random
 from typing import Final, Protocol
 
 from tidings.challenge.checker.history import Event
-from tidings.challenge.workbench.client import Connection, KafkaClient
+from tidings.challenge.workbench.client import Connection, KafkaClient, RequestFailed
 from tidings.challenge.workbench.cluster import Cluster
+from tidings.challenge.workbench.diagnostics import Diagnostics, ProtocolError
 from tidings.challenge.workbench.message_log import MESSAGES, MessageEcho, MessageLog
 from tidings.challenge.workbench.nemesis import haunt, make_nemesis
 from tidings.challenge.workbench.network import Latency, Network, Tap, Traffic, default_services
@@ -39,6 +47,9 @@ HANDLING_S: Final = 0.0003
 
 OPERATION_S: Final = 0.0002
 """How long Jepsen takes to choose the next operation. It does not catch up after a delay."""
+
+AUDIT_KEYS_MAX: Final = 8
+"""The number of keys in the audit's list request. A node may read them one at a time."""
 
 Say = Callable[[str], None]
 """Takes a line of output."""
@@ -72,6 +83,9 @@ class Outcome:
     """The outcome of a run."""
 
     history: list[Event] = field(default_factory=list)
+    commit_history: list[Event] = field(default_factory=list)
+    """See `tidings.challenge.checker.commits`."""
+    protocol_errors: list[ProtocolError] = field(default_factory=list)
     traffic: Traffic = field(default_factory=Traffic)
     main_phase_s: float = 0.0
     """How long the main phase lasted, without the quiet time and the final polls."""
@@ -97,29 +111,47 @@ async def run(settings: Settings, *, spectator: Spectator, interrupt: asyncio.Ev
     """
     outcome = Outcome()
     messages = MessageLog(settings.store / MESSAGES, asyncio.get_running_loop().time)
-    network = _make_network(settings, _make_tap(settings, messages, spectator.echo))
-    outcome.traffic = network.traffic
+    diagnostics = Diagnostics(
+        lambda error: spectator.say(f"protocol error: {error.node} {error.problem}")
+    )
+    network = _make_network(settings, _make_tap(settings, messages, spectator.echo), diagnostics)
     cluster = Cluster(settings, network, spectator.echo if settings.log_stderr else None)
 
     def begin() -> None:
         messages.begin()
         spectator.begin(settings, network.traffic)
 
+    phases = Run(
+        settings, network, cluster, outcome, spectator.say, begin=begin, observe=spectator.observe
+    )
+    try:
+        await _supervise(phases, cluster, interrupt, outcome)
+        outcome.traffic = copy.deepcopy(network.traffic)
+        if outcome.failure is None and not outcome.is_interrupted:
+            await phases.audit_commits()
+        if diagnostics.unanswered:
+            await cluster.drain()
+            if not settings.faults and not cluster.muted:
+                diagnostics.report_unexplained_timeout()
+    finally:
+        spectator.end()
+        await cluster.stop()
+        messages.close()
+    outcome.protocol_errors = diagnostics.errors
+    return outcome
+
+
+async def _supervise(
+    phases: "Run", cluster: Cluster, interrupt: asyncio.Event, outcome: Outcome
+) -> None:
+    """Execute the phases until they finish, a node fails or the user interrupts."""
     try:
         async with asyncio.TaskGroup() as group:
             guards = [
                 group.create_task(cluster.watch()),
                 group.create_task(_raise_when_set(interrupt)),
             ]
-            await Run(
-                settings,
-                network,
-                cluster,
-                outcome,
-                spectator.say,
-                begin=begin,
-                observe=spectator.observe,
-            ).carry_out()
+            await phases.carry_out()
             for guard in guards:
                 guard.cancel()
     except* Interrupted:
@@ -127,10 +159,7 @@ async def run(settings: Settings, *, spectator: Spectator, interrupt: asyncio.Ev
     except* NodeFailed as failures:
         outcome.failure = str(first_failure(failures))
     finally:
-        spectator.end()
-        await cluster.stop()
-        messages.close()
-    return outcome
+        cluster.on_muted = None  # The history is complete.
 
 
 def _make_tap(settings: Settings, messages: MessageLog, echo: Say) -> Tap:
@@ -139,7 +168,7 @@ def _make_tap(settings: Settings, messages: MessageLog, echo: Say) -> Tap:
     return MessageEcho(messages, echo, sent=settings.log_net_send, received=settings.log_net_recv)
 
 
-def _make_network(settings: Settings, tap: Tap) -> Network:
+def _make_network(settings: Settings, tap: Tap, diagnostics: Diagnostics) -> Network:
     seed = settings.seed
     return Network(
         services=default_services(seed),
@@ -150,6 +179,7 @@ def _make_network(settings: Settings, tap: Tap) -> Network:
         call_later=asyncio.get_running_loop().call_later,
         handling_s=HANDLING_S,
         tap=tap,
+        diagnostics=diagnostics,
     )
 
 
@@ -232,6 +262,8 @@ class Run:
         await self._cluster.start()
         self._recorder = Recorder(self._loop.time, self._observe)
         self._outcome.history = self._recorder.events
+        self._commit_recorder = Recorder(self._loop.time)
+        self._outcome.commit_history = self._commit_recorder.events
         self._cluster.on_muted = self._note_muted
         if self._cluster.muted:
             self._note_muted()
@@ -247,10 +279,40 @@ class Run:
         await asyncio.sleep(settings.recovery_s)
         await self._final_phase(workers)
 
+    async def audit_commits(self) -> None:
+        """List committed offsets on every node. Call it after the phases.
+
+        The workload lists rarely, and mostly keys that have no commits yet.
+        """
+        commits = [
+            event.value
+            for event in self._commit_recorder.events
+            if event.f == "commit" and event.type == "ok"
+        ]
+        keys = list(dict.fromkeys(key for offsets in commits for key in offsets))
+        if not keys:
+            return
+        sample = keys[:: math.ceil(len(keys) / AUDIT_KEYS_MAX)]
+
+        async def audit(node_id: str) -> None:
+            with contextlib.suppress(RequestFailed):  # The commit history records it.
+                await self._connect(node_id).list_committed_offsets(sample)
+
+        async with asyncio.TaskGroup() as group:
+            for node_id in self._settings.node_ids:
+                if node_id not in self._cluster.muted:
+                    group.create_task(audit(node_id))
+
     def _client_maker(self, index: int) -> Callable[[], KafkaClient]:
         node_ids = self._settings.node_ids
-        node_id = node_ids[index % len(node_ids)]
-        return lambda: KafkaClient(Connection(self._network, node_id), timeout_s=CLIENT_TIMEOUT_S)
+        return partial(self._connect, node_ids[index % len(node_ids)])
+
+    def _connect(self, node_id: str) -> KafkaClient:
+        return KafkaClient(
+            Connection(self._network, node_id, self._network.diagnostics),
+            timeout_s=CLIENT_TIMEOUT_S,
+            commit_recorder=self._commit_recorder,
+        )
 
     async def _main_phase(self) -> None:
         over = asyncio.Event()

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from tidings.challenge.checker.history import Event
+from tidings.challenge.checker.operations import Message, hashable_message
 from tidings.types import Json
 
 GAPS_MAX: Final = 1000
@@ -19,11 +20,11 @@ GAPS_MAX: Final = 1000
 class _Key:
     """The known part of one key's log."""
 
-    message_at: dict[int, Json] = field(default_factory=dict)
-    offset_of: dict[Json, int] = field(default_factory=dict)
+    message_at: dict[int, Message] = field(default_factory=dict)
+    offset_of: dict[Message, int] = field(default_factory=dict)
     offsets: list[int] = field(default_factory=list)
     """Those of `message_at`, ascending."""
-    failed: dict[Json, None] = field(default_factory=dict)
+    failed: dict[Message, None] = field(default_factory=dict)
     """Messages whose send failed with a definite error."""
     gaps: list[tuple[int, int, str]] = field(default_factory=list)
     """Steps of polls over unknown offsets: from, to, and the anomaly if one appears."""
@@ -73,7 +74,8 @@ class Sentinel:
             key = self._keys.setdefault(name, _Key())
             before = positions.get(name)
             kind = ""
-            for offset, message in pairs:
+            for offset, value in pairs:
+                message = hashable_message(value)
                 self._learn(key, offset, message)
                 if message in key.failed:
                     self._count("G1a")
@@ -82,7 +84,7 @@ class Sentinel:
                 before, kind = offset, "int-"
             positions[name] = pairs[-1][0]
 
-    def _learn(self, key: _Key, offset: int, message: Json) -> None:
+    def _learn(self, key: _Key, offset: int, message: Message) -> None:
         known = key.message_at.get(offset)
         if known is None:
             key.message_at[offset] = message

@@ -84,6 +84,8 @@ class Settings:
     """How many sends and polls a transaction has at most."""
     availability: float | None = None
     """The part of all operations that must end ok for a run to be valid."""
+    strict_commits: bool = False
+    """Whether anomalies of committed offsets make a run invalid."""
     recovery_s: float = 10.0
     """The quiet time between the last fault and the final polls."""
     final_polls_s: float = 10.0

@@ -7,6 +7,7 @@ import msgspec
 
 from tidings.challenge.checker.history import Event
 from tidings.challenge.checker.verdict import Anomaly, Verdict
+from tidings.challenge.workbench.diagnostics import ProtocolError
 from tidings.challenge.workbench.figures import QUANTILES, Figures, MessageFigures
 from tidings.types import Json
 
@@ -16,10 +17,9 @@ PAIRS_SHOWN: Final = 8
 VALUE_CHARS: Final = 160
 
 
-def verdict_lines(verdict: Verdict, availability: float | None = None) -> Iterator[str]:
-    """Say whether the run is valid, and if not, why; see `reasons`."""
-    found = reasons(verdict, availability)
-    yield f"INVALID: {', '.join(found)}" if found else "VALID"
+def verdict_line(causes: Sequence[str]) -> str:
+    """Return the last line of a summary, given the result of `reasons`."""
+    return f"INVALID: {', '.join(causes)}" if causes else "VALID"
 
 
 def reasons(verdict: Verdict, availability: float | None = None) -> list[str]:
@@ -31,7 +31,7 @@ def reasons(verdict: Verdict, availability: float | None = None) -> list[str]:
             include the crashes of clients, which never do.
     """
     found = [
-        *(f"{verdict.anomaly_counts[name]} {name}" for name in verdict.bad),
+        *count_anomalies(verdict),
         *(f"no {kind} succeeded" for kind in never_ok(verdict)),
     ]
     tallies = verdict.tallies.values()
@@ -40,6 +40,29 @@ def reasons(verdict: Verdict, availability: float | None = None) -> list[str]:
     if availability is not None and ok_share < availability:
         found.append(f"{ok_share:.2%} of all operations ended ok, not {availability:.2%}")
     return found
+
+
+def count_anomalies(verdict: Verdict) -> list[str]:
+    """Return the count and name of each anomaly that is not allowed, such as "3 unseen"."""
+    return [f"{verdict.anomaly_counts[name]} {name}" for name in verdict.bad]
+
+
+def commit_summary(commits: Verdict, *, is_strict: bool) -> str:
+    """Summarize the check of committed offsets in one line."""
+    lists = commits.tallies["list"].ok if "list" in commits.tallies else 0
+    if commits.valid:
+        return f"no anomalies in {lists:,} lists" if lists else "not checked: no list succeeded"
+    summary = f"{', '.join(count_anomalies(commits))} in {lists:,} lists"
+    if is_strict:
+        return summary
+    return f"{summary}. Maelstrom does not check this; --strict-commits makes it fatal."
+
+
+def protocol_error_lines(errors: Sequence[ProtocolError]) -> Iterator[str]:
+    """Show each protocol error with its line and remedy."""
+    for error in errors:
+        yield f"protocol error: {error}"
+        yield ""
 
 
 def never_ok(verdict: Verdict) -> list[str]:
@@ -85,6 +108,8 @@ def _show(value: Json, anomaly: Anomaly) -> str:
     """Return the part of an operation's value that matters to `anomaly`."""
     if isinstance(value, list):
         value = [_relevant(part, anomaly) for part in value]
+    elif isinstance(value, dict):  # The offsets of a commit or list.
+        value = {key: offset for key, offset in value.items() if key == anomaly.key}
     text = msgspec.json.encode(value).decode()
     return text if len(text) <= VALUE_CHARS else text[:VALUE_CHARS] + "…"
 

@@ -74,7 +74,7 @@ class KafkaWorkload:
     @property
     def highest_offsets(self) -> dict[str, int]:
         """The highest offset seen of each key: what the final polls must reach."""
-        return dict(sorted(self._highest.items(), key=lambda item: int(item[0])))
+        return dict(sorted(self._highest.items(), key=lambda item: (len(item[0]), item[0])))
 
     def next_operation(self, now_s: float) -> Operation:
         """Return the operation for `now_s` seconds after the start."""

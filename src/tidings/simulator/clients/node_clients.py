@@ -2,21 +2,12 @@
 
 import asyncio
 from random import Random
-from typing import Final, TypeVar
+from typing import Final
 
 from tidings.challenge.checker.history import Event
-from tidings.challenge.workbench.client import (
-    CommitOk,
-    CommittedOk,
-    Connection,
-    InitOk,
-    KafkaClient,
-    PollOk,
-    RequestFailed,
-    SendOk,
-    TxnOk,
-)
+from tidings.challenge.workbench.client import Connection, KafkaClient, RequestFailed
 from tidings.challenge.workbench.operations import Completion, Operation
+from tidings.challenge.workbench.replies import AnyReply, CommitOk, CommittedOk
 from tidings.challenge.workbench.settings import CLIENT_TIMEOUT_S
 from tidings.challenge.workbench.workload import LIVE_KEYS, sent_offsets
 from tidings.errors import Unavailable
@@ -24,8 +15,6 @@ from tidings.simulator.clients.clients import Clients
 from tidings.simulator.clients.recording import RecordedClient
 from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
 from tidings.types import Json, TopicPartition
-
-_Reply = TypeVar("_Reply", InitOk, SendOk, PollOk, TxnOk, CommitOk, CommittedOk)
 
 ASK_END_SHARE: Final = 0.02
 """The share of operations before which a client asks where a partition ends."""
@@ -51,8 +40,8 @@ class _CheckedConnection(Connection):
         self._committed = promises.committed
 
     async def request(
-        self, body: dict[str, Json], reply_type: type[_Reply], *, timeout_s: float
-    ) -> _Reply:
+        self, body: dict[str, Json], reply_type: type[AnyReply], *, timeout_s: float
+    ) -> AnyReply:
         floor = dict(self._committed)
         kind = body["type"]
         try:

@@ -199,7 +199,6 @@ class Gossip:
             self._news.add_committed(key, offset)
 
     def _prune(self, key: str, committed_offset: int) -> None:
-        # The committed record itself is kept: a consumer that takes over starts there.
         index = self._index(key)
         index.prune(min(committed_offset, index.end_offset))
 

@@ -17,7 +17,8 @@ from tidings.challenge.workbench.report.picture import picture
 from tidings.challenge.workbench.report.record import RunRecord
 from tidings.challenge.workbench.report.series import Bins, cut, latencies, rates, worst_lags
 from tidings.challenge.workbench.report.spells import Trouble, find_troubles
-from tidings.challenge.workbench.report.story import Story, Teller, meaning
+from tidings.challenge.workbench.report.story import STORIES_MAX, Story, Teller, meaning
+from tidings.challenge.workbench.summary import commit_summary
 from tidings.web.document import document
 from tidings.web.markup import Markup, join, tag
 
@@ -39,7 +40,9 @@ def render_report(run: RunRecord) -> str:
     troubles = find_troubles(run.history, run.duration_s)
     stories = _stories(run)
     sections = [
-        ("anomalies", "What went wrong", _anomalies(run, stories, has_messages=bool(messages))),
+        ("protocol", "Protocol errors", _protocol_errors(run)),
+        ("anomalies", "Anomalies", _anomalies(run, stories, has_messages=bool(messages))),
+        ("commits", "Committed offsets", _commits(run)),
         ("figures", "Operations", _figures(run)),
         ("time", "Over time", _over_time(run, bins, troubles, messages)),
         ("offsets", "Offsets of a key", offsets_section(run, troubles)),
@@ -120,6 +123,34 @@ def duration(time_ms: float) -> str:
 
 def _tile(value: str, label: str) -> Markup:
     return tag("div", tag("b", value), tag("span", label), class_="tile")
+
+
+def _protocol_errors(run: RunRecord) -> Markup:
+    return join(
+        *(
+            tag(
+                "article",
+                tag("h3", f"{error.node} {error.problem}"),
+                tag("p", f"Occurrences: {error.count:,}. The first: ", tag("code", error.line)),
+                tag("p", error.advice),
+            )
+            for error in run.protocol_errors
+        )
+    )
+
+
+def _commits(run: RunRecord) -> Markup:
+    if run.commits is None:
+        return Markup("")
+    rows = [
+        [name, anomaly.sentence]
+        for name, anomalies in run.commits.anomalies.items()
+        for anomaly in anomalies[:STORIES_MAX]
+    ]
+    return join(
+        tag("p", _capital(commit_summary(run.commits, is_strict=run.strict_commits))),
+        table(["anomaly", "example"], rows, class_="reasons") if rows else "",
+    )
 
 
 def _anomalies(run: RunRecord, stories: dict[str, list[Story]], *, has_messages: bool) -> Markup:

@@ -8,6 +8,7 @@ from pathlib import Path
 from tidings.challenge.checker.history import Event
 from tidings.challenge.checker.operations import Operation, read_operations
 from tidings.challenge.checker.verdict import Verdict
+from tidings.challenge.workbench.diagnostics import ProtocolError
 from tidings.challenge.workbench.figures import Figures, MessageFigures
 from tidings.types import Json
 
@@ -32,6 +33,12 @@ class RunRecord:
     """Operations a second in the main phase."""
     messages_path: Path | None = None
     """Where the messages are, if they were kept."""
+    commit_history: Sequence[Event] = ()
+    commits: Verdict | None = None
+    """The verdict on `commit_history`; None if the folder has no such history."""
+    strict_commits: bool = False
+    """Whether `reasons` includes the anomalies of `commits`."""
+    protocol_errors: Sequence[ProtocolError] = ()
 
     @cached_property
     def operations(self) -> list[Operation]:
@@ -42,11 +49,6 @@ class RunRecord:
     def duration_s(self) -> float:
         """When the last event happened; at least a little."""
         return max((event.time for event in self.history), default=0) / 1e9 + 1e-3
-
-    @property
-    def availability(self) -> float | None:
-        """The part of all operations that had to end ok, if the run asked for one."""
-        return None if self.settings is None else self.settings.get("availability")
 
     def node_of(self, process: int | str) -> str | None:
         """Return the node that a process talked to, if that is known."""

@@ -1,0 +1,110 @@
+import pytest
+
+from tidings.challenge.checker.commits import check_commits
+from tidings.challenge.checker.history import Event
+from tidings.errors import InvalidRequest
+
+
+def begin(process, offset):
+    return [(process, "invoke", "commit", {"k": offset})]
+
+
+def end(process, offset, outcome="ok"):
+    return [(process, outcome, "commit", {"k": offset})]
+
+
+def commit(offset, outcome="ok"):
+    return begin("a", offset) + end("a", offset, outcome)
+
+
+def transaction(outcome, value=None):
+    return [("a", "invoke", "commit", None), ("a", outcome, "commit", value)]
+
+
+BEGIN_LIST = [("r", "invoke", "list", ["k"])]
+
+
+def end_list(offset):
+    return [("r", "ok", "list", {} if offset is None else {"k": offset})]
+
+
+def listed(offset):
+    return BEGIN_LIST + end_list(offset)
+
+
+def check(events):
+    return check_commits(
+        [
+            Event(index=index, time=index, type=kind, process=process, f=f, value=value)
+            for index, (process, kind, f, value) in enumerate(events)
+        ]
+    )
+
+
+@pytest.mark.parametrize(
+    "events",
+    [
+        listed(None),
+        commit(0) + listed(0),
+        commit(5) + commit(2) + listed(5),
+        listed(None) + commit(5),
+        BEGIN_LIST + commit(5) + end_list(None),
+        BEGIN_LIST + commit(5) + end_list(5),
+        commit(2) + begin("b", 5) + listed(2) + end("b", 5),
+        commit(2) + begin("b", 5) + listed(5),
+        commit(5, "info") + listed(None) + listed(5),
+        commit(5, "fail") + listed(None),
+        transaction("ok", {"k": 3}) + listed(3),
+        transaction("info") + listed(3),
+        [*commit(5), *BEGIN_LIST, ("r", "info", "list", ["k"])],
+    ],
+)
+def test_commits_list_that_a_correct_log_could_return_is_valid(events):
+    verdict = check(events)
+    assert verdict.valid
+    assert verdict.anomalies == {}
+
+
+@pytest.mark.parametrize(
+    ("events", "name", "evidence"),
+    [
+        (commit(0) + listed(None), "lost-commit", [1, 3]),
+        (commit(2) + commit(5) + listed(2), "lost-commit", [3, 5]),
+        (commit(5) + listed(0), "lost-commit", [1, 3]),
+        (commit(5) + commit(9, "info") + listed(None), "lost-commit", [1, 5]),
+        (transaction("ok", {"k": 3}) + listed(None), "lost-commit", [1, 3]),
+        (commit(5) + commit(2) + listed(2), "rewound-commit", [1, 3, 5]),
+        (begin("b", 2) + commit(5) + end("b", 2) + listed(2), "rewound-commit", [2, 3, 5]),
+        (listed(0), "phantom-commit", [1]),
+        (listed(-1), "phantom-commit", [1]),
+        (commit(5) + listed(6), "phantom-commit", [3]),
+        (listed(5) + commit(5), "phantom-commit", [1]),
+        (commit(5, "fail") + listed(5), "phantom-commit", [3]),
+        (transaction("fail") + listed(3), "phantom-commit", [3]),
+        (transaction("ok", {"k": 3}) + listed(4), "phantom-commit", [3]),
+        (transaction("info") + listed(-1), "phantom-commit", [3]),
+        (listed(3) + transaction("info"), "phantom-commit", [1]),
+    ],
+)
+def test_commits_wrong_list_is_reported_with_its_evidence(events, name, evidence):
+    verdict = check(events)
+    assert (verdict.valid, verdict.anomaly_counts) == (False, {name: 1})
+    assert verdict.anomalies[name][0].event_indexes == evidence
+
+
+def test_commits_key_that_was_not_requested_may_be_omitted():
+    assert check([*commit(5), ("r", "invoke", "list", ["j"]), *end_list(None)]).valid
+
+
+@pytest.mark.parametrize(
+    "events",
+    [
+        end_list(1),
+        BEGIN_LIST * 2,
+        commit("five"),
+        [("r", "invoke", "list", 7), *end_list(1)],
+    ],
+)
+def test_commits_malformed_history_is_rejected(events):
+    with pytest.raises(InvalidRequest, match=r"event \d of the commit history is invalid"):
+        check(events)

@@ -1,0 +1,183 @@
+"""The starter node as a real process, unchanged and with the mistakes that people make."""
+
+import json
+import sys
+from pathlib import Path
+
+import pytest
+from in_process import make_settings
+
+from tidings.challenge.workbench import cluster, processes, runner
+from tidings.challenge.workbench.challenge import challenge, check_file
+from tidings.challenge.workbench.spectators import PlainSpectator
+from tidings.errors import InvalidRequest
+
+pytestmark = pytest.mark.real
+
+STARTER = Path(__file__).parents[3] / "examples" / "starter_node.py"
+REPLY = "    # Stdout is for messages only"
+"""The place in the starter node where the reply is complete."""
+
+FORGET_COMMITS = ('in body["offsets"].items():\n            self.c', "in ():\n            self.c")
+
+
+def run_starter(store, *edits, **changes):
+    """Run the starter node with (old, new) replacements. Return the exit status and output."""
+    source = STARTER.read_text()
+    for old, new in edits:
+        assert source.count(old) == 1
+        source = source.replace(old, new)
+    (store / "node.py").write_text(source)
+    values = {
+        "node_count": 1,
+        "concurrency": 2,
+        "rate": 1000.0,
+        "time_limit_s": 0.5,
+        "recovery_s": 0.0,
+        "final_polls_s": 5.0,
+        "seed": 1,
+    }
+    command = (sys.executable, "-IS", str(store / "node.py"))
+    settings = make_settings(command=command, store=store, **values | changes)
+    lines = []
+    return challenge(settings, PlainSpectator(lines.append, lines.append)), "\n".join(lines)
+
+
+def before_reply(statement):
+    return REPLY, f"    {statement}\n{REPLY}"
+
+
+@pytest.fixture(autouse=True)
+def long_drain(monkeypatch):
+    """The nodes exit at the end of their input, so this only matters on a busy machine."""
+    monkeypatch.setattr(processes, "DRAIN_S", 60.0)
+
+
+def test_starter_passes_5a_with_strict_commits(tmp_path):
+    status, output = run_starter(tmp_path, strict_commits=True)
+    assert status == 0
+    assert "committed offsets: no anomalies in" in output
+    assert "protocol error" not in output
+
+
+def test_starter_skips_records_in_5b(tmp_path):
+    status, output = run_starter(tmp_path, node_count=2, concurrency=4, time_limit_s=2.0)
+    assert status == 1
+    assert "poll-skip" in output.splitlines()[-1]
+
+
+def test_node_that_forwards_requests_as_the_client_is_valid(tmp_path):
+    forward = """\
+    if body["type"] != "init" and node.index:
+        print(json.dumps({**request, "dest": "n0"}), flush=True)
+        continue
+    fields = """
+    status, output = run_starter(tmp_path, ("    fields = ", forward), node_count=2)
+    assert status == 0
+    assert "protocol error" not in output
+
+
+def test_node_that_writes_null_for_no_records_is_valid(tmp_path):
+    edit = ('{"msgs": msgs}', '{"msgs": {key: msgs[key] or None for key in msgs}}')
+    assert run_starter(tmp_path, edit)[0] == 0
+
+
+def test_node_that_invents_keys_and_wraps_messages_is_invalid(tmp_path):
+    edit = ('{"msgs": msgs}', '{"msgs": {"other": [[0, {"msg": [1]}]]}}')
+    status, output = run_starter(tmp_path, edit, final_polls_s=0.2)
+    assert status == 1
+    assert "phantom" in output.splitlines()[-1]
+
+
+def test_node_that_forgets_commits_is_reported_but_valid(tmp_path):
+    status, output = run_starter(tmp_path, FORGET_COMMITS)
+    *_, commits, verdict = output.splitlines()
+    assert (status, verdict) == (0, "VALID")
+    assert "lost-commit" in commits
+    assert "--strict-commits" in commits
+    assert "lost-commit" in (tmp_path / "report.html").read_text()
+    lines = []
+    assert check_file(tmp_path, say=lines.append) == 0
+    assert check_file(tmp_path, say=lines.append, strict_commits=True) == 1
+    (tmp_path / "commits.jsonl").unlink()
+    with pytest.raises(InvalidRequest, match="does not record commits"):
+        check_file(tmp_path, say=lines.append, strict_commits=True)
+
+
+def test_node_that_forgets_commits_is_invalid_with_strict_commits(tmp_path):
+    status, output = run_starter(tmp_path, FORGET_COMMITS, strict_commits=True)
+    assert status == 1
+    assert "lost-commit" in output.splitlines()[-1]
+    assert json.loads((tmp_path / "results.json").read_text())["valid"] is False
+    assert check_file(tmp_path, say=[].append) == 1
+
+
+def test_node_that_crashes_in_the_audit_keeps_its_verdict(tmp_path, monkeypatch):
+    audit = runner.Run.audit_commits
+
+    async def audit_with_crash(self):
+        (tmp_path / "crash").touch()
+        monkeypatch.setattr(runner, "CLIENT_TIMEOUT_S", 0.2)
+        await audit(self)
+
+    monkeypatch.setattr(runner.Run, "audit_commits", audit_with_crash)
+    crash = f"assert not __import__('os').path.exists({str(tmp_path / 'crash')!r})"
+    status, output = run_starter(tmp_path, before_reply(crash))
+    assert status == 0
+    assert "did not reply to this request" in output
+
+
+def test_malformed_reply_is_shown_in_the_summary_the_report_and_a_later_check(tmp_path):
+    edit = before_reply("reply['<b>'] = 1")
+    status, output = run_starter(tmp_path, edit, final_polls_s=0.2)
+    assert status == 1
+    assert 'n0 sent send_ok with unexpected fields: "<b>"' in output
+    assert '"<b>":1}}' in output
+    assert 'unexpected fields: "&lt;b&gt;"' in (tmp_path / "report.html").read_text()
+    lines = []
+    check_file(tmp_path, say=lines.append)
+    assert '"<b>":1}}' in lines[0]
+
+
+def test_text_after_a_message_is_reported_but_valid(tmp_path):
+    status, output = run_starter(tmp_path, ("flush=True", "'sent', flush=True"))
+    assert status == 0
+    assert "n0 wrote text after a message" in output
+
+
+@pytest.mark.parametrize(
+    ("edit", "problem"),
+    [
+        (("flush=True", "end='', flush=True"), "without a newline"),
+        (("flush=True", "end=''"), "without a newline"),
+        (("flush=True", "flush=False"), "only after its stdin was closed"),
+        (("in sys.stdin:", "in sys.stdin.readlines():"), "only after its stdin was closed"),
+    ],
+)
+def test_init_reply_that_is_stuck_is_shown(tmp_path, monkeypatch, edit, problem):
+    monkeypatch.setattr(cluster, "INIT_TIMEOUT_S", 0.3)
+    status, output = run_starter(tmp_path, edit)
+    assert status == 2
+    assert f'{problem}:\n    {{"src": "n0", "dest": "c0", "body": {{"type": "init_ok"' in output
+
+
+@pytest.mark.parametrize(
+    ("edit", "problem"),
+    [
+        (("flush=True", "end='\\n' * ('init' in line), flush=True"), "without a newline"),
+        (("flush=True", "flush='init' in line"), "only after its stdin was closed"),
+        (before_reply("if 'init' not in line: continue"), "did not reply to this request"),
+    ],
+)
+def test_later_reply_that_is_stuck_is_explained(tmp_path, monkeypatch, edit, problem):
+    monkeypatch.setattr(runner, "CLIENT_TIMEOUT_S", 0.2)
+    status, output = run_starter(tmp_path, edit, final_polls_s=0.2)
+    assert status == 1
+    assert problem in output
+
+
+def test_reply_whose_addresses_are_not_swapped_is_shown(tmp_path):
+    edit = ('"src": request["dest"], "dest": request["src"]', "**request")
+    status, output = run_starter(tmp_path, edit)
+    assert status == 2
+    assert 'Swap "src" and "dest"' in output
