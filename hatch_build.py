@@ -7,6 +7,7 @@ pure-Python wheel, and `TIDINGS_EXTENSIONS=yes` makes a failed compilation an er
 import os
 import shlex
 import subprocess
+import sys
 import sysconfig
 import tempfile
 from pathlib import Path
@@ -51,6 +52,9 @@ class CompileHook(BuildHookInterface):
         compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
         shared = shlex.split(sysconfig.get_config_var("CCSHARED") or "-fPIC")
         link = ["-bundle", "-undefined", "dynamic_lookup"] if _is_mac() else ["-shared"]
+        if sys.platform == "linux":
+            # auditwheel derives the platform tag from the C library that a module is linked to.
+            link += ["-Wl,--no-as-needed", "-lc"]
         command = [
             *compiler,
             *("-O2", "-DNDEBUG", f"-DPy_LIMITED_API={LIMITED_API}"),

@@ -1,0 +1,126 @@
+"""Everything that a release offered by name still exists: commands, options, the API, metrics.
+
+Each `surface_COMMIT.json.xz` maps the names of a released commit to their kind.
+"""
+
+import inspect
+import json
+import lzma
+import pkgutil
+import re
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import click
+import pytest
+
+from tidings.cli import main
+
+HERE = Path(__file__).parent
+ROOT = HERE.parents[1]
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+REFERENCE = (ROOT / "docs" / "api.md").read_text()
+
+
+def command_exists(words, kind):
+    command = main
+    while words and not words[0].startswith("-"):
+        command = command.get_command(click.Context(command), words.pop(0))
+        if command is None:
+            return False
+    if not words:
+        return True
+    name, _, choice = words[0].partition("=")
+    for option in command.params:
+        if name in option.opts + option.secondary_opts:
+            if kind != "choice":
+                return option.is_flag == (kind == "flag")
+            return choice in [str(getattr(c, "value", c)) for c in option.type.choices]
+    return False
+
+
+def python_name_exists(name, kind):
+    dotted, _, parameter = name.rstrip(")").partition("(")
+    try:
+        target = pkgutil.resolve_name(dotted)
+    except AttributeError:
+        return False
+    if not parameter:
+        return True
+    parameters = list(inspect.signature(target).parameters.values())
+    if kind == "keyword":
+        return parameter in [p.name for p in parameters]
+    positional = [p.name for p in parameters if p.kind <= p.POSITIONAL_OR_KEYWORD]
+    position = int(kind.removeprefix("place "))
+    return positional[position : position + 1] == [parameter]
+
+
+def exists(name, kind):
+    first, *words = name.split(" ")
+    match kind:
+        case "extra":
+            return words[0] in PROJECT["optional-dependencies"]
+        case "script":
+            return callable(pkgutil.resolve_name(PROJECT["scripts"][words[0]]))
+        case "metric":
+            # tests/metrics compares this page with a running broker.
+            return words[0] in (ROOT / "docs" / "operations.md").read_text()
+        case _ if words:
+            return command_exists(words, kind)
+        case _:
+            return python_name_exists(first, kind)
+
+
+@pytest.mark.parametrize("commit", ["a67d776", "ad41976", "3045ee27"])
+def test_names_of_a_release_still_exist(commit):
+    offered = json.loads(lzma.decompress((HERE / f"surface_{commit}.json.xz").read_bytes()))["offered"]
+    assert len(offered) > 600
+    assert [name for name, kind in offered.items() if not exists(name, kind)] == []
+
+
+@pytest.mark.parametrize(
+    ("name", "kind"),
+    [
+        ("tidings topics purge-all", "command"),
+        ("tidings serve --colour", "value"),
+        ("tidings serve --port", "flag"),
+        ("tidings serve --log-level=loud", "choice"),
+        ("tidings.close", "name"),
+        ("tidings.open(url)", "keyword"),
+        ("tidings.embedded.Record(headers)", "place 0"),
+        ("extra kerberos", "extra"),
+    ],
+)
+def test_missing_name_is_noticed(name, kind):
+    assert not exists(name, kind)
+
+
+def test_node_module_runs_under_its_documented_name():
+    message = {"src": "c1", "dest": "n1", "body": {"type": "init", "msg_id": 1}}
+    message["body"] |= {"node_id": "n1", "node_ids": ["n1"]}
+    command = [sys.executable, "-m", "tidings.maelstrom", "naive"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as node:
+        node.stdin.write(json.dumps(message).encode() + b"\n")
+        node.stdin.flush()
+        assert json.loads(node.stdout.readline())["body"]["type"] == "init_ok"
+
+
+def public_names():
+    rows = re.findall(r"^\| `(tidings[\w.]*)` \| (.*?) \|", REFERENCE, re.MULTILINE)
+    return {f"{module}.{name}" for module, names in rows for name in re.findall(r"`(\w+)`", names)}
+
+
+def test_api_reference_lists_existing_names_and_all_that_the_docs_import():
+    names = public_names()
+    assert len(names) > 50
+    assert [name for name in sorted(names) if not python_name_exists(name, "name")] == []
+    pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md")]
+    imported = {
+        f"{module}.{name.strip()}"
+        for page in pages
+        for module, listed in re.findall(r"from (tidings[\w.]*) import ([\w, ]+)", page.read_text())
+        for name in listed.split(",")
+    }
+    assert imported - names == set()
