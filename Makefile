@@ -70,11 +70,12 @@ scale: setup  ## ten times the usual size, beside Apache Kafka, in 20 minutes; O
 lakehouse: setup  ## Spark and Trino read a table whose brokers were killed; OPTIONS="--records 200000 --kills 8" takes minutes
 	$(BIN)/python tests/services/iceberg/lakehouse/lakehouse_run.py $(OPTIONS)
 
-clients: setup  ## every client, rights, groups and trouble against Tidings and Apache Kafka; writes docs/clients.md
+clients: setup  ## the matrix of client releases, and comparisons with Apache Kafka; writes docs/clients.md
 	$(BIN)/python tests/kafka/compare_rights.py
 	$(BIN)/python tests/kafka/compare_groups.py
 	$(BIN)/python tests/testing/trouble/compare_with_kafka.py
-	$(BIN)/python tests/clients/compare.py
+	$(BIN)/python tests/clients/compare_transactions.py
+	$(BIN)/python tests/clients/run_matrix.py $(OPTIONS)
 
 software: setup  ## frameworks and tools for Kafka, doing work on the broker; writes docs/software.md
 	$(BIN)/python tests/clients/run_software.py

@@ -75,7 +75,9 @@ def exists(name, kind):
 
 @pytest.mark.parametrize("commit", ["a67d776", "ad41976", "3045ee27"])
 def test_names_of_a_release_still_exist(commit):
-    offered = json.loads(lzma.decompress((HERE / f"surface_{commit}.json.xz").read_bytes()))["offered"]
+    offered = json.loads(lzma.decompress((HERE / f"surface_{commit}.json.xz").read_bytes()))[
+        "offered"
+    ]
     assert len(offered) > 600
     assert [name for name, kind in offered.items() if not exists(name, kind)] == []
 
