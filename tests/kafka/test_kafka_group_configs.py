@@ -83,7 +83,7 @@ async def test_group_waits_for_more_members_between_two_assignments() -> None:
         # One assignment for both.
         assert partitions_of(await beat(broker, member_epoch=1)) == {T_ID: (0,)}
         answer = await beat(broker, member_id="m2", member_epoch=1)
-        assert answer.member_epoch == 3
+        assert answer.member_epoch == 2
         # Who subscribes to something else need not wait.
         owned = [{"topic_id": T_ID, "partitions": [0]}]
         wanted = {"subscribed_topic_names": ["other"], "topic_partitions": owned}

@@ -75,8 +75,6 @@ class HeartbeatGroup(ABC, Generic[A, N]):
         self._is_closed = False
         # Whether there are changes that are not saved.
         self._has_changed = False
-        # Whether the current call has begun an epoch.
-        self._has_new_epoch = False
         self._effects: list[Effect] = []
         for member in members:
             self._members.add(member)
@@ -195,10 +193,10 @@ class HeartbeatGroup(ABC, Generic[A, N]):
     # From one epoch to the next -----------------------------------------------------------------
 
     def _begin_epoch(self) -> None:
-        """Begin a new epoch. The changes of one call share it until its targets are computed."""
-        if not self._has_new_epoch or self._epoch == self._target_epoch:
-            self._epoch += 1
-        self._has_new_epoch = self._has_changed = True
+        """Begin a new epoch, unless the targets of the last one are not computed yet."""
+        # Kafka counts each change. A downgrade continues from the target epoch, so M8 forbids that.
+        self._epoch = self._target_epoch + 1
+        self._has_changed = True
 
     def _move(self, member: A, owned: Collection[N] | None, now_ms: int) -> None:
         """Bring a member closer to the newest targets."""
@@ -285,7 +283,6 @@ class HeartbeatGroup(ABC, Generic[A, N]):
     def _taken_effects(self) -> list[Effect]:
         """Return the effects of one call, and forget them."""
         effects, self._effects = [*self._effects, *self._saved()], []
-        self._has_new_epoch = False
         return effects
 
 

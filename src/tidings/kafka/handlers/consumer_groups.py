@@ -231,7 +231,7 @@ def _member(
         "client_id": member.client_id,
         "client_host": member.client_host,
         "subscribed_topic_names": member.topics,
-        "subscribed_topic_regex": member.pattern or None,
+        "subscribed_topic_regex": member.pattern,
         # Members of a share group have their whole target at once.
         "assignment": _partitions(names, member.target if is_shared else member.assigned),
         "target_assignment": _partitions(names, member.target),
