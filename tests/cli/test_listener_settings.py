@@ -123,7 +123,7 @@ def test_listener_may_be_the_only_one_with_a_certificate(
         (["--listener-name-a-ssl-client-auth", "maybe"], "--listener-name-a-ssl-client-auth: "),
         (["--listener-name-a-ssl-client-auth"], "--listener-name-a-ssl-client-auth needs a value"),
         (["--listener-name-a-port", "1"], "is not a setting"),
-        (["--listener-name-a-sasl-oauthbearer-expected-issuer", "x"], "nothing says with which"),
+        (["--listener-name-a-sasl-oauthbearer-expected-issuer", "x"], "requires a key set"),
     ],
 )
 def test_invalid_setting_of_a_listener_is_refused(
@@ -149,7 +149,7 @@ def test_certificates_and_keys_can_be_values_of_settings(
     assert "contradict each other" in " ".join(said.split())
     assert "has no text of a PEM file" in command.refused("--ssl-keystore-key", "secret")
     said = command.refused("--ssl-key-password", "x")
-    assert "is for a private key, and there is none" in " ".join(said.split())
+    assert "requires a private key" in " ".join(said.split())
 
 
 def test_listener_may_be_for_tokens_only_or_for_passwords_only(

@@ -174,13 +174,13 @@ def test_first_users_are_in_a_file_or_a_variable(command: Command, tmp_path: Pat
     assert "secret" not in repr(login)
     variables = {"TIDINGS_USERS": "admin:pass:word\nbob:secret"}
     assert command.started(*secure, variables=variables).settings.login.first_users == users
-    assert "no listener lets them log in" in " ".join(command.refused(variables=variables).split())
+    assert "there is no SASL listener" in " ".join(command.refused(variables=variables).split())
     file.write_text("admin:x\nsecret")
     said = command.refused("--users-file", str(file))
     assert "Line 2 of" in said
     assert "secret" not in said
     file.write_text("admin:x\nadmin:y")
-    assert "has a user who is there already" in command.refused("--users-file", str(file))
+    assert "repeats a user" in command.refused("--users-file", str(file))
     file.write_text(f"{'a' * 1001}:x")
     assert "over 1000 characters" in command.refused("--users-file", str(file))
 

@@ -17,10 +17,9 @@ if TYPE_CHECKING:
     from tidings.storage.location import ClusterPlace
 
 SECRET_VARIABLE = "TIDINGS_CLUSTER_SECRET"  # noqa: S105 -- its name
-"""Not a setting, because options are visible in the list of processes.
+"""Not a setting, because options are visible in the process list.
 
-Quotes around the secret belong to it: brokers that keep them must agree with those that run
-already.
+Quotes around the value are part of the secret, so that it stays the same across versions.
 """
 
 _POSTGRES = ("postgres://", "postgresql://")
@@ -33,14 +32,14 @@ CLUSTER_SETTINGS = [
         metavar="URL",
         default=None,
         help="Join a cluster: the URL of its order store, etcd://HOST:PORT,HOST:PORT,… or "
-        "postgres://HOST/DATABASE. Needs --blobs.",
+        "postgres://HOST/DATABASE. Requires --blobs.",
     ),
     Setting(
         ["--blobs"],
         metavar="URL",
         default=None,
         help="The URL of the cluster's blob store: s3://BUCKET/PATH, gs://…, az://… or "
-        "postgres://HOST/DATABASE. Needs --order.",
+        "postgres://HOST/DATABASE. Requires --order.",
     ),
     Setting(
         ["--store"],
@@ -58,23 +57,23 @@ CLUSTER_SETTINGS = [
         ["--gossip-port"],
         type=Integer(0, 2**16 - 1),
         default=0,
-        help="The port on which other brokers of the cluster connect; 0 picks a free one.",
+        help="The port for connections from other brokers; 0 picks a free one.",
     ),
     Setting(
         ["--gossip-advertise"],
         metavar="HOST:PORT",
         type=ADDRESS,
         default=None,
-        help="The address to which other brokers of the cluster connect. Default: the advertised "
-        "host and --gossip-port.",
+        help="The address that other brokers connect to. Default: the advertised host and "
+        "--gossip-port.",
     ),
     Setting(
         ["--cluster-secret-file"],
         type=FilePath(exists=True, dir_okay=False),
         default=None,
         help="A file with the secret that the brokers of a cluster share. The variable "
-        f"{SECRET_VARIABLE} can hold the secret instead. Default: one that the first broker stores "
-        "in the order store.",
+        f"{SECRET_VARIABLE} can hold the secret instead. Default: the first broker generates one "
+        "and saves it in the order store.",
     ),
 ]
 
@@ -82,10 +81,10 @@ _PLACES = ("order", "blobs", "store")
 
 
 def cluster_place(context: click.Context, values: dict[str, object]) -> "ClusterPlace | None":
-    """Return the cluster that the broker joins; None if it serves alone.
+    """Return the cluster to join, or None for a single broker.
 
     Raises:
-        UsageError: Two settings contradict each other, or a URL is not one of a store.
+        UsageError: Two settings conflict, or a store URL is invalid.
     """
     if not any(values[key] for key in _PLACES):
         _refuse_others(context)
@@ -94,7 +93,7 @@ def cluster_place(context: click.Context, values: dict[str, object]) -> "Cluster
         if is_given(context, other) and values[other]:
             given = next(key for key in _PLACES if values[key])
             raise _contradiction(context, given, other)
-    # Imported late: a broker that serves alone starts faster without it.
+    # Imported late, so that a single broker starts faster.
     from tidings.storage.location import ClusterPlace  # noqa: PLC0415
     from tidings.storage.shared import check_urls  # noqa: PLC0415
 
@@ -137,24 +136,25 @@ def _urls(context: click.Context, values: dict[str, object]) -> tuple[str, str]:
         return store, store
     if not order:
         raise click.UsageError(
-            f"{_called(context, 'blobs')} needs an order store beside it. Add --order, for example"
-            " --order etcd://HOST:PORT."
+            f"{_called(context, 'blobs')} also requires an order store. Add --order, for example "
+            "--order etcd://HOST:PORT."
         )
     if not blobs:
         raise click.UsageError(
-            f"{_called(context, 'order')} needs a blob store beside it. Add --blobs, for example"
-            " --blobs s3://BUCKET/PATH."
+            f"{_called(context, 'order')} also requires a blob store. Add --blobs, for example "
+            "--blobs s3://BUCKET/PATH."
         )
     return order, blobs
 
 
 def _url(context: click.Context, key: str, value: object) -> str:
-    """Return the URL of a store, its scheme in small letters; the empty text if there is none."""
+    """Return a store URL with its scheme in lowercase, or an empty string if it is not set."""
     url = without_quotes(str(value or ""))
     if _POSTGRES_ELSEWHERE.match(url):
         raise click.UsageError(
-            f"{_called(context, key)} begins with {url.partition('://')[0]}://, which Tidings does "
-            "not read. Begin the URL with postgres://, as in postgres://USER:PASSWORD@HOST/DATABASE."
+            f"{_called(context, key)} begins with {url.partition('://')[0]}://, which is not "
+            "supported. Start the URL with postgres://, as in "
+            "postgres://USER:PASSWORD@HOST/DATABASE."
         )
     scheme, mark, rest = url.partition("://")
     return f"{scheme.lower()}{mark}{rest}" if mark else url
@@ -183,8 +183,8 @@ def _secret(values: dict[str, object]) -> bytes | None:
 
     if len(secret) < SECRET_BYTES_MIN:
         raise click.UsageError(
-            f"The cluster secret has {len(secret)} bytes, and needs at least {SECRET_BYTES_MIN}."
-            " Make a random one: openssl rand -hex 32."
+            f"The cluster secret has {len(secret)} bytes, and needs at least {SECRET_BYTES_MIN}. "
+            "Generate one: openssl rand -hex 32."
         )
     return secret
 

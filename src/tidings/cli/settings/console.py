@@ -1,4 +1,4 @@
-"""The console of `tidings serve`: its settings, and the part of the broker that serves it."""
+"""The settings of the console in `tidings serve`, and its web part."""
 
 import logging
 import re
@@ -29,7 +29,7 @@ logger = logging.getLogger(__name__)
 PORT = 8092
 
 _LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 -- where everybody may connect
-"""The address of a broker that listens on all addresses."""
+"""The address at which to reach a broker that listens on all interfaces."""
 
 _NAME = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9_.-]*[A-Za-z0-9_])?")
 
@@ -39,17 +39,19 @@ NAMES_METAVAR = "NAME,…"
 def names_of(
     context: click.Context, parameter: click.Parameter, text: str | None
 ) -> tuple[str, ...]:
-    """Return the host names in a list with commas; a callback for click."""
+    """Parse a comma-separated list of host names; a click callback."""
     del context, parameter
     names = tuple(name.strip() for name in (text or "").split(",") if name.strip())
     for name in names:
         if not _NAME.fullmatch(name):
-            raise click.BadParameter(f"{name!r} is not a host name. Write it without port and URL.")
+            raise click.BadParameter(
+                f"{name!r} is not a host name. Omit the scheme, the port and the path."
+            )
     return names
 
 
 def names_told(values: Mapping[str, object]) -> tuple[str, ...]:
-    """Return the host names under which people open the pages of the broker."""
+    """Return the additional host names under which browsers may open the broker's pages."""
     return cast("tuple[str, ...]", values["console_name"])
 
 
@@ -63,21 +65,22 @@ CONSOLE_SETTINGS = [
         ["--console-host"],
         type=HOST,
         default="127.0.0.1",
-        help="The address on which the console listens. Anyone who can open it can do the same "
-        "as a client of the broker.",
+        help="The address on which the console listens. Its visitors have the same permissions "
+        "as clients of the broker.",
     ),
     Setting(
         ["--console-port"],
         type=Integer(0, 2**16 - 1),
         default=PORT,
-        help="The port of the console. If the default is in use, a free one is taken.",
+        help="The port of the console. If the default is in use, a free one is chosen.",
     ),
     Setting(
         ["--console-name"],
         default=None,
         metavar=NAMES_METAVAR,
         callback=names_of,
-        help="Host names under which people open the console, beside localhost and addresses.",
+        help="Host names under which browsers may open the console, besides localhost and IP "
+        "addresses.",
     ),
 ]
 
@@ -88,21 +91,23 @@ def console_part(
     settings: BrokerSettings,
     registry: BrokerRegistry | None,
 ) -> list[WebPart]:
-    """Return the console as a part of the broker, unless it is switched off.
+    """Return the console's web part, unless it is disabled.
 
     Raises:
-        InvalidRequest: It was requested, but the broker requires certificates of all clients.
+        InvalidRequest: It was requested, but every listener requires a client certificate.
     """
     if not values["console"]:
         return []
-    if settings.is_closed and not any(each.protocol.has_login for each in settings.every_listener):
-        advice = "`tidings console --certificate FILE` shows it"
+    if settings.is_closed and not any(
+        listener.protocol.has_login for listener in settings.every_listener
+    ):
+        advice = "Run `tidings console --certificate FILE` instead"
         # The image sets --console-host for every broker, so that is not a request for a console.
         if any(is_given(context, key) for key in ("console", "console_port", "console_name")):
             raise InvalidRequest(
                 f"The console of a broker needs a listener without required certificates. {advice}."
             )
-        logger.info("there is no console, as all clients must have certificates: %s", advice)
+        logger.info("the console is disabled, because all clients need certificates: %s", advice)
         return []
 
     def application(broker: Broker, listeners: Sequence[Listening]) -> MakeApplication:

@@ -20,7 +20,7 @@ from tidings.protocol.security.protocols import SecurityProtocol
 
 NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]*")
 UNNAMED = ""
-"""Stands for the listener of --host and --port, which is called PLAINTEXT in Kafka's files."""
+"""The name of the listener of --host and --port, which Kafka calls PLAINTEXT."""
 
 LISTEN_METAVAR = "HOST:PORT,NAME=HOST:PORT,…"
 ADVERTISE_METAVAR = LISTEN_METAVAR
@@ -42,7 +42,7 @@ class Place(NamedTuple):
     host: str
     port: int
     protocol: SecurityProtocol | None = None
-    """None: the address has no protocol in front."""
+    """None if the address has no protocol prefix."""
 
     @property
     def address(self) -> Address:
@@ -51,35 +51,35 @@ class Place(NamedTuple):
 
 
 Places = dict[str, Place]
-"""By the names of listeners."""
+"""Addresses by listener name."""
 
 Protocols = Mapping[str, SecurityProtocol]
-"""By the names of listeners."""
+"""Security protocols by listener name."""
 
 
 def listeners_of(context: click.Context, parameter: click.Parameter, text: str | None) -> Places:
-    """Return the places of `--listen` by the listeners' names; a callback for click."""
+    """Parse `--listen`; a click callback."""
     del context, parameter
     return _places(text, port_min=0, default_host=EVERYWHERE)
 
 
 def advertised_of(context: click.Context, parameter: click.Parameter, text: str | None) -> Places:
-    """Return the places of `--advertise` by the listeners' names; a callback for click."""
+    """Parse `--advertise`; a click callback."""
     del context, parameter
-    found = _places(text, port_min=1)
-    for host, port, _ in found.values():
+    places = _places(text, port_min=1)
+    for host, port, _ in places.values():
         if host in _UNREACHABLE:
             raise click.BadParameter(
                 f"Clients cannot connect to {host}:{port}. Write the address at which they reach "
                 "this broker."
             )
-    return found
+    return places
 
 
 def protocols_of(context: click.Context, parameter: click.Parameter, text: str | None) -> Protocols:
-    """Return the protocols by the listeners' names; a callback for click."""
+    """Parse `--listener-security-protocol-map`; a click callback."""
     del context, parameter
-    found = {}
+    protocols = {}
     for part in [] if text is None else text.split(","):
         name, _, word = part.strip().partition(":")
         protocol = _protocol(word)
@@ -92,12 +92,12 @@ def protocols_of(context: click.Context, parameter: click.Parameter, text: str |
             raise click.BadParameter(
                 f"A listener that is called {name} cannot have the protocol {protocol}."
             )
-        found[name] = protocol
-    return found
+        protocols[name] = protocol
+    return protocols
 
 
 def _places(text: str | None, *, port_min: int, default_host: str = "") -> Places:
-    found: Places = {}
+    places: Places = {}
     for part in [] if text is None else text.split(","):
         name, protocol, where = _split_name(part.strip())
         if default_host and _ONLY_PORT.fullmatch(where):
@@ -106,10 +106,10 @@ def _places(text: str | None, *, port_min: int, default_host: str = "") -> Place
             address = read_address(where, port_min=port_min)
         except InvalidRequest as error:
             raise click.BadParameter(f"In {part!r}, {error}") from error
-        if name in found:
+        if name in places:
             raise click.BadParameter(f"{text!r} has two addresses for one listener.")
-        found[name] = Place(*address, protocol)
-    return found
+        places[name] = Place(*address, protocol)
+    return places
 
 
 def _split_name(part: str) -> tuple[str, SecurityProtocol | None, str]:
@@ -130,8 +130,10 @@ def _split_name(part: str) -> tuple[str, SecurityProtocol | None, str]:
 
 
 def _protocol(word: str | None) -> SecurityProtocol | None:
-    """Return the protocol of this name, in any case."""
-    return next((each for each in SecurityProtocol if each == (word or "").upper()), None)
+    """Return the protocol with this name, ignoring case."""
+    return next(
+        (protocol for protocol in SecurityProtocol if protocol == (word or "").upper()), None
+    )
 
 
 def named_listeners(
@@ -149,29 +151,29 @@ def named_listeners(
                 f"--advertise has an address for the listener {name}, which --listen does not have."
                 f" Add --listen {name}=HOST:PORT."
             )
-    found = []
+    listeners = []
     for name, place in listening.items():
         if name != UNNAMED:
-            told = advertised.get(name)
-            host, port = (None, None) if told is None else told.address
-            protocol = _protocol_of(name, place, told or place, protocols)
-            found.append(ListenerSettings(name, *place.address, host, port, protocol))
-    return tuple(found)
+            public = advertised.get(name)
+            host, port = (None, None) if public is None else public.address
+            protocol = _protocol_of(name, place, public or place, protocols)
+            listeners.append(ListenerSettings(name, *place.address, host, port, protocol))
+    return tuple(listeners)
 
 
 def _protocol_of(
     name: str, place: Place, advertised: Place, protocols: Protocols
 ) -> SecurityProtocol:
-    told = [place.protocol, advertised.protocol, protocols.get(name)]
-    found = list(dict.fromkeys(each for each in told if each is not None))
-    if len(found) > 1:
+    candidates = [place.protocol, advertised.protocol, protocols.get(name)]
+    distinct = list(dict.fromkeys(protocol for protocol in candidates if protocol is not None))
+    if len(distinct) > 1:
         raise click.UsageError(
-            f"The listener {name} cannot have two protocols: {found[0]} and {found[1]}. "
+            f"The listener {name} cannot have two protocols: {distinct[0]} and {distinct[1]}. "
             "Remove one of them."
         )
-    if not found and protocols:
+    if not distinct and protocols:
         raise click.UsageError(
             f"--listener-security-protocol-map has no protocol for the listener {name}. "
             f"Add {name}:PLAINTEXT or another."
         )
-    return found[0] if found else SecurityProtocol.PLAINTEXT
+    return distinct[0] if distinct else SecurityProtocol.PLAINTEXT

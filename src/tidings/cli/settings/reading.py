@@ -55,7 +55,7 @@ def variable_of(key: str) -> str:
 
 
 class Setting(EnvironmentOption):
-    """An option that a variable and a file can give as well."""
+    """An option that can also be set by an environment variable or a file."""
 
     @property
     def key(self) -> str:
@@ -146,7 +146,7 @@ def _is_of_kubernetes(variable: str) -> bool:
 
 
 def unknown(what: str, name: str, known: Mapping[str, str]) -> str:
-    """Return a message that suggests the nearest known name; `known` has how to spell each."""
+    """Return an error message that suggests the closest name; `known` maps keys to spellings."""
     near = [known[like] for like in difflib.get_close_matches(name.replace("-", "_"), known, n=1)]
     advice = f"Did you mean {near[0]}?" if near else "--help lists all settings."
     return f"{what} is not a setting. {advice}"

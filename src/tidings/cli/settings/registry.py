@@ -1,4 +1,4 @@
-"""The schema registry of `tidings serve`: its settings, and what the broker serves for them."""
+"""The settings of the schema registry in `tidings serve`, and its web part."""
 
 import logging
 from collections.abc import Mapping
@@ -32,7 +32,7 @@ REGISTRY_SETTINGS = [
         ["--schema-registry-port"],
         type=Integer(0, 2**16 - 1),
         default=PORT,
-        help="The port of the schema registry. If the default is in use, a free one is taken.",
+        help="The port of the schema registry. If the default is in use, a free one is chosen.",
     ),
 ]
 
@@ -56,7 +56,7 @@ def chosen_registry(context: click.Context, values: Mapping[str, object]) -> Bro
 def registry_parts(
     context: click.Context, values: Mapping[str, object], registry: BrokerRegistry | None
 ) -> list[WebPart]:
-    """Return the schema registry as a part of the broker, if there is one."""
+    """Return the schema registry's web part, if it is enabled."""
     if registry is None:
         return []
     part = registry_part(

@@ -1,4 +1,4 @@
-"""The REST proxy of `tidings serve`: its settings, and the part of the broker that serves it."""
+"""The settings of the REST proxy in `tidings serve`, and its web part."""
 
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from starlette.types import ASGIApp
 
 PORT = 8082
-"""Where clients expect it."""
+"""The default port of Confluent's REST Proxy."""
 
 BODY_BYTES_MAX = 16 * 1024 * 1024
 
@@ -26,14 +26,15 @@ REST_PROXY_SETTINGS = [
     Setting(
         ["--rest-proxy/--no-rest-proxy"],
         default=False,
-        help="Let programs write and read records over HTTP, as with Confluent's REST Proxy.",
+        help="Serve an HTTP API for producing and consuming records, compatible with Confluent's "
+        "REST Proxy.",
     ),
     Setting(
         ["--rest-proxy-host"],
         type=HOST,
         default="127.0.0.1",
-        help="The address on which the REST proxy listens. Anyone who can reach it can do the same "
-        "as a client of the broker.",
+        help="The address on which the REST proxy listens. Its callers have the same permissions "
+        "as clients of the broker.",
     ),
     Setting(
         ["--rest-proxy-port"],
@@ -47,7 +48,7 @@ REST_PROXY_SETTINGS = [
 def rest_proxy_parts(
     values: Mapping[str, object], registry: BrokerRegistry | None
 ) -> list[WebPart]:
-    """Return the REST proxy as a part of the broker, if it is switched on."""
+    """Return the REST proxy's web part, if it is enabled."""
     if not values["rest_proxy"]:
         return []
 

@@ -1,4 +1,4 @@
-"""Combines the settings of security, for the broker and for each listener."""
+"""Builds the TLS and SASL settings of the broker and of each listener."""
 
 import os
 import re
@@ -30,7 +30,7 @@ _OF_KEY = ("ssl_key_location", "ssl_keystore_key", "ssl_key_password", "ssl_key_
 def secured(
     context: click.Context, listener: ListenerSettings, values: Values, own: Values
 ) -> ListenerSettings:
-    """Return a listener with its own settings.
+    """Return the listener with its overrides applied.
 
     Raises:
         UsageError: They contradict each other, or a file cannot be read.
@@ -49,7 +49,7 @@ def secured(
 
 
 def tls_settings(context: click.Context, values: Values, own: Values) -> TlsSettings | None:
-    """Return the settings of TLS; None if there is no certificate. `own` are those of one listener.
+    """Return the TLS settings with a listener's `own` overrides; None without a certificate.
 
     Raises:
         UsageError: Two of them contradict each other, or the file with the password cannot be read.
@@ -57,16 +57,16 @@ def tls_settings(context: click.Context, values: Values, own: Values) -> TlsSett
     values = values | own
     if values["ssl_truststore_password"] and values["ssl_truststore_location"] is None:
         raise click.UsageError(
-            f"{_place(context, 'ssl_truststore_password', own)} is for a truststore, and there is "
-            "none. Add --ssl-truststore-location."
+            f"{_place(context, 'ssl_truststore_password', own)} requires a truststore. Add "
+            "--ssl-truststore-location."
         )
     certificate = _source(values, "ssl_keystore_certificate_chain", "ssl_keystore_location")
     password, password_file = values["ssl_key_password"], values["ssl_key_password_file"]
     if certificate is None:
         if password is not None:
             raise click.UsageError(
-                f"{_place(context, 'ssl_key_password', own)} is for a private key, and there is "
-                "none. Add --ssl-keystore-location."
+                f"{_place(context, 'ssl_key_password', own)} requires a private key. Add "
+                "--ssl-keystore-location."
             )
         return None
     if password_file is not None:
@@ -101,7 +101,7 @@ def _place(context: click.Context, key: str, own: Values) -> str:
     """Return the source of a setting, for a message."""
     if key in own:
         return f"{_option(key)} of a listener"
-    return next(origin(context, each) for each in SECURITY_SETTINGS if each.key == key)
+    return next(origin(context, setting) for setting in SECURITY_SETTINGS if setting.key == key)
 
 
 def _option(key: str) -> str:
@@ -109,17 +109,17 @@ def _option(key: str) -> str:
 
 
 def login_settings(context: click.Context, values: Values, own: Values) -> LoginSettings:
-    """Return the settings of logins; `own` are those of one listener.
+    """Return the SASL settings with a listener's `own` overrides.
 
     Raises:
         UsageError: The file with the first users cannot be read or is malformed.
     """
-    told = values | own
-    mechanisms, tokens = told["sasl_enabled_mechanisms"], _token_settings(context, told, own)
+    merged = values | own
+    mechanisms, tokens = merged["sasl_enabled_mechanisms"], _token_settings(context, merged, own)
     if OAUTHBEARER in mechanisms and tokens is None:
         raise click.UsageError(
-            f"{_place(context, 'sasl_enabled_mechanisms', own)} has {OAUTHBEARER}, and nothing "
-            "says with which keys tokens are signed. Add --sasl-oauthbearer-jwks-endpoint-url."
+            f"{_place(context, 'sasl_enabled_mechanisms', own)} has {OAUTHBEARER}, but no key set "
+            "is configured. Add --sasl-oauthbearer-jwks-endpoint-url."
         )
     if "sasl_enabled_mechanisms" in own and OAUTHBEARER not in mechanisms:
         # The keys are for other listeners.
@@ -127,15 +127,15 @@ def login_settings(context: click.Context, values: Values, own: Values) -> Login
     translation = kafka_translation(context)
     users = (translation.users if translation else {}) | dict(_first_users(values["users_file"]))
     return LoginSettings(
-        tuple(each for each in mechanisms if each != OAUTHBEARER),
-        told["connections_max_reauth_ms"],
+        tuple(mechanism for mechanism in mechanisms if mechanism != OAUTHBEARER),
+        merged["connections_max_reauth_ms"],
         tokens,
         tuple(users.items()),
     )
 
 
 def _first_users(file: Path | None) -> tuple[tuple[str, str], ...]:
-    """Return the names and passwords in a file, or in the variable if there is none."""
+    """Return the initial users from the file, or else from the environment variable."""
     where = str(file or USERS_VARIABLE)
     text = os.environ.get(USERS_VARIABLE, "") if file is None else read_text(file)
     if not text.strip():
@@ -152,7 +152,7 @@ def _first_users(file: Path | None) -> tuple[tuple[str, str], ...]:
         if not name or not password:
             raise click.UsageError(f"Line {number} of {where} is not a user. Write NAME:PASSWORD.")
         if name in users:
-            raise click.UsageError(f"Line {number} of {where} has a user who is there already.")
+            raise click.UsageError(f"Line {number} of {where} repeats a user.")
         if len(name) > NAME_CHARACTERS_MAX:
             raise click.UsageError(
                 f"Line {number} of {where} has a name of over {NAME_CHARACTERS_MAX} characters."
@@ -173,35 +173,35 @@ def _token_settings(context: click.Context, told: Values, own: Values) -> TokenS
         for key in _TOKENS:
             if key in own or is_given(context, key):
                 raise click.UsageError(
-                    f"{_place(context, key, own)} is for tokens, and nothing says with which "
-                    "keys they are signed. Add --sasl-oauthbearer-jwks-endpoint-url."
+                    f"{_place(context, key, own)} requires a key set. Add "
+                    "--sasl-oauthbearer-jwks-endpoint-url."
                 )
         return None
-    named = tuple(each.strip() for each in (audiences or "").split(",") if each.strip())
+    named = tuple(audience.strip() for audience in (audiences or "").split(",") if audience.strip())
     return TokenSettings(keys, issuer, named, claim)
 
 
 def secret_files(values: Values, settings: BrokerSettings) -> list[Path]:
     """Return the files with passwords and private keys that the settings name."""
     names = ("users_file", "ssl_key_password_file", "cluster_secret_file")
-    tls = [settings.tls, *(each.tls for each in settings.every_listener)]
-    found = [values[name] for name in names]
-    found += [each.key or each.certificate for each in tls if each is not None]
-    return list(dict.fromkeys(each for each in found if isinstance(each, Path)))
+    tls = [settings.tls, *(item.tls for item in settings.every_listener)]
+    files = [values[name] for name in names]
+    files += [item.key or item.certificate for item in tls if item is not None]
+    return list(dict.fromkeys(item for item in files if isinstance(item, Path)))
 
 
 def check_first_users(settings: BrokerSettings) -> None:
-    """Check that the first users can log in.
+    """Check that the initial users have a listener on which to log in.
 
     Raises:
         UsageError: No listener has logins.
     """
     if settings.login.first_users and not any(
-        each.protocol.has_login for each in settings.every_listener
+        listener.protocol.has_login for listener in settings.every_listener
     ):
         raise click.UsageError(
-            f"--users-file or {USERS_VARIABLE} has users, and no listener lets them log in. "
-            "Add one: --listen SASL_SSL://HOST:PORT."
+            f"--users-file or {USERS_VARIABLE} has users, but there is no SASL listener. Add one: "
+            "--listen SASL_SSL://HOST:PORT."
         )
 
 
@@ -214,9 +214,12 @@ def check_super_users(settings: BrokerSettings) -> None:
     if not settings.super_users or settings.allow_everyone_if_no_acl_found:
         return
     if ANONYMOUS not in settings.super_users and not any(
-        each.protocol.has_login
-        or ((tls := settings.tls_of(each)) is not None and tls.client_auth is not ClientAuth.NONE)
-        for each in settings.every_listener
+        listener.protocol.has_login
+        or (
+            (tls := settings.tls_of(listener)) is not None
+            and tls.client_auth is not ClientAuth.NONE
+        )
+        for listener in settings.every_listener
     ):
         raise click.UsageError(
             f"--super-users names {'; '.join(settings.super_users)}, but nobody can log in, so "

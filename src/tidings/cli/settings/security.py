@@ -19,21 +19,21 @@ from tidings.protocol.security.settings import (
 )
 
 USERS_VARIABLE = "TIDINGS_USERS"
-"""Not a setting, because options are visible in the list of processes."""
+"""Not a setting, because options are visible in the process list."""
 
 _FILE = FilePath(exists=True, dir_okay=False)
 
 
 def _read_mechanisms(text: str) -> tuple[str, ...]:
-    """Return the mechanisms in a list with commas."""
-    found = tuple(word.strip().upper() for word in text.split(","))
-    for word in found:
+    """Parse a comma-separated list of SASL mechanisms."""
+    mechanisms = tuple(word.strip().upper() for word in text.split(","))
+    for word in mechanisms:
         if word not in (*MECHANISMS, OAUTHBEARER):
             known = ", ".join((*MECHANISMS, OAUTHBEARER))
             raise InvalidRequest(
-                f"{word!r} is not a mechanism that Tidings knows. It knows {known}."
+                f"{word!r} is not a supported SASL mechanism. Choose from {known}."
             )
-    return found
+    return mechanisms
 
 
 def _read_key_set(text: str) -> str:
@@ -54,9 +54,9 @@ def _pem(option: str) -> Setting:
         # Imported late: most brokers have no such setting.
         from tidings.protocol.security.pem import read_pem  # noqa: PLC0415
 
-        found = PemText(text, option)
-        read_pem(found)
-        return found
+        pem = PemText(text, option)
+        read_pem(pem)
+        return pem
 
     return Setting(
         [option], metavar="PEM", type=Value("pem", read), default=None, help=_PEM[option]
@@ -64,17 +64,17 @@ def _pem(option: str) -> Setting:
 
 
 _PEM = {
-    "--ssl-keystore-certificate-chain": "The certificates themselves, instead of "
+    "--ssl-keystore-certificate-chain": "The certificate chain in PEM format, instead of "
     "--ssl-keystore-location.",
-    "--ssl-keystore-key": "The private key itself. Options are visible in the list of processes: "
-    "prefer the variable, or a line in the file.",
-    "--ssl-truststore-certificates": "The authorities themselves, instead of "
+    "--ssl-keystore-key": "The private key in PEM format. Options are visible in the process "
+    "list, so prefer the environment variable or the config file.",
+    "--ssl-truststore-certificates": "The trusted CA certificates in PEM format, instead of "
     "--ssl-truststore-location.",
 }
 
 
 def _checked_rules(text: str) -> str:
-    """Return rules for names in certificates; raise InvalidRequest if they are malformed."""
+    """Validate principal mapping rules; raise InvalidRequest if they are malformed."""
     MappingRules(text)
     return text
 
@@ -85,15 +85,15 @@ SECURITY_SETTINGS = [
         metavar=PROTOCOLS_METAVAR,
         default=None,
         callback=protocols_of,
-        help="The protocols of named listeners: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. "
-        "--listen NAME=SASL_SSL://HOST:PORT says the same.",
+        help="The security protocols of named listeners: PLAINTEXT, SSL, SASL_PLAINTEXT or "
+        "SASL_SSL. --listen NAME=SASL_SSL://HOST:PORT is equivalent.",
     ),
     Setting(
         ["--ssl-keystore-location"],
         type=_FILE,
         default=None,
-        help="A PEM file with the broker's certificate, those of its issuers, and its private "
-        "key, for listeners with TLS; or a keystore of Java. A file that changes is read again.",
+        help="A PEM file with the broker's certificate chain and private key, or a Java "
+        "keystore, for TLS listeners. It is reloaded when it changes.",
     ),
     Setting(
         ["--ssl-key-location"],
@@ -106,25 +106,26 @@ SECURITY_SETTINGS = [
     Setting(
         ["--ssl-key-password"],
         default=None,
-        help="The password itself, instead of --ssl-key-password-file. Prefer the variable for it.",
+        help="The password of the private key, instead of --ssl-key-password-file. Prefer the "
+        "environment variable.",
     ),
     Setting(
         ["--ssl-key-password-file"],
         type=_FILE,
         default=None,
-        help="A file with the password of the private key, if that is encrypted.",
+        help="A file with the password of the private key, if it is encrypted.",
     ),
     Setting(
         ["--ssl-truststore-location"],
         type=_FILE,
         default=None,
-        help="A PEM file with the authorities whose certificates clients may show.",
+        help="A PEM file or Java truststore with the CAs that may sign client certificates.",
     ),
     _pem("--ssl-truststore-certificates"),
     Setting(
         ["--ssl-truststore-password"],
         default=None,
-        help="The password of --ssl-truststore-location, if that is a PKCS12 of Java.",
+        help="The password of --ssl-truststore-location, if it is a PKCS12 file.",
     ),
     Setting(
         ["--ssl-client-auth"],
@@ -137,17 +138,17 @@ SECURITY_SETTINGS = [
         metavar="RULE,…",
         type=Value("rules", _checked_rules),
         default=DEFAULT_RULES,
-        help="How the name in a client's certificate becomes that of a user: "
-        "RULE:PATTERN/REPLACEMENT/, with L or U for small or capital letters, or DEFAULT for the "
-        "whole name. The first rule that matches applies.",
+        help="Rules that map a client certificate's subject to a user name: "
+        "RULE:PATTERN/REPLACEMENT/, followed by L or U for lowercase or uppercase, or DEFAULT "
+        "for the full subject. The first matching rule applies.",
     ),
     Setting(
         ["--sasl-enabled-mechanisms"],
         metavar="MECHANISM,…",
         type=Value("mechanisms", _read_mechanisms),
         default=",".join(MECHANISMS),
-        help="How users can log in on SASL_PLAINTEXT and SASL_SSL listeners. With OAUTHBEARER "
-        "alone, they need a token.",
+        help="The SASL mechanisms of SASL_PLAINTEXT and SASL_SSL listeners. With only "
+        "OAUTHBEARER, clients need a token.",
     ),
     Setting(
         ["--connections-max-reauth-ms"],
@@ -160,8 +161,7 @@ SECURITY_SETTINGS = [
         metavar="URL",
         type=Value("url", _read_key_set),
         default=None,
-        help="Let clients log in by OAUTHBEARER: the URL or the file of the key set (JWKS) with "
-        "which their tokens are signed.",
+        help="Enable OAUTHBEARER: the URL or path of the key set (JWKS) that signs the tokens.",
     ),
     Setting(
         ["--sasl-oauthbearer-expected-issuer"],
@@ -172,20 +172,20 @@ SECURITY_SETTINGS = [
         ["--sasl-oauthbearer-expected-audience"],
         metavar="AUDIENCE,…",
         default=None,
-        help="Tokens must be for one of these audiences. Default: they must name none.",
+        help="Tokens must be for one of these audiences. Default: tokens must have no audience.",
     ),
     Setting(
         ["--sasl-oauthbearer-sub-claim-name"],
         metavar="CLAIM",
         default="sub",
-        help="The claim of a token that has the name of the user.",
+        help="The token claim that holds the user name.",
     ),
     Setting(
         ["--users-file"],
         type=_FILE,
         default=None,
-        help="A file with the first users, one NAME:PASSWORD a line. Those that do not exist are "
-        f"created at the start. The variable {USERS_VARIABLE} can hold these lines instead.",
+        help="A file with the initial users, one NAME:PASSWORD per line. Missing users are "
+        f"created at startup. The variable {USERS_VARIABLE} can hold these lines instead.",
     ),
 ]
 

@@ -1,4 +1,4 @@
-"""Every setting of `tidings serve`. docs/settings.md is written from it."""
+"""Every setting of `tidings serve`. docs/settings.md is generated from this module."""
 
 import click
 
@@ -80,7 +80,7 @@ def _config(name: str, *, option: str = "", default: str = "") -> tuple[str, Set
 
 
 def _kind(config: BrokerConfig) -> "click.ParamType[object]":
-    """Return how a setting with the value of a config is written."""
+    """Return the click type for a broker config."""
     if config.type is ConfigType.BOOLEAN:
         return click.BOOL
     if config.choices:
@@ -126,7 +126,7 @@ _FIELDS = [
     _field(
         "port",
         _PORT,
-        "The port to listen on; 0 picks a free one, which the first line of output names.",
+        "The port to listen on; 0 picks a free one, and prints it.",
     ),
     _field(
         "metrics_port",
@@ -137,8 +137,9 @@ _FIELDS = [
     _field(
         "metrics_host",
         HOST,
-        "The address for --metrics-port. If clients use TLS or log in, the metrics are for users "
-        "with a password on any address but a loopback one, over HTTPS if there is a certificate.",
+        "The address for --metrics-port. If a listener uses TLS or SASL, metrics on a "
+        "non-loopback address require a user and password, and use HTTPS if the broker has a "
+        "certificate.",
         default="--host, or 127.0.0.1 if a listener has TLS or a login",
     ),
     _config("auto.create.topics.enable", option="--auto-create/--no-auto-create"),
@@ -156,8 +157,8 @@ _FIELDS = [
     _field(
         "super_users",
         Value("User:name;…", read_principals),
-        "Users who may do everything, such as User:admin;User:ops. If there are any, all others "
-        "need ACLs.",
+        "Users with all permissions, such as User:admin;User:ops. Setting this enables ACLs for "
+        "everyone else.",
     ),
     _field(
         "allow_everyone_if_no_acl_found",
@@ -186,7 +187,7 @@ _FIELDS = [
     _field(
         "stall_bytes_per_s",
         Size(1, 2**31 - 1),
-        "Large requests and responses extend --stall-timeout: by one second per this many bytes.",
+        "Extend --stall-timeout by one second for every this many bytes of a request or response.",
     ),
     _field(
         "memory_bytes_max",
@@ -211,7 +212,7 @@ _FIELDS = [
         "pipelined_requests_max",
         _COUNT,
         "Maximum number of in-flight requests per connection. The broker reads no further "
-        "requests until one is answered.",
+        "requests until one completes.",
     ),
     _field(
         "pipelined_bytes_max",
@@ -228,7 +229,7 @@ _FIELDS = [
     _field(
         "node_id",
         Integer(0, 2**31 - 1),
-        "The broker's node id. Default in a cluster: one that no other broker has.",
+        "The broker's node id. Default in a cluster: an unused id.",
     ),
 ]
 
@@ -253,10 +254,10 @@ SERVE_SETTINGS = [
         metavar=LISTEN_METAVAR,
         default=None,
         callback=listeners_of,
-        help="Addresses to listen on. HOST:PORT replaces --host and --port. NAME=HOST:PORT adds a "
-        "named listener, for clients on another network: each client gets the brokers' advertised "
-        "addresses of the listener that it connected to. With SSL://, SASL_PLAINTEXT:// or "
-        "SASL_SSL:// in front of HOST:PORT, clients use TLS or log in.",
+        help="Addresses to listen on. HOST:PORT replaces --host and --port. NAME=HOST:PORT adds "
+        "a named listener, for clients on another network: each client gets the brokers' "
+        "advertised addresses of the listener that it connected to. Prefix HOST:PORT with "
+        "SSL://, SASL_PLAINTEXT:// or SASL_SSL:// to require TLS or a login.",
     ),
     Setting(
         ["--advertise"],
@@ -278,8 +279,8 @@ SERVE_SETTINGS = [
         ["--trouble"],
         type=Value("seed", read_plan),
         default=None,
-        help="Cause the trouble that real clusters cause, as this seed draws it, for applications "
-        "in development. A number such as 7.",
+        help="Inject the faults of real Kafka clusters, to test an application during "
+        "development. The value is a random seed, such as 7.",
     ),
     Setting(
         ["--ready-file"],

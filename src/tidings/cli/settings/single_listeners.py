@@ -30,10 +30,10 @@ from tidings.inputs.paths import without_quotes
 _OPTION = re.compile(r"--(listener[-._]name[-._][^=]*)(?:=(.*))?", re.DOTALL | re.IGNORECASE)
 
 _TOLD = f"{__name__}.told"
-"""The key of the options in click's context, by the keys of their settings."""
+"""The key under which click's context holds the per-listener options."""
 
 Values = dict[str, Any]
-"""By the keys of settings."""
+"""Values by setting key."""
 
 
 class Serving(click.Command):
@@ -41,7 +41,7 @@ class Serving(click.Command):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """See `click.Command`."""
-        told, others = {}, []
+        overrides, others = {}, []
         left = iter(args)
         for word in left:
             match = _OPTION.fullmatch(word)
@@ -53,15 +53,15 @@ class Serving(click.Command):
                 value = next(left, None)
             if value is None:
                 raise click.UsageError(f"--{name} needs a value.", ctx)
-            told[key_of(name)] = Given(f"--{name}", value)
-        ctx.meta[_TOLD] = told
+            overrides[key_of(name)] = Given(f"--{name}", value)
+        ctx.meta[_TOLD] = overrides
         return super().parse_args(ctx, others)
 
 
 def own_settings(
     context: click.Context, names: Iterable[str], settings: Sequence[Setting]
 ) -> dict[str, Values]:
-    """Return the values of `settings` for single listeners, by the names of the listeners.
+    """Return each listener's overrides of `settings`, by listener name.
 
     Raises:
         UsageError: A value cannot be used, or is for another setting or listener.
@@ -71,30 +71,30 @@ def own_settings(
         for name in names
         for setting in settings
     }
-    found: dict[str, Values] = {}
+    overrides: dict[str, Values] = {}
     for key, (place, value) in _told(context).items():
         if key not in known:
-            spelled = {each: f"--{each.replace('_', '-')}" for each in known}
+            spelled = {candidate: f"--{candidate.replace('_', '-')}" for candidate in known}
             raise click.UsageError(unknown(place, key, spelled))
         name, setting = known[key]
         check_kind(place, setting, value)
         try:
-            found.setdefault(name, {})[setting.key] = setting.type_cast_value(context, value)
+            overrides.setdefault(name, {})[setting.key] = setting.type_cast_value(context, value)
         except click.BadParameter as error:
             error.param_hint = place
             raise
-    return found
+    return overrides
 
 
 def _told(context: click.Context) -> dict[str, Given]:
-    """Return the given values for single listeners; the first source wins."""
-    found = {
+    """Return the per-listener values from all sources, by precedence."""
+    values = {
         key: given for key, given in defaults_of(context).items() if key.startswith(OF_LISTENERS)
     }
     start = variable_of(OF_LISTENERS)
     for variable, text in sorted(os.environ.items()):
         if variable.startswith(start) and (value := without_quotes(text)):
             key = OF_LISTENERS + variable.removeprefix(start).lower()
-            found[key] = Given(f"{variable} in the environment", value)
-    told: dict[str, Given] = context.meta[_TOLD]
-    return found | told
+            values[key] = Given(f"{variable} in the environment", value)
+    options: dict[str, Given] = context.meta[_TOLD]
+    return values | options

@@ -1,4 +1,4 @@
-"""The tables of `tidings serve`: their settings, and the part of the broker that serves them."""
+"""The settings of Iceberg tables in `tidings serve`, and the catalog's web part."""
 
 import logging
 import os
@@ -16,7 +16,7 @@ from tidings.errors import InvalidRequest
 from tidings.kafka.web.parts import WebPart
 
 PORT = 8181
-"""Where examples of Iceberg expect a catalog."""
+"""The port that Iceberg's examples use for a REST catalog."""
 
 logger = logging.getLogger(__name__)
 
@@ -31,25 +31,25 @@ TABLES_SETTINGS = [
         ["--tables-host"],
         type=HOST,
         default="127.0.0.1",
-        help="The address on which the Iceberg catalog listens. Anyone who can reach it can read "
-        "what a client of the broker can read.",
+        help="The address on which the Iceberg catalog listens. Its callers have the same read "
+        "permissions as clients of the broker.",
     ),
     Setting(
         ["--tables-port"],
         type=Integer(0, 2**16 - 1),
         default=PORT,
-        help="The port of the Iceberg catalog. If the default is in use, a free one is taken.",
+        help="The port of the Iceberg catalog. If the default is in use, a free one is chosen.",
     ),
     Setting(
         ["--tables-direct/--no-tables-direct"],
         default=False,
-        help="Readers of Iceberg tables get the files from S3, with credentials of their own, and "
-        "not from the broker.",
+        help="Make Iceberg readers fetch table files directly from S3, with their own "
+        "credentials, instead of through the broker.",
     ),
 ]
 
 BROKER_ONLY = "s3://tidings/", EXTENSION
-"""What stands around the name of a file in its address, in a bucket that only the catalog has."""
+"""The prefix and suffix of a file's URL in the virtual bucket that the catalog serves."""
 
 _JOURNAL = "journal"
 """The name of a cluster's journal, which is a folder of its bucket."""

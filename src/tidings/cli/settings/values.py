@@ -19,7 +19,7 @@ _Parameter = click.Parameter | None
 
 
 class Integer(click.IntRange):
-    """A whole number in a range; errors use its name."""
+    """An integer in a range."""
 
     name = "integer"
 
@@ -32,30 +32,30 @@ class Size(click.IntRange):
     def convert(self, value: object, param: _Parameter, ctx: _Context) -> int:
         """See `click.ParamType`."""
         try:
-            found = read_size(value) if isinstance(value, str) else None
+            size = read_size(value) if isinstance(value, str) else None
         except InvalidRequest as error:
             self.fail(str(error), param, ctx)
-        return super().convert(cast("int", value if found is None else found), param, ctx)
+        return super().convert(cast("int", value if size is None else size), param, ctx)
 
 
 class WholeDuration(click.IntRange):
-    """A whole number of milliseconds, minutes or another unit: `604800000` or `7d`."""
+    """An integer number of milliseconds, minutes or another unit: `604800000` or `7d`."""
 
     name = "duration"
 
     def __init__(self, unit: Fraction, min: int = 1, max: int | None = 2**31 - 1) -> None:  # noqa: A002
-        """Read numbers without a unit as so many of `unit`, in seconds."""
+        """Numbers without a suffix count in `unit`, which is given in seconds."""
         super().__init__(min, max)
         self._unit = unit
 
     def convert(self, value: object, param: _Parameter, ctx: _Context) -> int:
         """See `click.ParamType`."""
-        found = _duration(self, value, self._unit, param, ctx)
-        if found is None:
+        duration = _duration(self, value, self._unit, param, ctx)
+        if duration is None:
             return super().convert(cast("int", value), param, ctx)
-        if found.denominator != 1:
+        if duration.denominator != 1:
             self.fail(f"{value!r} is finer than this setting.", param, ctx)
-        return super().convert(int(found), param, ctx)
+        return super().convert(int(duration), param, ctx)
 
 
 class Duration(click.FloatRange):
@@ -70,14 +70,14 @@ class Duration(click.FloatRange):
         min_open: bool = False,
         unit: Fraction = SECOND,
     ) -> None:
-        """Read numbers without a unit as so many of `unit`, in seconds."""
+        """Numbers without a suffix count in `unit`, which is given in seconds."""
         super().__init__(min=min, min_open=min_open)
         self._unit = unit
 
     def convert(self, value: object, param: _Parameter, ctx: _Context) -> float:
         """See `click.ParamType`."""
-        found = _duration(self, value, self._unit, param, ctx)
-        written = cast("float", value if found is None else found)
+        duration = _duration(self, value, self._unit, param, ctx)
+        written = cast("float", value if duration is None else duration)
         number = super().convert(written, param, ctx)
         if not math.isfinite(number):
             self.fail(f"{value!r} is not a valid duration.", param, ctx)
@@ -91,31 +91,31 @@ def _duration(
     param: _Parameter,
     ctx: _Context,
 ) -> Fraction | None:
-    """Convert a value with a unit of its own; None if it has none."""
+    """Convert a value that has a unit suffix; None if it has none."""
     try:
-        found = read_duration(value) if isinstance(value, str) else None
+        seconds = read_duration(value) if isinstance(value, str) else None
     except InvalidRequest as error:
         kind.fail(str(error), param, ctx)
-    return None if found is None else found / unit
+    return None if seconds is None else seconds / unit
 
 
 class Word(click.Choice):  # type: ignore[type-arg] # see Value
-    """One of several words, in any case."""
+    """A case-insensitive choice."""
 
     def __init__(self, words: Sequence[str], also: Mapping[str, str] | None = None) -> None:
-        """Accept `words`, and other names: `also` maps these to the words."""
+        """Accept `words`, and the aliases that `also` maps to them."""
         super().__init__(words, case_sensitive=False)
         self._also = also or {}
 
     def convert(self, value: str, param: _Parameter, ctx: _Context) -> str:
         """See `click.ParamType`."""
         word = value.strip()
-        found: str = super().convert(self._also.get(word.lower(), word), param, ctx)
-        return found
+        choice: str = super().convert(self._also.get(word.lower(), word), param, ctx)
+        return choice
 
 
 class Value(click.ParamType):  # type: ignore[type-arg] # older versions of click have no parameter
-    """A value that a function reads, which raises `InvalidRequest` for a bad one."""
+    """A value parsed by a function that raises `InvalidRequest` on invalid input."""
 
     def __init__(self, name: str, read: Callable[[str], object]) -> None:
         """`name` is the type's name in help texts."""
@@ -157,7 +157,7 @@ class FilePath(click.Path):
 
 
 class InputFile(click.File):
-    """A file to read, opened, whose path is written as that of a `FilePath`; `-` is stdin."""
+    """An open input file, with the path syntax of `FilePath`; `-` is stdin."""
 
     def __init__(self) -> None:
         super().__init__("rb")

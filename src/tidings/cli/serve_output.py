@@ -1,0 +1,111 @@
+"""Reports where a broker listens, once clients can connect."""
+
+import json
+import logging
+from pathlib import Path
+
+from tidings.cli.logs import say_line
+from tidings.cli.output import say
+from tidings.inputs.addresses import write_address
+from tidings.inputs.private import make_private
+from tidings.kafka import serve as broker
+from tidings.kafka.known_brokers import Address, Listener
+from tidings.kafka.server.listening import Listening
+from tidings.kafka.web.guard import WebAddress
+from tidings.types import Json
+
+logger = logging.getLogger(__name__)
+
+
+def report_ready(log_format: str, ready_file: Path | None, ready: broker.Ready) -> None:
+    """Make the data folder private, now that it is known to be one, and report the addresses."""
+    if isinstance(ready.place, Path):
+        make_private(ready.place)
+    if ready_file is not None:
+        _write_ready_file(ready_file, ready)
+    _SAY_READY[log_format](ready)
+
+
+def _write_ready_file(file: Path, ready: broker.Ready) -> None:
+    """Write the file under another name first, so that a reader never sees a part of it."""
+    document = {"listeners": [_describe(listening) for listening in ready.listening]}
+    try:
+        partial_file = file.with_name(f"{file.name}.partial")
+        partial_file.write_text(json.dumps(document) + "\n", encoding="utf-8")
+        partial_file.replace(file)
+    except OSError as error:
+        # The broker is already serving, and whoever waits for the file times out.
+        logger.warning("cannot write --ready-file %s: %s", file, error.strerror)
+
+
+def _describe(listening: Listening) -> Json:
+    return {
+        "name": listening.told.name,
+        "address": _text(listening.address),
+        "advertised": _text(listening.told),
+        "protocol": listening.settings.protocol.value,
+    }
+
+
+def _say_ready_in_text(ready: broker.Ready) -> None:
+    say(_welcome(ready))
+    if ready.metrics is not None:
+        say(f"Metrics are at {_url(ready.metrics)}/metrics")
+    for name, address in ready.parts.items():
+        say(f"The {name} is at {_url(address)}")
+
+
+def _say_ready_in_json(ready: broker.Ready) -> None:
+    main = ready.listening[0]
+    fields: dict[str, Json] = {
+        "version": ready.version,
+        "address": _text(main.address),
+        "advertised": _text(main.told),
+        "listeners": [_describe(listening) for listening in ready.listening if listening.told.name],
+        "metrics": None if ready.metrics is None else f"{_url(ready.metrics)}/metrics",
+        **{name.lower().replace(" ", "_"): _url(address) for name, address in ready.parts.items()},
+        "data": None,
+        "stores": None,
+    }
+    match ready.place:
+        case Path():
+            fields["data"] = str(ready.place.absolute())
+        case None:
+            pass
+        case stores:
+            fields["stores"] = str(stores)
+    say_line(_welcome(ready), fields)
+
+
+_SAY_READY = {"text": _say_ready_in_text, "json": _say_ready_in_json}
+
+
+def _welcome(ready: broker.Ready) -> str:
+    match ready.place:
+        case None:
+            place = "memory, and lost when it stops"
+        case Path():
+            place = str(ready.place.absolute())
+        case stores:
+            place = str(stores)
+    listeners = "".join(f"{_listener(listening)}; " for listening in ready.listening)
+    return f"Tidings {ready.version} listens {listeners}all data is in {place}"
+
+
+def _listener(listening: Listening) -> str:
+    name, address, advertised = listening.told.name, _text(listening.address), _text(listening.told)
+    text = f"as {name} on {address}" if name else f"on {address}"
+    return (
+        text
+        if advertised == address
+        else f"{text}; clients {'there ' if name else ''}connect to {advertised}"
+    )
+
+
+def _text(address: Address | Listener) -> str:
+    return write_address(address.host, address.port)
+
+
+def _url(address: WebAddress) -> str:
+    scheme = "https" if address.is_encrypted else "http"
+    return f"{scheme}://{write_address(address.host, address.port)}"
