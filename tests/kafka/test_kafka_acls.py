@@ -194,7 +194,7 @@ def test_host_names_are_refused_in_acls():
         (acl(resource_type=ResourceType.ANY), "ResourceType ANY is for filters"),
         (acl(permission=Permission.ANY), "Permission ANY is for filters"),
         (acl(pattern_type=PatternType.MATCH), "MATCH is for filters"),
-        (acl(""), "names a resource"),
+        (acl(""), "resource name is empty"),
         (acl(principal="alice"), "write User:NAME"),
         (acl("news", resource_type=ResourceType.CLUSTER), CLUSTER_NAME),
     ],

@@ -1,8 +1,8 @@
-"""Imports kio, the library of Kafka's schemas, without hypothesis.
+"""Imports kio, the Kafka schema library, without hypothesis.
 
-Where hypothesis is installed, kio imports it to register strategies for its types. In a fresh
-checkout that takes seconds and leaves a folder `.hypothesis` behind, for a program that only wants
-a log. kio's module of phantom types works without it, so it is imported as if it were missing.
+If hypothesis is installed, kio imports it to register strategies for its types. In a fresh checkout
+that takes seconds and leaves a `.hypothesis` folder behind. kio's phantom types also work without
+it, so their module is imported as if hypothesis were missing.
 """
 
 import builtins
@@ -15,15 +15,15 @@ _IMPORTS_HYPOTHESIS = "kio.static._phantom"
 
 
 def import_without_hypothesis() -> None:
-    """Import kio's module, unless it or hypothesis is imported already.
+    """Import kio's module, unless it or hypothesis is already imported.
 
-    Only the imports of this one module are changed. Another thread may import hypothesis meanwhile.
+    This affects only the imports of that module, so other threads can still import hypothesis.
     """
     if "hypothesis" in sys.modules or _IMPORTS_HYPOTHESIS in sys.modules:
         return
     spec = find_spec(_IMPORTS_HYPOTHESIS)
     if spec is None or spec.loader is None:
-        return  # another version of kio, which is imported as it is
+        return  # another version of kio, which is imported normally
     module = module_from_spec(spec)
     vars(module)["__builtins__"] = {**vars(builtins), "__import__": _import}
     sys.modules[_IMPORTS_HYPOTHESIS] = module
@@ -41,7 +41,7 @@ def _import(
     names: Sequence[str] = (),
     level: int = 0,
 ) -> ModuleType:
-    """Import as the built-in function does that import statements call."""
+    """Replace `__import__` with one that fails for hypothesis."""
     if name.partition(".")[0] == "hypothesis":
         raise ImportError(name)
     return __import__(name, module, scope, names, level)

@@ -1,10 +1,10 @@
-"""Record batches: what a producer sends and a consumer reads.
+"""Record batches: the format in which producers send records and consumers receive them.
 
-- `record_batch` reads and writes the header, and stamps offsets and times.
-- `walk` goes over all records of a batch; `_walk.c` is the same in compiled code.
-- `records` reads and writes single records; `varints` has their integers.
-- `fetched` takes apart the batches of a Fetch response.
-- `record_times` finds records by time.
-- `compression` compresses and decompresses, within a bound.
+- `record_batch` reads and writes the header, and stamps offsets and timestamps.
+- `walk` validates the records of a batch; `_walk.c` is its compiled version.
+- `records` reads and writes single records; `varints` encodes their integers.
+- `fetched` splits the records field of a Fetch response into batches.
+- `record_times` finds records by timestamp.
+- `compression` compresses and decompresses, with a size limit.
 - `partitioning` chooses the partition of a key, as Kafka's producers do.
 """

@@ -11,18 +11,18 @@
 #include <stdint.h>
 #include <string.h>
 
-#define VERSION 1 /* walk.py takes no other */
+#define VERSION 1 /* must match walk.py */
 #define NO_TIMESTAMP_MS (-1)
 #define FAULTS_MAX 100
 #define KEY_BYTES_MAX 32
-#define ALONE_BYTES_MAX 262144 /* more than that keeps other threads waiting for long */
+#define ALONE_BYTES_MAX 262144 /* for larger inputs the GIL is released */
 
 typedef struct {
     const uint8_t *at;
     const uint8_t *end;
 } Cursor;
 
-/* Read a zigzag varint of at most `bits` bits; false if it does not end or is larger. */
+/* Read a zigzag varint of at most `bits` bits; false if it is truncated or larger. */
 static inline bool read_varint(Cursor *cursor, int bits, int64_t *value)
 {
     uint64_t found = 0;
@@ -42,7 +42,7 @@ static inline bool read_varint(Cursor *cursor, int bits, int64_t *value)
     return false;
 }
 
-/* Skip a length and so many bytes; -1 stands for null. */
+/* Skip a length-prefixed field; the length -1 means null. */
 static inline bool skip_sized(Cursor *cursor, int64_t *length)
 {
     if (!read_varint(cursor, 32, length) || *length < -1 || *length > cursor->end - cursor->at)
@@ -63,7 +63,7 @@ static bool skip_headers(Cursor *cursor)
     return true;
 }
 
-/* What a topic asks of every record. */
+/* The limits that a topic sets for every record. */
 typedef struct {
     int64_t oldest_ms, newest_ms;
     int needs_keys;
@@ -74,7 +74,7 @@ typedef struct {
     const uint8_t *key, *value, *headers;
 } Record;
 
-/* Read the record at the cursor and move behind it; false, and stay, if it is malformed. */
+/* Read the record at the cursor and advance; false, without advancing, if it is malformed. */
 static bool read_record(Cursor *all, int64_t base_ms, Record *record)
 {
     Cursor inside = *all;
@@ -106,7 +106,7 @@ static inline bool is_within(const Record *record, const Limits *limits)
         || (record->time_ms >= limits->oldest_ms && record->time_ms <= limits->newest_ms);
 }
 
-/* The faulty records that a walk has met. */
+/* The faulty records that a walk has found. */
 typedef struct {
     int count;
     Py_ssize_t places[FAULTS_MAX + 1], positions[FAULTS_MAX + 1];
@@ -118,7 +118,7 @@ static inline void note(Faults *faults, Py_ssize_t place, Py_ssize_t position)
     faults->positions[faults->count++] = position;
 }
 
-/* Return the faults as a list of pairs; NULL if there is no memory. */
+/* Return the faults as a list of pairs; NULL if out of memory. */
 static PyObject *listed(const Faults *faults)
 {
     PyObject *list = PyList_New(0);
@@ -153,7 +153,7 @@ static PyObject *walk_records(PyObject *module, PyObject *args)
     int64_t newest_ms = NO_TIMESTAMP_MS;
     bool is_numbered = true;
     Faults faults = {0};
-    /* Nothing here is Python's, so other threads may go on. */
+    /* The loop touches no Python objects, so it can run without the GIL. */
     PyThreadState *thread = data.len > ALONE_BYTES_MAX ? PyEval_SaveThread() : NULL;
     for (; place < count && faults.count < FAULTS_MAX; place++) {
         Py_ssize_t position = all.at - beginning;
@@ -179,7 +179,7 @@ static PyObject *walk_records(PyObject *module, PyObject *args)
     return list == NULL ? NULL : Py_BuildValue("LON", (long long)newest_ms, is_numbered_too, list);
 }
 
-/* The records of a batch whose keys are looked at. */
+/* The records of a batch whose keys compaction examines. */
 typedef struct {
     Py_buffer data;
     Py_ssize_t count;
@@ -199,7 +199,7 @@ static inline Cursor begin(const Keyed *keyed)
     return (Cursor){data, data + keyed->data.len};
 }
 
-/* Whether all records can be read. */
+/* Whether all records are well-formed. */
 static bool is_sound(const Keyed *keyed)
 {
     Cursor all = begin(keyed);
@@ -210,7 +210,7 @@ static bool is_sound(const Keyed *keyed)
     return true;
 }
 
-/* Return what stands for the key of a record that has one. */
+/* Return the key of a record, or its digest if it is long. */
 static PyObject *key_of(const Record *record, PyObject *digest)
 {
     PyObject *key = PyBytes_FromStringAndSize((const char *)record->key, record->key_bytes);
@@ -298,7 +298,7 @@ static PyObject *content(const uint8_t *data, int64_t length)
     return PyBytes_FromStringAndSize((const char *)data, length);
 }
 
-/* Return the headers of a sound record as pairs of a name and a value. */
+/* Return the headers of a valid record as pairs of a name and a value. */
 static PyObject *headers_of(const Record *record, const uint8_t *end)
 {
     Cursor cursor = {record->headers, end};
@@ -319,7 +319,7 @@ static PyObject *headers_of(const Record *record, const uint8_t *end)
     return headers;
 }
 
-/* Make a named tuple, as its class does, and take the fields; without calling any Python code. */
+/* Create a named tuple without calling Python code. Steals the reference to `fields`. */
 static PyObject *named(PyObject *type, PyObject *fields)
 {
     newfunc make = (newfunc)PyType_GetSlot(&PyTuple_Type, Py_tp_new);

@@ -1,4 +1,4 @@
-"""Takes apart what a Fetch response has for a partition: record batches, one after another."""
+"""Splits a partition's records field in a Fetch response into record batches."""
 
 from collections.abc import Iterator
 
@@ -10,7 +10,7 @@ _LENGTH_PREFIX_BYTES = 12
 
 
 def batches_of(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield whole batches with their base offsets. The next fetch repeats one that is cut off."""
+    """Yield complete batches with their base offsets. The next fetch repeats a truncated one."""
     cursor = Cursor(data)
     while cursor.position + HEADER_BYTES <= len(data):
         header = read_header(data[cursor.position : cursor.position + HEADER_BYTES])
@@ -25,7 +25,7 @@ def batches_of(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def end_of(data: bytes) -> int:
-    """Return the offset after the last whole batch in fetched bytes; 0 if there is none."""
+    """Return the offset after the last complete batch in fetched bytes; 0 if there is none."""
     return max(
         (base + read_header(batch).last_offset_delta + 1 for base, batch in batches_of(data)),
         default=0,

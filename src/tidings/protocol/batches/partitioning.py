@@ -1,6 +1,7 @@
 """Chooses the partition of a key, like Kafka's Java client (murmur2).
 
-So do kafka-python, aiokafka and franz-go. librdkafka does it with `partitioner=murmur2_random`.
+kafka-python, aiokafka and franz-go do the same, and so does librdkafka with
+`partitioner=murmur2_random`.
 """
 
 _SEED = 0x9747B28C
@@ -15,14 +16,14 @@ def partition_of(key: bytes, partition_count: int) -> int:
 
 
 def murmur2(data: bytes) -> int:
-    """Return the 32-bit MurmurHash2 of `data`, with Kafka's seed, as an unsigned number."""
+    """Return the 32-bit MurmurHash2 of `data`, with Kafka's seed, as an unsigned integer."""
     mixed = _SEED ^ len(data)
-    whole = len(data) & ~3
-    for start in range(0, whole, 4):
+    aligned_size = len(data) & ~3
+    for start in range(0, aligned_size, 4):
         word = int.from_bytes(data[start : start + 4], "little") * _MULTIPLIER & _MASK
         word = (word ^ word >> _SHIFT) * _MULTIPLIER & _MASK
         mixed = mixed * _MULTIPLIER & _MASK ^ word
-    if whole < len(data):
-        mixed = (mixed ^ int.from_bytes(data[whole:], "little")) * _MULTIPLIER & _MASK
+    if aligned_size < len(data):
+        mixed = (mixed ^ int.from_bytes(data[aligned_size:], "little")) * _MULTIPLIER & _MASK
     mixed = (mixed ^ mixed >> 13) * _MULTIPLIER & _MASK
     return mixed ^ mixed >> 15

@@ -1,10 +1,10 @@
-"""The record batch of Kafka, magic 2 (KIP-98): its header, the checks on it, and its stamps.
+"""The header of a record batch (magic 2, KIP-98): reading, validating and stamping it.
 
-Only the first 61 bytes are read here; `tidings.protocol.batches.walk` looks at the records.
+Only the first 61 bytes are read here; `tidings.protocol.batches.walk` validates the records.
 
     position  size  field                    remark
            0     8  base offset              0 from producers; stamped when served
-           8     4  batch length             of what follows these twelve bytes
+           8     4  batch length             excluding the first twelve bytes
           12     4  partition leader epoch   stamped when served
           16     1  magic                    2
           17     4  CRC-32C                  of everything from the attributes on
@@ -19,7 +19,7 @@ Only the first 61 bytes are read here; `tidings.protocol.batches.walk` looks at 
           61        records, compressed together
 
 Attributes: bits 0-2 compression (0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd), bit 3 log-append time,
-bit 4 transactional, bit 5 control batch. All numbers are big-endian.
+bit 4 transactional, bit 5 control batch. All integers are big-endian.
 
 The base offset and the leader epoch lie outside the CRC, so that a broker can set them without
 reading the rest.
@@ -62,7 +62,7 @@ TRANSACTIONAL = 0x10
 """The attribute of a batch that belongs to a transaction."""
 
 CONTROL = 0x20
-"""The attribute of a batch that brokers write, and that consumers do not show."""
+"""The attribute of a control batch, which brokers write and consumers hide."""
 
 _ZSTD_PRODUCE_VERSION_MIN = 7
 """KIP-110: consumers of older clients could not read such batches."""
@@ -108,12 +108,12 @@ class BatchHeader(NamedTuple):
 
     @property
     def compression_code(self) -> int:
-        """The number of the compression; one of `Compression` in any batch that was checked."""
+        """The compression codec; one of `Compression` in a validated batch."""
         return self.attributes & COMPRESSION_MASK
 
     @property
     def has_log_append_time(self) -> bool:
-        """Whether the max timestamp is the time of every record, set by the broker."""
+        """Whether the max timestamp is the timestamp of every record, set by the broker."""
         return bool(self.attributes & LOG_APPEND_TIME_BIT)
 
     @property
@@ -123,7 +123,7 @@ class BatchHeader(NamedTuple):
 
     @property
     def is_control(self) -> bool:
-        """Whether it is the marker of a transaction, and not a producer's records."""
+        """Whether it is a transaction marker rather than a producer's records."""
         return bool(self.attributes & CONTROL)
 
     @property
@@ -133,12 +133,14 @@ class BatchHeader(NamedTuple):
 
 
 PlainBatch = tuple[int, int, int, int, ProducerStamp | None]
-"""Fields of a header: compression, record count, base and max timestamp, and the producer
-of an idempotent batch. A plain tuple, because each batch needs one."""
+"""Attributes, record count, base timestamp, max timestamp, and the producer if it is idempotent.
+
+A plain tuple, because one is created for every batch.
+"""
 
 
 class RecordError(NamedTuple):
-    """Why a batch is refused for one of its records."""
+    """The error of one invalid record in a batch."""
 
     place: int
     """The index of the record in the batch."""
@@ -151,7 +153,7 @@ class Refusal(NamedTuple):
     error_code: ErrorCode
     text: str
     record_errors: Sequence[RecordError] = ()
-    """The first bad records, if the batch is refused for its records."""
+    """The first invalid records, if they are the cause."""
 
 
 def read_header(data: bytes) -> BatchHeader:
@@ -174,8 +176,8 @@ def check(
     header = BatchHeader._make(_HEADER.unpack_from(data))
     return (
         _check_compression(header, produce_version)
-        or _check_alone(header, len(data))
-        or _check_whole(header, data, size_bytes_max)
+        or _check_single(header, len(data))
+        or _check_size_and_crc(header, data, size_bytes_max)
         or _check_flags(header)
         or _check_counts(header, len(data))
         or header
@@ -234,12 +236,12 @@ def is_compressed(data: bytes) -> bool:
 
 
 def stamped(data: bytes, base_offset: Offset) -> tuple[bytes, memoryview]:
-    """Return a batch for a consumer in two parts: the stamped beginning, and the rest.
+    """Return a batch for a consumer in two parts: the stamped prefix, and the rest.
 
-    The rest is a view: nothing of it is copied.
+    The rest is a view, not a copy.
     """
-    beginning = _STAMP.pack(base_offset, data[8:12], LEADER_EPOCH)
-    return beginning, memoryview(data)[_STAMPED_BYTES:]
+    prefix = _STAMP.pack(base_offset, data[8:12], LEADER_EPOCH)
+    return prefix, memoryview(data)[_STAMPED_BYTES:]
 
 
 def add_stamped(out: bytearray, data: bytes, base_offset: Offset) -> None:
@@ -257,9 +259,9 @@ def rewritten(
     max_timestamp_ms: int,
     records: bytes | None = None,
 ) -> bytes:
-    """Return a batch with other attributes, another max timestamp, and, if given, other records.
+    """Return a copy of a batch with new attributes, a new max timestamp and optionally new records.
 
-    `records` are compressed as the attributes say.
+    `records` must already be compressed with the codec in `attributes`.
     """
     covered = _COVERED.pack(
         attributes,
@@ -274,13 +276,13 @@ def rewritten(
 
 
 def with_log_append_time(data: bytes, header: BatchHeader, now_ms: int) -> bytes:
-    """Return a batch whose records all have the time `now_ms`, as the broker's own."""
+    """Return a copy of a batch with `now_ms` as its log-append time."""
     attributes = header.attributes | LOG_APPEND_TIME_BIT
     return rewritten(data, header, attributes=attributes, max_timestamp_ms=now_ms)
 
 
 def _check_shape(data: bytes) -> Refusal | None:
-    """Refuse bytes that do not begin with a whole batch of magic 2."""
+    """Refuse bytes that do not begin with a complete batch of magic 2."""
     if len(data) <= _MAGIC_POSITION:
         return Refusal(ErrorCode.invalid_record, "there is no record batch")
     (length,) = _LENGTH.unpack_from(data, 8)
@@ -288,11 +290,11 @@ def _check_shape(data: bytes) -> Refusal | None:
     if length < _LEGACY_OVERHEAD_BYTES or magic > 2:
         return Refusal(ErrorCode.corrupt_message, "these bytes are not a record batch")
     if length + _LENGTH_PREFIX_BYTES > len(data):
-        return Refusal(ErrorCode.invalid_record, "the record batch is cut off")
+        return Refusal(ErrorCode.invalid_record, "the record batch is truncated")
     if magic < 2:
         return Refusal(
             ErrorCode.invalid_record,
-            f"record batches have magic 2, not {magic}; use a client of Kafka 0.11 or newer",
+            f"message format v{magic} is not supported; use a client for Kafka 0.11 or newer",
         )
     if length + _LENGTH_PREFIX_BYTES < HEADER_BYTES:
         return Refusal(ErrorCode.corrupt_message, "the record batch is shorter than its header")
@@ -305,27 +307,27 @@ def _check_compression(header: BatchHeader, produce_version: int) -> Refusal | N
         text = f"compression {code} is unknown; use none, gzip, snappy, lz4 or zstd"
         return Refusal(ErrorCode.unsupported_compression_type, text)
     if code == Compression.ZSTD and produce_version < _ZSTD_PRODUCE_VERSION_MIN:
-        text = f"zstd needs Produce {_ZSTD_PRODUCE_VERSION_MIN} or newer"
+        text = f"zstd requires Produce v{_ZSTD_PRODUCE_VERSION_MIN} or newer"
         return Refusal(ErrorCode.unsupported_compression_type, text)
     return None
 
 
-def _check_alone(header: BatchHeader, size_bytes: int) -> Refusal | None:
+def _check_single(header: BatchHeader, size_bytes: int) -> Refusal | None:
     if header.length_bytes + _LENGTH_PREFIX_BYTES != size_bytes:
         text = "send exactly one record batch for each partition"
         return Refusal(ErrorCode.invalid_record, text)
     if header.base_offset != 0:
-        text = f"the base offset in a Produce request is 0, not {header.base_offset}"
+        text = f"the base offset in a Produce request must be 0, not {header.base_offset}"
         return Refusal(ErrorCode.invalid_record, text)
     return None
 
 
-def _check_whole(header: BatchHeader, data: bytes, size_bytes_max: int) -> Refusal | None:
+def _check_size_and_crc(header: BatchHeader, data: bytes, size_bytes_max: int) -> Refusal | None:
     if len(data) > size_bytes_max:
         text = f"the record batch has {len(data)} bytes; max.message.bytes is {size_bytes_max}"
         return Refusal(ErrorCode.message_too_large, text)
     if crc32c(memoryview(data)[_ATTRIBUTES_POSITION:]) != header.crc:
-        return Refusal(ErrorCode.corrupt_message, "the record batch fails its CRC-32C")
+        return Refusal(ErrorCode.corrupt_message, "the record batch fails its CRC-32C check")
     return None
 
 
@@ -340,11 +342,11 @@ def _check_flags(header: BatchHeader) -> Refusal | None:
 def _check_counts(header: BatchHeader, size_bytes: int) -> Refusal | None:
     count = header.record_count
     if count < 1 or header.last_offset_delta != count - 1:
-        text = f"{count} records and a last offset delta of {header.last_offset_delta} do not fit"
+        text = f"invalid record count {count} for last offset delta {header.last_offset_delta}"
         return Refusal(ErrorCode.invalid_record, text)
-    room = (size_bytes - HEADER_BYTES) // RECORD_BYTES_MIN
-    if header.compression_code == Compression.NONE and count > room:
-        text = f"{size_bytes} bytes have no room for {count} records"
+    count_max = (size_bytes - HEADER_BYTES) // RECORD_BYTES_MIN
+    if header.compression_code == Compression.NONE and count > count_max:
+        text = f"a batch of {size_bytes} bytes cannot hold {count} records"
         return Refusal(ErrorCode.invalid_record, text)
     if header.is_idempotent and (header.base_sequence < 0 or header.producer_epoch < 0):
         text = "a batch with a producer id needs an epoch and a sequence number"

@@ -11,20 +11,20 @@ from tidings.protocol.batches.walk import TIMESTAMP_MS_MIN, walk_records
 
 
 class RecordTime(NamedTuple):
-    """A record's index in its batch, and its time."""
+    """A record's index in its batch, and its timestamp."""
 
     offset_delta: int
     timestamp_ms: int
 
 
 def record_times(data: bytes, from_ms: int | None = None) -> Iterator[RecordTime]:
-    """Yield the time of each record of a batch, in their order.
+    """Yield the timestamp of each record of a batch, in order.
 
-    With `from_ms`, records before the first one of that time or later may be left out; this is much
-    faster.
+    With `from_ms`, the records before the first one at or after that time may be skipped, which is
+    much faster.
 
     Raises:
-        InvalidRequest: The records are not what the header says; some may have been yielded.
+        InvalidRequest: The records do not match the header; some may have been yielded.
     """
     header = read_header(data)
     append_ms = header.max_timestamp_ms if header.has_log_append_time else None

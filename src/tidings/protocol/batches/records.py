@@ -1,9 +1,9 @@
-"""Writes and reads the records inside a batch, for the library and the command line.
+"""Encodes and decodes the records inside a batch, for the library and the command line.
 
-A record is its length (a zigzag varint), one byte of attributes that says nothing, the timestamp
-delta and the offset delta (varints), key and value (a length and bytes; -1 for null), and headers:
-their count, and of each the key (UTF-8) and the value, which may be null. The batch around them is
-described in `tidings.protocol.batches.record_batch`.
+A record is its length (a zigzag varint), an unused attributes byte, the timestamp delta and the
+offset delta (varints), key and value (a length and bytes; -1 for null), and headers: a count, then
+each header's key (UTF-8) and nullable value. `tidings.protocol.batches.record_batch` describes the
+batch header.
 """
 
 import struct
@@ -18,8 +18,8 @@ from tidings.protocol.batches.varints import read_varint, varint
 
 Headers = Sequence[tuple[str, bytes | None]]
 
-_BEGINNING = struct.Struct(">qiibI")
-"""Base offset, length of what follows it, leader epoch, magic, CRC-32C of what follows that."""
+_PREFIX = struct.Struct(">qiibI")
+"""Base offset, batch length, leader epoch, magic, and the CRC-32C of the rest."""
 
 _COVERED = struct.Struct(">hiqqqhii")
 """Attributes, last offset delta, base and max timestamp, producer id, epoch, sequence, count."""
@@ -53,15 +53,16 @@ def encode_batch(
     producer: tuple[int, int, int] = NO_PRODUCER,
     flags: int = 0,
 ) -> bytes:
-    """Return a batch as a producer sends it. An idempotent one has producer id, epoch and sequence.
+    """Return a batch as a producer sends it.
 
-    `flags` are attributes besides the compression: `TRANSACTIONAL`, `CONTROL`.
+    `producer` is the id, epoch and sequence of an idempotent producer. `flags` are attributes
+    besides the compression: `TRANSACTIONAL`, `CONTROL`.
 
     Raises:
         InvalidRequest: A header's key cannot be encoded in UTF-8.
     """
     base_ms = records[0].timestamp_ms
-    plain = b"".join(_encode(delta, base_ms, record) for delta, record in enumerate(records))
+    uncompressed = b"".join(_encode(delta, base_ms, record) for delta, record in enumerate(records))
     covered = _COVERED.pack(
         compression | flags,
         len(records) - 1,
@@ -69,16 +70,16 @@ def encode_batch(
         max(record.timestamp_ms for record in records),
         *producer,
         len(records),
-    ) + compress(compression, plain)
+    ) + compress(compression, uncompressed)
     length = _AFTER_LENGTH_BYTES + len(covered)
-    return _BEGINNING.pack(0, length, _NO_EPOCH, MAGIC, crc32c(covered)) + covered
+    return _PREFIX.pack(0, length, _NO_EPOCH, MAGIC, crc32c(covered)) + covered
 
 
 def decode_batch(data: bytes, first_delta: int = 0) -> Iterator[PlacedRecord]:
-    """Yield the records of a batch, in order; those before `first_delta` may be left out.
+    """Yield the records of a batch, in order; those before `first_delta` may be skipped.
 
     Raises:
-        InvalidRequest: The records are not what the header says; some may have been yielded.
+        InvalidRequest: The records do not match the header; some may have been yielded.
     """
     header = read_header(data)
     records = bytes(decompress(header.compression_code, memoryview(data)[HEADER_BYTES:]))
@@ -86,7 +87,7 @@ def decode_batch(data: bytes, first_delta: int = 0) -> Iterator[PlacedRecord]:
     # Compaction leaves gaps, so deltas must be read from the records.
     skipped = first_delta if header.record_count == header.last_offset_delta + 1 else 0
     if append_ms is None:
-        found = _decode_fast(
+        decoded = _decode_fast(
             records,
             skipped,
             header.record_count,
@@ -94,16 +95,16 @@ def decode_batch(data: bytes, first_delta: int = 0) -> Iterator[PlacedRecord]:
             PlacedRecord,
             RecordFields,
         )
-        if found is not None:
-            yield from found
+        if decoded is not None:
+            yield from decoded
             return
     position = 0
-    for number in range(header.record_count):
+    for index in range(header.record_count):
         length, start = read_varint(records, position)
         position = start + length
         if length < 1 or position > len(records):
             raise InvalidRequest(f"a record of {length} bytes does not fit its batch")
-        if number < skipped:
+        if index < skipped:
             continue
         yield _decode(records, start + 1, header.base_timestamp_ms, append_ms)
 
@@ -114,58 +115,63 @@ def _encode(delta: int, base_ms: int, record: RecordFields) -> bytes:
             _NO_ATTRIBUTES,
             varint(record.timestamp_ms - base_ms),
             varint(delta),
-            _sized(record.key),
-            _sized(record.value),
+            _length_prefixed(record.key),
+            _length_prefixed(record.value),
             varint(len(record.headers)),
-            *(_sized(_text(key)) + _sized(value) for key, value in record.headers),
+            *(
+                _length_prefixed(_encode_header_key(key)) + _length_prefixed(value)
+                for key, value in record.headers
+            ),
         )
     )
     return varint(len(body)) + body
 
 
-def _sized(content: bytes | None) -> bytes:
+def _length_prefixed(content: bytes | None) -> bytes:
     return _NULL if content is None else varint(len(content)) + content
 
 
-def _text(key: str) -> bytes:
+def _encode_header_key(key: str) -> bytes:
     try:
         return key.encode()
     except UnicodeEncodeError as error:
-        raise InvalidRequest(f"the header {key!r} has no UTF-8: {error.reason}") from error
+        raise InvalidRequest(
+            f"header {key!r} cannot be encoded as UTF-8: {error.reason}"
+        ) from error
 
 
 def _decode(data: bytes, position: int, base_ms: int, append_ms: int | None) -> PlacedRecord:
     timestamp_delta, position = read_varint(data, position)
     offset_delta, position = read_varint(data, position)
-    key, position = _read_sized(data, position)
-    value, position = _read_sized(data, position)
+    key, position = _read_length_prefixed(data, position)
+    value, position = _read_length_prefixed(data, position)
     count, position = read_varint(data, position)
     headers = []
     for _ in range(count):
-        name, position = _read_sized(data, position)
-        content, position = _read_sized(data, position)
+        name, position = _read_length_prefixed(data, position)
+        content, position = _read_length_prefixed(data, position)
         headers.append(((name or b"").decode(errors="replace"), content))
     time_ms = base_ms + timestamp_delta if append_ms is None else append_ms
     return PlacedRecord(offset_delta, RecordFields(time_ms, key, value, tuple(headers)))
 
 
 def _not_compiled(*_: object) -> None:
-    """Decode nothing: `decode_batch` does it in Python."""
+    """Return None, so that `decode_batch` falls back to Python."""
 
 
-def _fastest() -> Callable[..., list[PlacedRecord] | None]:
-    """Return what decodes all sound records of a batch at once, if it was compiled."""
+def _load_decoder() -> Callable[..., list[PlacedRecord] | None]:
+    """Return the compiled decoder for batches of valid records, if it is available."""
     try:
-        from tidings.protocol.batches import _walk  # noqa: PLC0415 -- not everywhere
+        from tidings.protocol.batches import _walk  # noqa: PLC0415 -- optional
     except ImportError:
         return _not_compiled
     return getattr(_walk, "decode_records", _not_compiled)
 
 
-_decode_fast = _fastest()
+_decode_fast = _load_decoder()
 
 
-def _read_sized(data: bytes, position: int) -> tuple[bytes | None, int]:
+def _read_length_prefixed(data: bytes, position: int) -> tuple[bytes | None, int]:
     length, start = read_varint(data, position)
     if length < 0:
         return None, start

@@ -1,10 +1,10 @@
-"""Signed varints, as records use them: zigzag, then seven bits in each byte, lowest first."""
+"""Zigzag varints, as used in records: seven bits per byte, least significant first."""
 
 from tidings.errors import InvalidRequest
 
 
 def varint(number: int) -> bytes:
-    """Return a number of at most 64 bits as a varint."""
+    """Encode a signed 64-bit integer."""
     zigzag = (number << 1) ^ (number >> 63)
     out = bytearray()
     while zigzag > 0x7F:
@@ -15,10 +15,10 @@ def varint(number: int) -> bytes:
 
 
 def read_varint(data: bytes | memoryview, position: int, bits: int = 64) -> tuple[int, int]:
-    """Return a varint, and the position after it.
+    """Decode a varint; return it and the position after it.
 
     Raises:
-        InvalidRequest: It does not end, or has more than so many bits.
+        InvalidRequest: It is truncated, or has more than `bits` bits.
     """
     try:
         byte = data[position]
@@ -36,4 +36,4 @@ def read_varint(data: bytes | memoryview, position: int, bits: int = 64) -> tupl
             shift += 7
     except IndexError:
         pass
-    raise InvalidRequest(f"a varint does not end, or has more than {bits} bits")
+    raise InvalidRequest(f"a varint is truncated or has more than {bits} bits")

@@ -1,11 +1,11 @@
-"""Checks all records of a batch against its header.
+"""Validates all records of a batch against its header.
 
-This happens for every Produce request. `_walk.c` does it in compiled code if there was a compiler
-when Tidings was installed. Otherwise the Python code here does it, with the same results.
+This runs for every Produce request. `_walk.c` is used if a C compiler was available when Tidings
+was installed; the Python code here is the fallback and gives the same results.
 
 A record is its length (a zigzag varint), one byte of attributes, the timestamp delta and the offset
-delta (varints), key and value (a length and bytes; -1 for null), and headers: their count, then
-name and value of each. Lengths and counts have 32 bits, timestamps 64.
+delta (varints), key and value (a length and bytes; -1 for null), and headers: a count, then each
+header's name and value. Lengths and counts have 32 bits, timestamps 64.
 """
 
 from collections.abc import Callable
@@ -14,18 +14,18 @@ from tidings.errors import InvalidRequest
 from tidings.protocol.batches.varints import read_varint
 
 NO_TIMESTAMP_MS = -1
-"""The timestamp of a record without one, which is within any limits."""
+"""Marks a record without a timestamp. It passes any timestamp limits."""
 
 TIMESTAMP_MS_MIN, TIMESTAMP_MS_MAX = -(2**63), 2**63 - 1
 
 NULL = -1
-"""The length of a key or value that is null."""
+"""The length of a null key or value."""
 
 FAULTS_MAX = 100
 """The walk ends after this many faults. `_walk.c` has the same value."""
 
 _NATIVE_VERSION = 1
-"""The version of `_walk.c` that belongs to this module."""
+"""The version of `_walk.c` that matches this module."""
 
 Fault = tuple[int, int]
 """A faulty record: its index among the records, and its position in the data.
@@ -33,7 +33,7 @@ Fault = tuple[int, int]
 The index is the record count if bytes follow the last record.
 """
 
-Walked = tuple[int, bool, list[Fault] | None]
+WalkResult = tuple[int, bool, list[Fault] | None]
 """The newest timestamp, whether the offset deltas are 0, 1, 2 and so on, and the faults, if any.
 
 The newest timestamp is at least -1, as in the headers that Kafka writes.
@@ -41,50 +41,50 @@ The newest timestamp is at least -1, as in the headers that Kafka writes.
 
 
 Limits = tuple[int, int, bool]
-"""Limits for every record. The oldest and the newest timestamp, and whether it needs a key."""
+"""The oldest and newest allowed timestamp, and whether records must have a key."""
 
 NO_LIMITS = TIMESTAMP_MS_MIN, TIMESTAMP_MS_MAX, False
 
-Walk = Callable[[bytes | memoryview, int, int, int, Limits], Walked]
+Walk = Callable[[bytes | memoryview, int, int, int, Limits], WalkResult]
 
 
 def walk_in_python(
     data: bytes | memoryview, start: int, count: int, base_ms: int, limits: Limits, /
-) -> Walked:
+) -> WalkResult:
     """Walk over `count` records from `start` to the end of the data.
 
     A record is faulty if it exceeds the limits, or if it is malformed, which ends the walk.
     """
     oldest_ms, newest_ms, needs_key = limits
     faults: list[Fault] = []
-    newest_found_ms, is_numbered = NO_TIMESTAMP_MS, True
+    max_timestamp_ms, is_consecutive = NO_TIMESTAMP_MS, True
     position = start
-    for place in range(count):
+    for index in range(count):
         try:
             time_ms, offset_delta, has_key, end = read_record(data, position, base_ms)
         except InvalidRequest:
-            faults.append((place, position))
+            faults.append((index, position))
             break
-        is_timely = time_ms == NO_TIMESTAMP_MS or oldest_ms <= time_ms <= newest_ms
-        if not is_timely or (needs_key and not has_key):
-            faults.append((place, position))
-        if offset_delta != place:
-            is_numbered = False
-        if time_ms > newest_found_ms:  # noqa: PLR1730 -- max() takes twice as long
-            newest_found_ms = time_ms
+        is_in_range = time_ms == NO_TIMESTAMP_MS or oldest_ms <= time_ms <= newest_ms
+        if not is_in_range or (needs_key and not has_key):
+            faults.append((index, position))
+        if offset_delta != index:
+            is_consecutive = False
+        if time_ms > max_timestamp_ms:  # noqa: PLR1730 -- max() takes twice as long
+            max_timestamp_ms = time_ms
         position = end
         if len(faults) == FAULTS_MAX:
             break
     if not faults and position != len(data):
         faults.append((count, position))
-    return newest_found_ms, is_numbered, faults or None
+    return max_timestamp_ms, is_consecutive, faults or None
 
 
 def read_record(data: bytes | memoryview, start: int, base_ms: int) -> tuple[int, int, bool, int]:
     """Return a record's timestamp and offset delta, whether it has a key, and its end.
 
     Raises:
-        InvalidRequest: It is malformed; the text says why.
+        InvalidRequest: It is malformed; the message says why.
     """
     length, start = read_varint(data, start, 32)
     end = start + length
@@ -102,20 +102,20 @@ def read_record(data: bytes | memoryview, start: int, base_ms: int) -> tuple[int
     if header_count:
         position = _skip_headers(data, position, end, header_count)
     if position != end:
-        raise InvalidRequest(f"its fields end {abs(end - position)} bytes from its end")
+        raise InvalidRequest(f"its length and its fields differ by {abs(end - position)} bytes")
     time_ms = base_ms + delta_ms
     if not TIMESTAMP_MS_MIN <= time_ms <= TIMESTAMP_MS_MAX:
-        raise InvalidRequest(f"its timestamp {time_ms} has more than 64 bits")
+        raise InvalidRequest(f"its timestamp {time_ms} does not fit in 64 bits")
     return time_ms, offset_delta, key_bytes >= 0, end
 
 
 def _skip_headers(data: bytes | memoryview, position: int, end: int, count: int) -> int:
     if count < 0:
-        raise InvalidRequest(f"it has {count} headers")
+        raise InvalidRequest(f"its header count is negative: {count}")
     for _ in range(count):
         name_bytes, position = read_varint(data, position, 32)
         if name_bytes < 0:
-            raise InvalidRequest("a header has no name")
+            raise InvalidRequest("a header has a null name")
         value_bytes, position = read_varint(data, position + name_bytes, 32)
         position = _skip(position, 0 if value_bytes == NULL else value_bytes, end, "header")
     return position
@@ -124,7 +124,7 @@ def _skip_headers(data: bytes | memoryview, position: int, end: int, count: int)
 def _skip(position: int, size_bytes: int, end: int, field: str) -> int:
     """Return the end of a field. Java treats any negative length as null, librdkafka only -1."""
     if size_bytes < 0:
-        raise InvalidRequest(f"its {field} has {size_bytes} bytes")
+        raise InvalidRequest(f"its {field} has the invalid length {size_bytes}")
     if position + size_bytes > end:
         raise InvalidRequest(
             f"its {field} ends {position + size_bytes - end} bytes after the record"
@@ -132,16 +132,16 @@ def _skip(position: int, size_bytes: int, end: int, field: str) -> int:
     return position + size_bytes
 
 
-def _fastest() -> Walk:
+def _load_walk() -> Walk:
     try:
-        from tidings.protocol.batches import _walk  # noqa: PLC0415 -- not everywhere
+        from tidings.protocol.batches import _walk  # noqa: PLC0415 -- optional
     except ImportError:
         return walk_in_python
     return _walk.walk_records if _walk.VERSION == _NATIVE_VERSION else walk_in_python
 
 
-walk_records = _fastest()
+walk_records = _load_walk()
 """The compiled walk if it exists, else `walk_in_python`."""
 
 RECORDS_ON_LOOP_MAX = 2_000 if walk_records is walk_in_python else 200_000
-"""The most records of one batch that the event loop walks over; others are for a thread."""
+"""Batches with more records are validated on a worker thread."""

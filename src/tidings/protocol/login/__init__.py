@@ -1,4 +1,4 @@
-"""The messages of a login by password (SASL), on both sides.
+"""SASL password authentication, for brokers and clients.
 
-An `exchange` is one login. `scram` and `plain` are the mechanisms.
+`exchange` is the interface of a mechanism; `scram` and `plain` implement it.
 """

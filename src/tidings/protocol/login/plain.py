@@ -11,22 +11,22 @@ MESSAGE_BYTES_MAX = 4096
 
 
 class PlainExchange:
-    """One login."""
+    """The broker's side of one PLAIN login."""
 
-    def __init__(self, is_right: Callable[[str, str], Awaitable[bool]]) -> None:
-        """`is_right` checks a name and a password."""
-        self._is_right = is_right
+    def __init__(self, verify: Callable[[str, str], Awaitable[bool]]) -> None:
+        """`verify` checks a name and a password."""
+        self._verify = verify
 
     async def take(self, message: bytes) -> Accepted:
         """See `Exchange`."""
         try:
-            acts_for, name, password = message.decode().split("\0")
+            authorization_id, name, password = message.decode().split("\0")
         except ValueError as error:
-            raise LoginRefused("its message is not one of PLAIN") from error
+            raise LoginRefused("it sent an invalid PLAIN message") from error
         if not name or not password or len(message) > MESSAGE_BYTES_MAX:
             raise LoginRefused("its name or password is empty or too long")
-        if acts_for not in ("", name):
-            raise LoginRefused("it wants to act for another user")
-        if not await self._is_right(name, password):
+        if authorization_id not in ("", name):
+            raise LoginRefused("its authorization id names another user")
+        if not await self._verify(name, password):
             raise LoginRefused.of_user(name)
         return Accepted(name)

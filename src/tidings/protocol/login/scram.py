@@ -1,16 +1,16 @@
-"""SCRAM-SHA-256 and SCRAM-SHA-512 (RFC 5802, RFC 7677), the broker's side. No I/O here.
+"""SCRAM-SHA-256 and SCRAM-SHA-512 (RFC 5802, RFC 7677), the broker's side, without I/O.
 
     client    n,,n=alice,r=NONCE
     broker    r=NONCE…,s=SALT,i=ITERATIONS
     client    c=biws,r=NONCE…,p=PROOF
     broker    v=SIGNATURE
 
-The broker keeps two keys that were derived from the password (`Credential`), not the password.
+The broker stores two keys derived from the password (`Credential`), not the password.
 Neither these nor the messages are enough to log in.
 
-A client must not find out which users exist. So an unknown user also gets a salt, derived from the
-name and a secret, which is the same each time and on every broker. The login fails at its end, like
-one with a wrong password.
+A client must not find out which users exist. An unknown user therefore also gets a salt, derived
+from the name and a secret, so it is the same each time and on every broker. The login then fails at
+the last step, as with a wrong password.
 """
 
 import hashlib
@@ -39,7 +39,7 @@ class Scram(StrEnum):
 
     @property
     def number(self) -> int:
-        """Kafka's number for it."""
+        """Kafka's numeric id of the mechanism."""
         return list(Scram).index(self) + 1
 
 
@@ -99,22 +99,22 @@ _FINAL = re.compile(
 )
 
 _TOKEN = b",tokenauth=true"
-"""The extension of clients with a delegation token instead of a password."""
+"""The extension that marks a login with a delegation token instead of a password."""
 
 
 class ScramExchange:
-    """One login."""
+    """The broker's side of one SCRAM login."""
 
     def __init__(
         self, scram: Scram, find: Callable[[Scram, str], Credential], nonce: bytes
     ) -> None:
-        """`find` returns the credential of a user, or a decoy; `nonce` was never used before."""
+        """`find` returns the credential of a user, or a decoy; `nonce` must be fresh."""
         self._scram = scram
         self._find = find
         self._nonce = b64encode(nonce)
         self._client_nonce = b""
-        # The messages of both sides, which they sign.
-        self._said = b""
+        # The messages so far, which both sides sign.
+        self._transcript = b""
         self._header = b""
         self._user = ""
         self._credential: Credential | None = None
@@ -130,54 +130,56 @@ class ScramExchange:
     def _begin(self, message: bytes) -> bytes:
         match = _FIRST.fullmatch(message)
         if match is None:
-            raise LoginRefused("its first message is not one of SCRAM")
-        self._user = _text(match["name"])
-        if match["authzid"] and _text(match["authzid"]) != self._user:
-            raise LoginRefused("it wants to act for another user")
+            raise LoginRefused("its first SCRAM message is invalid")
+        self._user = _decode_name(match["name"])
+        if match["authzid"] and _decode_name(match["authzid"]) != self._user:
+            raise LoginRefused("its authorization id names another user")
         is_token = _TOKEN in (match["more"] or b"").lower()
-        found = self._find(self._scram, self._user)
-        self._credential = msgspec.structs.replace(found, stored_key=b"") if is_token else found
+        stored = self._find(self._scram, self._user)
+        self._credential = msgspec.structs.replace(stored, stored_key=b"") if is_token else stored
         self._client_nonce = match["nonce"]
         self._nonce = self._client_nonce + self._nonce
-        answer = b"r=%s,s=%s,i=%d" % (self._nonce, b64encode(found.salt), found.iterations)
+        challenge = b"r=%s,s=%s,i=%d" % (self._nonce, b64encode(stored.salt), stored.iterations)
         self._header = match["header"]
-        self._said = match["bare"] + b"," + answer
-        return answer
+        self._transcript = match["bare"] + b"," + challenge
+        return challenge
 
-    def _end(self, message: bytes, found: Credential) -> Accepted:
+    def _end(self, message: bytes, stored: Credential) -> Accepted:
         match = _FINAL.fullmatch(message)
         if match is None:
-            raise LoginRefused("its last message is not one of SCRAM")
-        # Some clients send the plain header although they named a user to act for.
-        if _bytes(match["header"]) not in (self._header, b"n,,"):
-            raise LoginRefused("its messages contradict each other")
+            raise LoginRefused("its final SCRAM message is invalid")
+        # Some clients send the plain header although they set an authorization id.
+        if _decode_base64(match["header"]) not in (self._header, b"n,,"):
+            raise LoginRefused("its two SCRAM messages have different GS2 headers")
         # librdkafka before 2.6.1 repeats its own part, which Kafka 3 accepts. That allows no
         # replay, because the broker's part must still be there and the proof covers it.
         nonces = (self._nonce, self._client_nonce + self._nonce)
         if not any(hmac.compare_digest(match["nonce"], nonce) for nonce in nonces):
-            raise LoginRefused("it answers to another login")
-        said = self._said + b"," + match["bare"]
+            raise LoginRefused("its SCRAM nonce belongs to another login")
+        auth_message = self._transcript + b"," + match["bare"]
         digest = self._scram.digest
         # The key in the proof, which only a client with the password can compute.
-        signature = hmac.digest(found.stored_key, said, digest)
-        proof = _bytes(match["proof"]).ljust(len(signature), b"\0")
-        client_key = bytes(one ^ other for one, other in zip(proof, signature, strict=False))
+        signature = hmac.digest(stored.stored_key, auth_message, digest)
+        proof = _decode_base64(match["proof"]).ljust(len(signature), b"\0")
+        client_key = bytes(left ^ right for left, right in zip(proof, signature, strict=False))
         stored_key = hashlib.new(digest, client_key).digest()
-        if not hmac.compare_digest(stored_key, found.stored_key):
+        if not hmac.compare_digest(stored_key, stored.stored_key):
             raise LoginRefused.of_user(self._user)
-        return Accepted(self._user, b"v=" + b64encode(hmac.digest(found.server_key, said, digest)))
+        return Accepted(
+            self._user, b"v=" + b64encode(hmac.digest(stored.server_key, auth_message, digest))
+        )
 
 
-def _text(name: bytes) -> str:
-    """Return a name without the escapes that SCRAM needs."""
+def _decode_name(name: bytes) -> str:
+    """Decode a user name and its SCRAM escapes."""
     try:
         return name.replace(b"=2C", b",").replace(b"=3D", b"=").decode()
     except UnicodeDecodeError as error:
-        raise LoginRefused("its user name is not in UTF-8") from error
+        raise LoginRefused("its user name is not valid UTF-8") from error
 
 
-def _bytes(text: bytes) -> bytes:
+def _decode_base64(text: bytes) -> bytes:
     try:
         return b64decode(text, validate=True)
     except NotBase64 as error:
-        raise LoginRefused("its last message is not one of SCRAM") from error
+        raise LoginRefused("its final SCRAM message is invalid") from error

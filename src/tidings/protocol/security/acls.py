@@ -1,10 +1,10 @@
 """ACLs: their meaning and their stored form (KIP-11, KIP-290).
 
-An ACL allows or denies an operation on resources to a principal from a host. If any ACL denies, the
-client is refused; likewise if none allows.
+An ACL allows or denies an operation on resources to a principal from a host. A request is refused
+if any ACL denies it, or if none allows it.
 
-To allow READ, WRITE, DELETE or ALTER also allows DESCRIBE. To allow ALTER_CONFIGS also allows
-DESCRIBE_CONFIGS. To deny an operation denies no other.
+Allowing READ, WRITE, DELETE or ALTER implies DESCRIBE. Allowing ALTER_CONFIGS implies
+DESCRIBE_CONFIGS. Denying an operation implies nothing.
 """
 
 import hashlib
@@ -21,19 +21,19 @@ from tidings.errors import InvalidRequest
 from tidings.protocol.security.principal import USER, Client
 
 ANYTHING = "*"
-"""The name of all resources of a type, the host of all hosts, and, after `User:`, all users."""
+"""The wildcard for resource names, hosts and, after `User:`, users."""
 
 EVERYBODY = f"{USER}:{ANYTHING}"
 
 HOSTS_MAX = 10_000
-"""The most hosts whose parsed addresses are cached."""
+"""The size of the cache of parsed host addresses."""
 
 CLUSTER_NAME = "kafka-cluster"
 """The only resource of the type CLUSTER."""
 
 
 class ResourceType(IntEnum):
-    """Types of resources, with Kafka's numbers."""
+    """Types of resources, with Kafka's numeric codes."""
 
     ANY = 1
     """In filters only."""
@@ -48,7 +48,7 @@ class ResourceType(IntEnum):
 
 
 class PatternType(IntEnum):
-    """How an ACL's name matches resources, with Kafka's numbers."""
+    """How an ACL's name matches resources, with Kafka's numeric codes."""
 
     ANY = 1
     """In filters only: literal and prefixed ones."""
@@ -61,7 +61,7 @@ class PatternType(IntEnum):
 
 
 class Operation(IntEnum):
-    """Operations, with Kafka's numbers."""
+    """Operations, with Kafka's numeric codes."""
 
     ANY = 1
     """In filters only."""
@@ -84,7 +84,7 @@ class Operation(IntEnum):
 
 
 class Permission(IntEnum):
-    """Whether an ACL allows or denies, with Kafka's numbers."""
+    """Whether an ACL allows or denies, with Kafka's numeric codes."""
 
     ANY = 1
     """In filters only."""
@@ -95,15 +95,15 @@ class Permission(IntEnum):
 
 
 Operations = int
-"""Operations as one number: the sum of `1 << operation`."""
+"""A set of operations as a bit mask: the sum of `1 << operation`."""
 
 
-def operations(*single: Operation) -> Operations:
-    """Return these operations as one number."""
-    return sum(1 << operation for operation in single)
+def operations(*members: Operation) -> Operations:
+    """Return these operations as a bit mask."""
+    return sum(1 << operation for operation in members)
 
 
-ALL_OPERATIONS = operations(*(each for each in Operation if each > Operation.ALL))
+ALL_OPERATIONS = operations(*(operation for operation in Operation if operation > Operation.ALL))
 
 _IMPLIED = {
     Operation.READ: Operation.DESCRIBE,
@@ -112,7 +112,7 @@ _IMPLIED = {
     Operation.ALTER: Operation.DESCRIBE,
     Operation.ALTER_CONFIGS: Operation.DESCRIBE_CONFIGS,
 }
-"""Operations that are allowed together with others."""
+"""The operation that allowing another one implies."""
 
 OPERATIONS_OF = {
     ResourceType.TOPIC: operations(
@@ -147,7 +147,7 @@ OPERATIONS_OF = {
         Operation.TWO_PHASE_COMMIT,
     ),
 }
-"""The operations in responses with authorized operations, by the type of the resource."""
+"""The operations that a response can report as authorized, by resource type."""
 
 
 class Acl(msgspec.Struct, frozen=True, array_like=True, gc=False, order=True):
@@ -162,7 +162,7 @@ class Acl(msgspec.Struct, frozen=True, array_like=True, gc=False, order=True):
     permission: Permission
 
     def __str__(self) -> str:
-        """Return it for the log."""
+        """Describe the ACL for the log."""
         names = "names from" if self.pattern_type is PatternType.PREFIXED else "the name"
         return (
             f"{self.permission.name} {self.operation.name} on {self.resource_type.name}, {names} "
@@ -194,13 +194,13 @@ class AclFilter(NamedTuple):
 
     def _matches_pattern(self, acl: Acl) -> bool:
         if self.pattern_type is PatternType.MATCH:
-            return self.resource_name is None or _concerns(acl, self.resource_name)
+            return self.resource_name is None or _applies_to(acl, self.resource_name)
         return self.pattern_type in (PatternType.ANY, acl.pattern_type) and (
             self.resource_name in (None, acl.resource_name)
         )
 
 
-def _concerns(acl: Acl, name: str) -> bool:
+def _applies_to(acl: Acl, name: str) -> bool:
     """Whether an ACL applies to the resource with this name."""
     if acl.pattern_type is PatternType.PREFIXED:
         return name.startswith(acl.resource_name)
@@ -215,19 +215,19 @@ def check_acl(acl: Acl) -> None:
     """
     for value in (acl.resource_type, acl.operation, acl.permission):
         if value.name == "ANY":
-            raise InvalidRequest(f"{type(value).__name__} ANY is for filters; an ACL names one")
+            raise InvalidRequest(f"{type(value).__name__} ANY is for filters, not for ACLs")
     if acl.pattern_type not in (PatternType.LITERAL, PatternType.PREFIXED):
         raise InvalidRequest(
-            f"the name of an ACL is LITERAL or PREFIXED; {acl.pattern_type.name} is for filters"
+            f"the pattern type must be LITERAL or PREFIXED; {acl.pattern_type.name} is for filters"
         )
     if not acl.resource_name:
-        raise InvalidRequest("an ACL names a resource; * stands for all of a type")
+        raise InvalidRequest("the resource name is empty; use * for all resources of a type")
     if acl.resource_type is ResourceType.CLUSTER and acl.resource_name != CLUSTER_NAME:
-        raise InvalidRequest(f"the name of the cluster is {CLUSTER_NAME}")
+        raise InvalidRequest(f"the name of a cluster resource must be {CLUSTER_NAME}")
     if ":" not in acl.principal:
         raise InvalidRequest(f"{acl.principal!r} is not a principal; write {USER}:NAME")
     if len(_encode(acl)) > DOCUMENT_BYTES_MAX:
-        raise InvalidRequest(f"an ACL has at most {DOCUMENT_BYTES_MAX} bytes")
+        raise InvalidRequest(f"an ACL must not exceed {DOCUMENT_BYTES_MAX} bytes")
 
 
 def is_host(text: str) -> bool:
@@ -240,13 +240,13 @@ def is_host(text: str) -> bool:
 
 
 @lru_cache(HOSTS_MAX)
-def _plain(host: str) -> str:
-    """Return the normal form of an IP address; anything else unchanged."""
+def _canonical_host(host: str) -> str:
+    """Return the canonical form of an IP address; anything else unchanged."""
     try:
-        found = ipaddress.ip_address(host)
+        address = ipaddress.ip_address(host)
     except ValueError:
         return host
-    return str(getattr(found, "ipv4_mapped", None) or found)
+    return str(getattr(address, "ipv4_mapped", None) or address)
 
 
 class Acls:
@@ -295,12 +295,12 @@ class Acls:
         without_acl: Operations = 0,
     ) -> Operations:
         """Return a client's operations on a resource; `without_acl` if no ACL applies to it."""
-        concerning = [*self._concerning(resource_type, name)]
-        if not concerning:
+        applicable = [*self._applicable(resource_type, name)]
+        if not applicable:
             return without_acl
-        is_own = _ownership(client)
+        matches_client = _client_matcher(client)
         allowed = denied = 0
-        for acl in filter(is_own, concerning):
+        for acl in filter(matches_client, applicable):
             if acl.permission is Permission.DENY:
                 denied |= _denied_by(acl.operation)
             else:
@@ -316,23 +316,23 @@ class Acls:
         without_acl: Operations = 0,
     ) -> bool:
         """Whether a client has a right to at least one resource, existing or not."""
-        is_own = _ownership(client)
-        names = [_UNHEARD_OF]
+        matches_client = _client_matcher(client)
+        names = [_UNUSED_NAME]
         names += [
             # A resource with the prefix that no other ACL names.
-            acl.resource_name + (_UNHEARD_OF if acl.pattern_type is PatternType.PREFIXED else "")
+            acl.resource_name + (_UNUSED_NAME if acl.pattern_type is PatternType.PREFIXED else "")
             for acl in self
             if acl.resource_type is resource_type
             and acl.permission is Permission.ALLOW
             and _allowed_by(acl.operation) >> operation & 1
-            and is_own(acl)
+            and matches_client(acl)
         ]
         return any(
             self.operations(client, resource_type, name, without_acl=without_acl) >> operation & 1
             for name in names
         )
 
-    def _concerning(self, resource_type: ResourceType, name: str) -> Iterator[Acl]:
+    def _applicable(self, resource_type: ResourceType, name: str) -> Iterator[Acl]:
         find = self._by_pattern.get
         yield from find((resource_type, PatternType.LITERAL, name), ())
         if name != ANYTHING:
@@ -342,20 +342,20 @@ class Acls:
                 yield from find((resource_type, PatternType.PREFIXED, name[:size]), ())
 
 
-_UNHEARD_OF = "\0"
-"""A name, or the rest of one, that no ACL has."""
+_UNUSED_NAME = "\0"
+"""A name or suffix that occurs in no ACL."""
 
 
-def _ownership(client: Client) -> Callable[[Acl], bool]:
+def _client_matcher(client: Client) -> Callable[[Acl], bool]:
     """Return a function that checks whether an ACL applies to this client."""
-    host = _plain(client.host)
+    host = _canonical_host(client.host)
 
-    def is_own(acl: Acl) -> bool:
+    def matches_client(acl: Acl) -> bool:
         return acl.principal in (client.principal, EVERYBODY) and (
-            acl.host == ANYTHING or _plain(acl.host) == host
+            acl.host == ANYTHING or _canonical_host(acl.host) == host
         )
 
-    return is_own
+    return matches_client
 
 
 def _allowed_by(operation: Operation) -> Operations:

@@ -1,7 +1,7 @@
-"""Keystores and truststores of Java, for those who have them from Kafka.
+"""Reads Java keystores and truststores, which users often bring from Kafka.
 
-`keytool` makes PKCS12, whatever a file is called; before Java 9 it made JKS. PKCS12 needs the
-library cryptography, which the `oauth` extra provides.
+`keytool` writes PKCS12 regardless of the file name; before Java 9 it wrote JKS. PKCS12 needs the
+cryptography package, which the `oauth` extra provides.
 """
 
 import hashlib
@@ -14,28 +14,28 @@ from tidings import extras
 from tidings.errors import InvalidRequest
 
 JKS = b"\xfe\xed\xfe\xed"
-"""How such a file begins."""
+"""The magic number of a JKS file."""
 
 PKCS12 = b"\x02\x01\x03"
-"""How the content of such a file begins: with version 3 of the format."""
+"""The start of the outer DER sequence of a PKCS12 file: format version 3."""
 
 _TRUSTED, _KEY = 2, 1
-"""What an entry of a JKS can be."""
+"""The entry types of a JKS file."""
 
 _DIGEST_BYTES = 20
 
 
 class Keystore(NamedTuple):
-    """What is in a file."""
+    """The contents of a keystore."""
 
     certificates: tuple[bytes, ...]
-    """In DER; that of the key comes first."""
+    """In DER; the key's certificate comes first."""
     key: bytes | None
     """In DER, and not encrypted."""
 
 
 def read_jks(data: bytes, password: str | None) -> Keystore:
-    """Return what a JKS has. Only keys need the password.
+    """Parse a JKS file. Only keys need the password.
 
     Raises:
         InvalidRequest: The password is wrong.
@@ -49,7 +49,7 @@ def read_jks(data: bytes, password: str | None) -> Keystore:
             trusted += entry.certificates
         elif key is None:
             chain = entry.certificates
-            key = None if password is None else _opened(entry.key, password)
+            key = None if password is None else _decrypt_key(entry.key, password)
     return Keystore((*chain, *trusted), key)
 
 
@@ -59,61 +59,61 @@ class _Entry(NamedTuple):
 
 
 class _Reader:
-    """Reads numbers and bytes one after the other."""
+    """Reads integers and byte strings sequentially."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
         self._position = 0
 
-    def number(self, layout: str) -> int:
-        (found,) = struct.unpack_from(layout, self._data, self._position)
+    def integer(self, layout: str) -> int:
+        (value,) = struct.unpack_from(layout, self._data, self._position)
         self._position += struct.calcsize(layout)
-        return int(found)
+        return int(value)
 
-    def sized(self, layout: str) -> bytes:
-        """Return bytes after their size."""
-        size = self.number(layout)
+    def length_prefixed(self, layout: str) -> bytes:
+        """Read a length-prefixed byte string."""
+        size = self.integer(layout)
         end = self._position + size
         if size < 0 or end > len(self._data):
-            raise ValueError("it ends too early")
-        found = self._data[self._position : end]
+            raise ValueError("truncated data")
+        value = self._data[self._position : end]
         self._position = end
-        return found
+        return value
 
 
 def _entries(reader: _Reader) -> Iterator[_Entry]:
-    reader.number(">I")
-    version = reader.number(">I")
-    for _ in range(reader.number(">I")):
-        kind = reader.number(">I")
-        # Its name, and when it was made.
-        reader.sized(">H")
-        reader.number(">Q")
-        key = reader.sized(">i") if kind == _KEY else None
-        count = reader.number(">I") if kind == _KEY else 1
+    reader.integer(">I")
+    version = reader.integer(">I")
+    for _ in range(reader.integer(">I")):
+        kind = reader.integer(">I")
+        # The alias and the creation time.
+        reader.length_prefixed(">H")
+        reader.integer(">Q")
+        key = reader.length_prefixed(">i") if kind == _KEY else None
+        count = reader.integer(">I") if kind == _KEY else 1
         certificates = []
         for _ in range(count):
             if version > 1:
                 # The type of the certificate, which is always X.509.
-                reader.sized(">H")
-            certificates.append(reader.sized(">i"))
+                reader.length_prefixed(">H")
+            certificates.append(reader.length_prefixed(">i"))
         yield _Entry(key, certificates)
 
 
-def _opened(encrypted: bytes, password: str) -> bytes:
-    """Return a key of a JKS, which Java's own way of encryption protects.
+def _decrypt_key(encrypted: bytes, password: str) -> bytes:
+    """Decrypt a private key that is protected by the proprietary JKS algorithm.
 
-    The last value in it is an octet string: a salt, the key in disguise, and a digest that tells
-    whether the password is right.
+    The last DER value is an octet string: a salt, the masked key, and a digest that verifies the
+    password.
     """
     content = _last_octets(encrypted)
-    salt, hidden = content[:_DIGEST_BYTES], content[_DIGEST_BYTES:-_DIGEST_BYTES]
+    salt, masked = content[:_DIGEST_BYTES], content[_DIGEST_BYTES:-_DIGEST_BYTES]
     secret = password.encode("utf-16-be")
     mask, block = b"", salt
-    while len(mask) < len(hidden):
+    while len(mask) < len(masked):
         block = hashlib.sha1(secret + block, usedforsecurity=False).digest()
         mask += block
-    key = bytes(one ^ other for one, other in zip(hidden, mask, strict=False))
+    key = bytes(left ^ right for left, right in zip(masked, mask, strict=False))
     digest = hashlib.sha1(secret + key, usedforsecurity=False).digest()
     if not hmac.compare_digest(digest, content[-_DIGEST_BYTES:]):
         raise InvalidRequest("the password is wrong")
@@ -128,13 +128,13 @@ def _last_octets(data: bytes) -> bytes:
 
 
 def der_value(data: bytes) -> tuple[int, bytes]:
-    """Return where the first value of DER ends, and its content.
+    """Return the end position and the content of the first DER value.
 
     Raises:
-        ValueError: There is none.
+        ValueError: The data is too short.
     """
     if len(data) < 2:
-        raise ValueError("it ends too early")
+        raise ValueError("truncated data")
     size, start = data[1], 2
     if size > 0x80:
         start += size - 0x80
@@ -143,7 +143,7 @@ def der_value(data: bytes) -> tuple[int, bytes]:
 
 
 def read_pkcs12(data: bytes, password: str | None) -> Keystore:
-    """Return what a PKCS12 has.
+    """Parse a PKCS12 file.
 
     Raises:
         InvalidRequest: The password is wrong, or the library is missing.
@@ -153,15 +153,17 @@ def read_pkcs12(data: bytes, password: str | None) -> Keystore:
     from cryptography.hazmat.primitives.serialization import pkcs12  # noqa: PLC0415
 
     try:
-        found = pkcs12.load_pkcs12(data, None if password is None else password.encode())
+        keystore = pkcs12.load_pkcs12(data, None if password is None else password.encode())
     except ValueError as error:
-        missing = "it needs its password" if password is None else "the password is wrong"
-        raise InvalidRequest(missing) from error
-    own = [] if found.cert is None else [found.cert]
+        reason = "a password is required" if password is None else "the password is wrong"
+        raise InvalidRequest(reason) from error
+    own = [] if keystore.cert is None else [keystore.cert]
     der = serialization.Encoding.DER
     key = None
-    if found.key is not None:
-        plain = serialization.NoEncryption()
-        key = found.key.private_bytes(der, serialization.PrivateFormat.PKCS8, plain)
-    certificates = [each.certificate.public_bytes(der) for each in (*own, *found.additional_certs)]
+    if keystore.key is not None:
+        unencrypted = serialization.NoEncryption()
+        key = keystore.key.private_bytes(der, serialization.PrivateFormat.PKCS8, unencrypted)
+    certificates = [
+        entry.certificate.public_bytes(der) for entry in (*own, *keystore.additional_certs)
+    ]
     return Keystore(tuple(certificates), key)

@@ -1,4 +1,4 @@
-"""The client of a connection, as rights and quotas see it."""
+"""The identity of a connection's client, for ACLs and quotas."""
 
 from typing import NamedTuple
 
@@ -18,7 +18,7 @@ ANONYMOUS = user("ANONYMOUS")
 
 
 class Client(NamedTuple):
-    """The properties of a client on which its rights depend."""
+    """The properties of a client that ACLs match."""
 
     host: str
     """Its IP address."""
@@ -38,8 +38,10 @@ def read_principals(text: str) -> tuple[str, ...]:
     Raises:
         InvalidRequest: One of them does not begin with `User:`.
     """
-    found = tuple(part.strip() for part in text.split(";") if part.strip())
-    for each in found:
-        if not each.startswith(f"{USER}:") or each == f"{USER}:":
-            raise InvalidRequest(f"{each!r} is not a principal. Write {USER}:NAME;{USER}:OTHER.")
-    return found
+    principals = tuple(part.strip() for part in text.split(";") if part.strip())
+    for principal in principals:
+        if not principal.startswith(f"{USER}:") or principal == f"{USER}:":
+            raise InvalidRequest(
+                f"{principal!r} is not a principal. Write {USER}:NAME;{USER}:OTHER."
+            )
+    return principals

@@ -7,13 +7,13 @@ class SecurityProtocol(StrEnum):
     """The security protocol of a listener."""
 
     PLAINTEXT = "PLAINTEXT"
-    """Neither encrypted nor with a login."""
+    """No encryption and no authentication."""
     SSL = "SSL"
-    """Encrypted by TLS. Clients may authenticate with a certificate."""
+    """Encrypted with TLS. Clients may authenticate with a certificate."""
     SASL_PLAINTEXT = "SASL_PLAINTEXT"
-    """With a login, and not encrypted."""
+    """SASL authentication without encryption."""
     SASL_SSL = "SASL_SSL"
-    """With a login, and encrypted by TLS."""
+    """SASL authentication over TLS."""
 
     @property
     def is_encrypted(self) -> bool:
@@ -22,5 +22,5 @@ class SecurityProtocol(StrEnum):
 
     @property
     def has_login(self) -> bool:
-        """Whether clients log in before anything else."""
+        """Whether clients must authenticate with SASL."""
         return self in (SecurityProtocol.SASL_PLAINTEXT, SecurityProtocol.SASL_SSL)

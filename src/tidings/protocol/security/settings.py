@@ -5,7 +5,7 @@ from enum import StrEnum
 from pathlib import Path
 
 DEFAULT_RULES = "DEFAULT"
-"""The rule that takes the whole name in a certificate."""
+"""The mapping rule that uses a certificate's full distinguished name."""
 
 
 class ClientAuth(StrEnum):
@@ -34,7 +34,7 @@ PemSource = Path | PemText
 
 @dataclass(frozen=True, slots=True)
 class TlsSettings:
-    """The certificate of a broker, and the rules for those of its clients."""
+    """A broker's certificate, and its rules for client certificates."""
 
     certificate: PemSource
     """PEM with the chain, the broker's own certificate first; may contain the key."""
@@ -43,12 +43,12 @@ class TlsSettings:
     key_password: str | None = field(default=None, repr=False)
     """The password of the key."""
     client_authorities: PemSource | None = None
-    """PEM with the authorities of clients' certificates."""
+    """PEM with the CAs that sign client certificates."""
     client_auth: ClientAuth = ClientAuth.NONE
     principal_mapping_rules: str = DEFAULT_RULES
     """See `tidings.kafka.security.certificate_names`."""
     client_authorities_password: str | None = field(default=None, repr=False)
-    """That of `client_authorities`, if that is a keystore of Java."""
+    """The password of `client_authorities`, if that is a Java truststore."""
 
 
 MECHANISMS = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN")
@@ -60,7 +60,7 @@ OAUTHBEARER = "OAUTHBEARER"
 
 @dataclass(frozen=True, slots=True)
 class TokenSettings:
-    """Which tokens are accepted."""
+    """The rules for validating OAuth tokens."""
 
     keys: str
     """The key set of the issuer: a URL, or the path of a file."""
@@ -74,13 +74,13 @@ class TokenSettings:
 
 @dataclass(frozen=True, slots=True)
 class LoginSettings:
-    """How clients log in on listeners with a login."""
+    """Authentication settings of SASL listeners."""
 
     mechanisms: tuple[str, ...] = MECHANISMS
-    """By their names in SASL."""
+    """The enabled SASL mechanisms."""
     reauth_ms_max: int = 0
-    """A client has to renew its login after this time; 0: only when its token expires."""
+    """A client must reauthenticate after this time; 0: only when its token expires."""
     tokens: TokenSettings | None = None
-    """With these, clients can log in by OAUTHBEARER as well."""
+    """If set, clients can also log in with OAUTHBEARER."""
     first_users: tuple[tuple[str, str], ...] = field(default=(), repr=False)
-    """Names and passwords of users who are created at the start, unless they exist."""
+    """Names and passwords of users who are created at startup, unless they exist."""

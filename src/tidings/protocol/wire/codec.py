@@ -1,8 +1,8 @@
-"""Kafka's messages between bytes and values, through the schemas of kio.
+"""Decodes requests and encodes responses, using the schemas of kio.
 
 `decoding` turns requests into objects. `encoding` writes responses from nested dictionaries; a
-handler can also return buffers that it has encoded itself. Each of kio's classes is imported with
-the first message of its kind.
+handler can also return buffers that it has encoded itself. Each of kio's classes is imported on
+first use.
 """
 
 import struct
@@ -40,7 +40,7 @@ _DELAY_FIELD = "throttle_time"
 
 
 Buffers = Sequence[bytes | memoryview]
-"""What is sent, in order."""
+"""The buffers to send, in order."""
 
 
 class Encoded(NamedTuple):
@@ -58,7 +58,7 @@ class Prefix(msgspec.Struct, frozen=True, gc=False):
 
 
 class Request(NamedTuple):
-    """A request as a handler gets it."""
+    """A request as passed to a handler."""
 
     client_id: str | None
     body: Any
@@ -73,7 +73,7 @@ def read_prefix(frame: bytes | memoryview) -> Prefix:
         InvalidRequest: The frame is too short to be a request.
     """
     if len(frame) < _PREFIX.size:
-        raise InvalidRequest(f"{len(frame)} bytes are too few to be a request")
+        raise InvalidRequest(f"a frame of {len(frame)} bytes is too short for a request")
     return Prefix(*_PREFIX.unpack_from(frame))
 
 
@@ -88,13 +88,13 @@ def read_client_id(frame: bytes | memoryview) -> str:
 def decode(
     module: str, version: int, frame: bytes | memoryview, items_max: int = ITEMS_MAX
 ) -> Request:
-    """Read a whole request: header and body; `module` is kio's name of the API.
+    """Decode a whole request: header and body; `module` is kio's name of the API.
 
-    What follows the body is ignored, as Kafka does.
+    Bytes after the body are ignored, as in Kafka.
 
     Raises:
         TooManyItems: Its arrays have more than `items_max` items.
-        InvalidRequest: The bytes are no such request.
+        InvalidRequest: The request is malformed.
     """
     entity = request_class(module, version)
     # Slices of bytes are cheaper than slices of views.
@@ -109,7 +109,7 @@ def decode(
     except TooManyItems:
         raise
     except (InvalidRequest, ValueError, OverflowError, struct.error) as error:
-        raise InvalidRequest(f"not a {module} request of version {version}: {error}") from error
+        raise InvalidRequest(f"malformed {module} v{version} request: {error}") from error
 
 
 def encode_response(module: str, version: int, body: Mapping[str, Any]) -> bytes:
@@ -120,19 +120,19 @@ def encode_response(module: str, version: int, body: Mapping[str, Any]) -> bytes
 async def encode_item_paced(
     module: str, version: int, array: str, item: Mapping[str, Any], pace: Steps
 ) -> bytes:
-    """Encode one item of an array at the top of a response, for `encode_response_paced`."""
+    """Encode one item of a top-level array of a response, for `encode_response_paced`."""
     return bytes(await encode_paced(item_class(response_class(module, version), array), item, pace))
 
 
 async def encode_response_paced(
     module: str, version: int, body: Mapping[str, Any], grow: Grow | None = None
 ) -> memoryview:
-    """Do the same in steps; `tidings.protocol.wire.paced_encoding` describes the values."""
+    """Encode a body in steps; `tidings.protocol.wire.paced_encoding` describes the values."""
     return memoryview(await encode_paced(response_class(module, version), body, Steps(grow)))
 
 
 def throttled(module: str, version: int, body: bytes, delay_ms: int) -> bytes:
-    """Return the body of a response that also tells the client to wait, if its version can."""
+    """Return a response body with its throttle time set, if this version has that field."""
     entity = response_class(module, version)
     names = [field.name for field in fields_of(entity)]
     if _DELAY_FIELD not in names:
@@ -145,7 +145,7 @@ def throttled(module: str, version: int, body: bytes, delay_ms: int) -> bytes:
 
 
 def response_head(api_key: int, *, flexible: bool, correlation_id: int, body_bytes: int) -> bytes:
-    """Return the size and header before a body.
+    """Return the size prefix and header of a response.
 
     The header of ApiVersions has no tagged fields in any version, so that a client can read it
     before it knows the broker's versions (KIP-511).
@@ -169,7 +169,7 @@ def field(entity: Entity, name: str, default: _T) -> _T:
 def _read_client_id(cursor: Cursor) -> str | None:
     """Read the client id.
 
-    It has the old form in every version of the header, so that brokers of any age can read it.
+    It is a non-compact string in every header version, so that any broker can read it.
     """
     (size,) = _SHORT.unpack(cursor.take(_SHORT.size))
     return None if size == -1 else str(cursor.take(size), "utf-8")

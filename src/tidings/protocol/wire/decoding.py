@@ -1,4 +1,4 @@
-"""Requests, from bytes to objects, by the layout of any version.
+"""Decodes messages of any version into objects.
 
 An object has the attributes of kio's class, with the same values as from kio's readers: `timedelta`
 for durations, None for the zero id. Tagged fields that the schema does not know are skipped
@@ -24,13 +24,13 @@ from tidings.errors import InvalidRequest
 from tidings.protocol.wire.schema import ENTITY_KIND, Entity, Field, fields_of
 
 ITEMS_MAX = 250_000
-"""The most items of all arrays of one request: objects take much more than their bytes."""
+"""The limit on array items per request; decoded objects take far more memory than their bytes."""
 
-DROPPING_TURNS = 100
-"""The most turns of the event loop in which an array is freed."""
+DROP_ITERATIONS_MAX = 100
+"""The maximum number of event loop iterations over which an array is freed."""
 
 FEW_ITEMS = 10
-"""Each item of a shorter array may be large itself."""
+"""Arrays up to this length are freed item by item, because each item may be large."""
 
 _UVARINT_BYTES_MAX = 5
 _UUID_BYTES = 16
@@ -50,7 +50,7 @@ _FORMATS = {
 
 
 class TooManyItems(InvalidRequest):
-    """The arrays of a request have more items than its reader takes."""
+    """The arrays of a request have more items than the limit allows."""
 
 
 class Cursor:
@@ -66,7 +66,7 @@ class Cursor:
         self.items_left = items_max
 
     def take(self, size: int) -> bytes | memoryview:
-        """Return the next `count` bytes, and step over them.
+        """Return the next `size` bytes and advance.
 
         Raises:
             InvalidRequest: The request is too short.
@@ -79,10 +79,10 @@ class Cursor:
         return self.data[start:end]
 
     def uvarint(self) -> int:
-        """Read an unsigned varint: seven bits in each byte, lowest first.
+        """Read an unsigned varint: seven bits per byte, least significant first.
 
         Raises:
-            InvalidRequest: It does not end.
+            InvalidRequest: It is truncated or too long.
         """
         data, start = self.data, self.position
         if start < len(data) and data[start] < 0x80:
@@ -90,22 +90,22 @@ class Cursor:
             self.position = start + 1
             return data[start]
         value = 0
-        for place, byte in enumerate(data[start : start + _UVARINT_BYTES_MAX]):
-            value |= (byte & 0x7F) << (7 * place)
+        for index, byte in enumerate(data[start : start + _UVARINT_BYTES_MAX]):
+            value |= (byte & 0x7F) << (7 * index)
             if byte < 0x80:
-                self.position = start + place + 1
+                self.position = start + index + 1
                 return value
-        raise InvalidRequest("a varint does not end")
+        raise InvalidRequest("a varint is truncated or too long")
 
     def skip_no_tagged(self) -> bool:
-        """Step over an empty section of tagged fields; do nothing for any other."""
+        """Skip the tagged fields if there are none; return whether that was the case."""
         if self.position >= len(self.data) or self.data[self.position]:
             return False
         self.position += 1
         return True
 
     def skip_tagged(self) -> None:
-        """Step over a section of tagged fields."""
+        """Skip a section of tagged fields."""
         for _ in range(self.uvarint()):
             self.uvarint()
             self.take(self.uvarint())
@@ -119,25 +119,24 @@ Reader = Callable[[Cursor], Any]
 
 @cache
 def reader_of(entity: Entity) -> Reader:
-    """Return a function that reads an entity at a cursor, and moves the cursor.
+    """Return a function that reads an entity at a cursor, and advances the cursor.
 
-    The reader raises InvalidRequest, `struct.error` or a ValueError if the bytes are not such an
-    entity.
+    The reader raises InvalidRequest, `struct.error` or a ValueError for malformed input.
     """
-    make, flexible = _object_class(entity), entity.__flexible__
+    entity_class, flexible = _object_class(entity), entity.__flexible__
     readers = [(field, field_reader(field, flexible=flexible)) for field in fields_of(entity)]
     plain = [read for field, read in readers if field.tag is None]
     tagged = {f.tag: (f.name, read) for f, read in readers if f.tag is not None}
 
     if plain and all(f.tag is not None or _is_number(f) for f in fields_of(entity)):
         numbers = "".join(_FORMATS[f.kind][1] for f in fields_of(entity) if f.tag is None)
-        return _numbers_entity_reader(make, numbers, tagged, flexible=flexible)
+        return _numbers_entity_reader(entity_class, numbers, tagged, flexible=flexible)
 
     def read_entity(cursor: Cursor) -> Entity:
         values = [read(cursor) for read in plain]
         if not flexible or cursor.skip_no_tagged():
-            return make(*values)
-        return make(*values, **_read_tagged(cursor, tagged))
+            return entity_class(*values)
+        return entity_class(*values, **_read_tagged(cursor, tagged))
 
     return read_entity
 
@@ -147,13 +146,13 @@ def _is_number(field: Field) -> bool:
 
 
 def _numbers_entity_reader(
-    make: type[msgspec.Struct],
+    entity_class: type[msgspec.Struct],
     numbers: str,
     tagged: dict[int, tuple[str, Reader]],
     *,
     flexible: bool,
 ) -> Reader:
-    """Return a reader of an entity whose plain fields are numbers: it reads all of them at once.
+    """Return a reader of an entity whose regular fields are all numeric; it unpacks them at once.
 
     Requests for many partitions consist of such entities.
     """
@@ -163,7 +162,7 @@ def _numbers_entity_reader(
     def read_plain(cursor: Cursor) -> Entity:
         position = cursor.position
         cursor.position = position + size
-        return make(*unpack_from(cursor.data, position))
+        return entity_class(*unpack_from(cursor.data, position))
 
     def read_flexible(cursor: Cursor) -> Entity:
         position = cursor.position
@@ -171,9 +170,9 @@ def _numbers_entity_reader(
         # The last byte is the count of tagged fields.
         *values, tags = unpack_from(cursor.data, position)
         if not tags:
-            return make(*values)
+            return entity_class(*values)
         cursor.position -= 1
-        return make(*values, **_read_tagged(cursor, tagged))
+        return entity_class(*values, **_read_tagged(cursor, tagged))
 
     return read_flexible if flexible else read_plain
 
@@ -190,9 +189,9 @@ def _object_class(entity: Entity) -> type[msgspec.Struct]:
 
 
 async def drop_items(entity: Entity) -> None:
-    """Free the arrays of a large request in many turns of the event loop.
+    """Free the arrays of a large request over many event loop iterations.
 
-    Nothing may read the request afterwards.
+    The request must not be used afterwards.
     """
     for name in entity.__struct_fields__:
         items = getattr(entity, name)
@@ -203,26 +202,26 @@ async def drop_items(entity: Entity) -> None:
                 if isinstance(item, msgspec.Struct):
                     await drop_items(item)
             continue
-        left = list(items)
+        remaining = list(items)
         msgspec.structs.force_setattr(entity, name, ())
         del items
-        size = 1 + len(left) // DROPPING_TURNS
-        while left:
-            del left[-size:]
+        size = 1 + len(remaining) // DROP_ITERATIONS_MAX
+        while remaining:
+            del remaining[-size:]
             await asyncio.sleep(0)
 
 
-def _read_tagged(cursor: Cursor, known: dict[int, tuple[str, Reader]]) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+def _read_tagged(cursor: Cursor, readers: dict[int, tuple[str, Reader]]) -> dict[str, Any]:
+    values: dict[str, Any] = {}
     for _ in range(cursor.uvarint()):
         tag = cursor.uvarint()
         content = Cursor(cursor.take(cursor.uvarint()))
-        if tag in known:
-            name, read = known[tag]
+        if tag in readers:
+            name, read = readers[tag]
             content.items_left = cursor.items_left
-            found[name] = read(content)
+            values[name] = read(content)
             cursor.items_left = content.items_left
-    return found
+    return values
 
 
 def _absent(field: Field) -> object:
@@ -230,7 +229,7 @@ def _absent(field: Field) -> object:
     if not isinstance(field.default, dict):
         return field.default
     inner = fields_of(field.entity)
-    return _object_class(field.entity)(**{each.name: _absent(each) for each in inner})
+    return _object_class(field.entity)(**{member.name: _absent(member) for member in inner})
 
 
 def field_reader(field: Field, *, flexible: bool) -> Reader:
@@ -248,7 +247,7 @@ def field_reader(field: Field, *, flexible: bool) -> Reader:
 def _value_reader(field: Field, *, flexible: bool, nullable: bool) -> Reader:
     match field.kind:
         case "string":
-            return _text_reader(_size_reader(">h", flexible=flexible), nullable=nullable)
+            return _string_reader(_size_reader(">h", flexible=flexible), nullable=nullable)
         case "bytes" | "records":
             return _bytes_reader(_size_reader(">i", flexible=flexible), nullable=nullable)
         case "uuid":
@@ -290,14 +289,14 @@ def _read_compact_size(cursor: Cursor) -> int:
     return cursor.uvarint() - 1
 
 
-def _text_reader(read_size: Callable[[Cursor], int], *, nullable: bool) -> Reader:
-    def read_text(cursor: Cursor) -> str | None:
+def _string_reader(read_size: Callable[[Cursor], int], *, nullable: bool) -> Reader:
+    def read_string(cursor: Cursor) -> str | None:
         size = read_size(cursor)
         if size == -1 and nullable:
             return None
         return str(cursor.take(size), "utf-8")
 
-    return read_text
+    return read_string
 
 
 def _bytes_reader(read_size: Callable[[Cursor], int], *, nullable: bool) -> Reader:
@@ -311,7 +310,7 @@ def _bytes_reader(read_size: Callable[[Cursor], int], *, nullable: bool) -> Read
 
 
 def _count_reader(*, flexible: bool, nullable: bool) -> Callable[[Cursor], int | None]:
-    """Return a function that reads how many items an array has; None: there is no array."""
+    """Return a function that reads the length of an array, or None for a null array."""
     read_size = _size_reader(">i", flexible=flexible)
 
     def read_count(cursor: Cursor) -> int | None:
@@ -320,7 +319,7 @@ def _count_reader(*, flexible: bool, nullable: bool) -> Callable[[Cursor], int |
             return None
         # Every item has at least one byte.
         if not 0 <= count <= len(cursor.data) - cursor.position:
-            raise InvalidRequest(f"an array of {count} items does not fit")
+            raise InvalidRequest(f"an array of {count} items does not fit in the request")
         cursor.items_left -= count
         if cursor.items_left < 0:
             raise TooManyItems("too many items in one request")
@@ -368,7 +367,7 @@ def _duration_reader(layout: str) -> Reader:
 def duration(time_ms: int) -> timedelta:
     """Return a duration.
 
-    They are cached, because clients use few different ones and creating one is slow.
+    Results are cached, because clients use few distinct values and creating one is slow.
     """
     return timedelta(milliseconds=time_ms)
 

@@ -1,6 +1,6 @@
-"""Responses, from nested dictionaries to bytes, by the layout of any version.
+"""Encodes nested dictionaries as messages of any version.
 
-Values have the type of the field: whole numbers also for durations and times (milliseconds),
+Values have the type of the field: integers also for durations and times (milliseconds),
 `uuid.UUID` or its 16 bytes for ids (None for the zero id), mappings for structures. Fields that a
 version lacks are left out; fields missing in a mapping get the schema's default.
 
@@ -35,14 +35,14 @@ _NO_TIME_MS = -1
 _ZERO_ID = bytes(16)
 
 NO_ENTITY, AN_ENTITY = b"\xff", b"\x01"
-"""What stands before a structure that may be null (KIP-893)."""
+"""The marker byte before a nullable structure (KIP-893)."""
 
 
 def encode(entity: Entity, values: Mapping[str, Any]) -> bytes:
     """Return the bytes of a message.
 
     Raises:
-        struct.error: A number does not fit its field.
+        struct.error: A number is out of range for its field.
         ValueError: A value is None, and the version does not allow null.
     """
     out = bytearray()
@@ -106,7 +106,7 @@ def field_writer(field: Field, *, flexible: bool) -> Writer:
 
 
 def count_writer(field: Field, *, flexible: bool) -> Callable[[bytearray, int | None], None]:
-    """Return a function that appends the number of items of an array; None: there is no array."""
+    """Return a function that appends the length of an array; None means a null array."""
     write_size = _compact_size if flexible else _struct_writer(">i")
 
     def write_count(out: bytearray, count: int | None) -> None:
@@ -194,7 +194,7 @@ def _nullable_entity_writer(write: Writer) -> Writer:
     return write_nullable
 
 
-def _check_nullable(nullable: bool, name: str) -> None:  # noqa: FBT001 -- private, and its only question
+def _check_nullable(nullable: bool, name: str) -> None:  # noqa: FBT001 -- private helper
     if not nullable:
         raise ValueError(f"{name} cannot be None in this version")
 
@@ -215,7 +215,7 @@ def _compact_size(out: bytearray, size: int) -> None:
 
 
 def write_uvarint(out: bytearray, value: int) -> None:
-    """Write an unsigned varint: seven bits in each byte, lowest first."""
+    """Write an unsigned varint: seven bits per byte, least significant first."""
     while value > 0x7F:
         out.append(value & 0x7F | 0x80)
         value >>= 7

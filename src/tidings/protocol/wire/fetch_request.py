@@ -1,7 +1,7 @@
-"""Fast reader for the usual Fetch request: a few partitions, and no tagged fields.
+"""Fast reader for the typical Fetch request: a few partitions, and no tagged fields.
 
-It is many times as fast as the general reader, which handles all other requests. From version 13 on
-a whole request is:
+It is many times faster than the general reader, which handles all other requests. From version 13
+on, a whole request is:
 
     8  API key, version, correlation id
     2  size of the client id           4  session id
@@ -14,7 +14,7 @@ a whole request is:
     1  isolation level
 
 A topic is its id (16 bytes), the number of partitions + 1, the partitions, and 0 for no tagged
-fields. A partition is an `AskedPartition`.
+fields. A partition is a `PartitionFields`.
 """
 
 import struct
@@ -22,10 +22,10 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 READ_FROM = 13
-"""The first version that this reader knows."""
+"""The first version that this reader supports."""
 
 REQUEST_BYTES_MAX = 4096
-"""Larger requests, of some 120 partitions, go to the general reader."""
+"""Larger requests, of about 120 partitions, go to the general reader."""
 
 _REPLICA_ID_BEFORE = 15
 _REPLICA_ID_BYTES = 4
@@ -34,18 +34,18 @@ _TOPIC_ID_BYTES = 16
 _LIMITS = struct.Struct(">iiibiiB")
 _PARTITION = struct.Struct(">iiqiqiB")
 
-_NONE = 1
+_EMPTY = 1
 """The size of an empty compact array."""
 
 _LONG_SIZE = 0x80
-"""Compact sizes from here on have more than one byte."""
+"""Compact sizes from this value on take more than one byte."""
 
-AskedPartition = tuple[int, int, int, int, int, int, int]
+PartitionFields = tuple[int, int, int, int, int, int, int]
 """Index, leader epoch, fetch offset, last fetched epoch, log start offset, max bytes, and 0."""
 
 
 class FewPartitions(NamedTuple):
-    """What a client asks for."""
+    """The fields of the request."""
 
     max_wait_ms: int
     min_bytes: int
@@ -53,12 +53,12 @@ class FewPartitions(NamedTuple):
     isolation_level: int
     session_id: int
     session_epoch: int
-    topics: Mapping[bytes, Sequence[AskedPartition]]
+    topics: Mapping[bytes, Sequence[PartitionFields]]
     """The partitions of each topic, by its id."""
 
 
 def read_few_partitions(version: int, frame: bytes | memoryview) -> FewPartitions | None:
-    """Return a request without its size; None for the general reader."""
+    """Decode a frame; return None if it needs the general reader."""
     if version < READ_FROM or len(frame) > REQUEST_BYTES_MAX:
         return None
     try:
@@ -70,14 +70,14 @@ def read_few_partitions(version: int, frame: bytes | memoryview) -> FewPartition
 def _read(version: int, frame: bytes) -> FewPartitions | None:
     size = frame[8] << 8 | frame[9]
     position = 10 if size == _NULL else 10 + size
-    # Decoded only to refuse invalid text, like the general reader.
+    # Decoded only to reject invalid UTF-8, like the general reader.
     str(frame[10:position], "utf-8")
     if frame[position]:
         return None
     position += 1 if version >= _REPLICA_ID_BEFORE else 1 + _REPLICA_ID_BYTES
     *limits, topic_size = _LIMITS.unpack_from(frame, position)
     position += _LIMITS.size
-    topics: dict[bytes, Sequence[AskedPartition]] = {}
+    topics: dict[bytes, Sequence[PartitionFields]] = {}
     for _ in range(topic_size - 1):
         topic_id = frame[position : position + _TOPIC_ID_BYTES]
         partition_size, start = frame[position + _TOPIC_ID_BYTES], position + _TOPIC_ID_BYTES + 1
@@ -91,12 +91,12 @@ def _read(version: int, frame: bytes) -> FewPartitions | None:
     rack_size = frame[position + 1]
     end = position + 1 + rack_size
     str(frame[position + 2 : end], "utf-8")
-    is_usual = (
+    is_typical = (
         topic_size < _LONG_SIZE
-        # Fewer are left if one was named twice.
+        # The dictionary is smaller if a topic is named twice.
         and topic_size == len(topics) + 1
-        and frame[position] == _NONE
+        and frame[position] == _EMPTY
         and 0 < rack_size < _LONG_SIZE
         and not frame[end]
     )
-    return FewPartitions._make((*limits, topics)) if is_usual else None
+    return FewPartitions._make((*limits, topics)) if is_typical else None

@@ -2,7 +2,7 @@
 
 `encode` knows the layouts of versions 4 to 18:
 
-    before     throttle time; 7: error code, session id
+    start      throttle time; 7: error code, session id
     topics     name (13: id), partitions
     partition  index, error code, high watermark, last stable offset; 5: log start offset;
                aborted transactions; 11: preferred read replica; records; 12: compact and tagged
@@ -38,7 +38,7 @@ COPIED_BYTES_MAX = 4096
 
 _COUNT = struct.Struct(">i")
 _SIZE = struct.Struct(">h")
-_BEFORE = struct.Struct(">ihi")
+_START = struct.Struct(">ihi")
 _PARTITION = struct.Struct(">ihqq")
 _FLEXIBLE_PARTITION = struct.Struct(">ihqqq")
 _ABORTED = struct.Struct(">qq")
@@ -46,9 +46,9 @@ _LOG_START_OFFSET = struct.Struct(">q")
 _NO_THROTTLE = bytes(4)
 _NO_PREFERRED_REPLICA = b"\xff\xff\xff\xff"
 _NULL_ARRAY = b"\xff\xff\xff\xff"
-_NOTHING = b"\0" + _NO_PREFERRED_REPLICA + b"\1\0"
+_EMPTY_TAIL = b"\0" + _NO_PREFERRED_REPLICA + b"\1\0"
 """The end of a partition without records, from version 12 on."""
-_NOTHING_COMMITTED = b"\1" + _NOTHING[1:]
+_EMPTY_TAIL_COMMITTED = b"\1" + _EMPTY_TAIL[1:]
 """The same with an empty list of aborted transactions."""
 
 
@@ -94,21 +94,21 @@ class _Output:
     """Collects buffers: small parts are joined, large ones are passed on as views."""
 
     def __init__(self) -> None:
-        self.gathered = bytearray()
+        self.pending = bytearray()
         self._buffers: list[bytes | memoryview] = []
 
     def add_batch(self, batch: FetchedBatch) -> None:
         if len(batch.data) <= COPIED_BYTES_MAX:
-            add_stamped(self.gathered, batch.data, batch.base_offset)
+            add_stamped(self.pending, batch.data, batch.base_offset)
             return
-        beginning, rest = stamped(batch.data, batch.base_offset)
-        self.gathered += beginning
-        self._buffers.append(bytes(self.gathered))
+        prefix, rest = stamped(batch.data, batch.base_offset)
+        self.pending += prefix
+        self._buffers.append(bytes(self.pending))
         self._buffers.append(rest)
-        self.gathered.clear()
+        self.pending.clear()
 
     def finish(self) -> list[bytes | memoryview]:
-        self._buffers.append(bytes(self.gathered))
+        self._buffers.append(bytes(self.pending))
         return self._buffers
 
 
@@ -123,18 +123,18 @@ def encode(
     """Return the body of a Fetch response, as buffers to be sent one after the other.
 
     With `lists_aborted`, for clients that read committed records only, each partition has a list of
-    aborted transactions; else that is null.
+    aborted transactions; otherwise that field is null.
     """
-    out = _begun(version, len(topics), error_code, session_id)
+    out = _start(version, len(topics), error_code, session_id)
     _write_topics(out, version, topics, lists_aborted=lists_aborted)
-    return _ended(out, version)
+    return _finish(out, version)
 
 
 async def encode_paced(
     version: int, topics: Sequence[FetchedTopic], *, session_id: int, lists_aborted: bool
 ) -> list[bytes | memoryview]:
-    """Do the same for a large response, in steps."""
-    out = _begun(version, len(topics), ErrorCode.none, session_id)
+    """Like `encode`, but in steps, for a large response."""
+    out = _start(version, len(topics), ErrorCode.none, session_id)
     partition_count = 0
     for topic in topics:
         _write_topics(out, version, [topic], lists_aborted=lists_aborted)
@@ -142,32 +142,32 @@ async def encode_paced(
         if partition_count >= _PARTITIONS_PER_TURN:
             partition_count = 0
             await asyncio.sleep(0)
-    return _ended(out, version)
+    return _finish(out, version)
 
 
-def _begun(version: int, topic_count: int, error_code: ErrorCode, session_id: int) -> _Output:
+def _start(version: int, topic_count: int, error_code: ErrorCode, session_id: int) -> _Output:
     out = _Output()
     if version < _SESSIONS_FROM:
-        out.gathered += _NO_THROTTLE
+        out.pending += _NO_THROTTLE
     else:
-        out.gathered += _BEFORE.pack(0, error_code, session_id)
+        out.pending += _START.pack(0, error_code, session_id)
     if version < FLEXIBLE_FROM:
-        out.gathered += _COUNT.pack(topic_count)
+        out.pending += _COUNT.pack(topic_count)
     else:
-        write_uvarint(out.gathered, topic_count + 1)
+        write_uvarint(out.pending, topic_count + 1)
     return out
 
 
-def _ended(out: _Output, version: int) -> list[bytes | memoryview]:
+def _finish(out: _Output, version: int) -> list[bytes | memoryview]:
     if version >= FLEXIBLE_FROM:
-        out.gathered.append(0)
+        out.pending.append(0)
     return out.finish()
 
 
 def throttled(
     version: int, body: Sequence[bytes | memoryview], delay_ms: int
 ) -> list[bytes | memoryview]:
-    """Return a body of `encode` that tells the client to wait."""
+    """Return a body from `encode` with its throttle time set."""
     del version
     first, *others = body
     return [_COUNT.pack(delay_ms) + first[len(_NO_THROTTLE) :], *others]
@@ -181,19 +181,19 @@ def _write_topics(
         return
     for topic in topics:
         name = topic.name.encode()
-        out.gathered += _SIZE.pack(len(name))
-        out.gathered += name
-        out.gathered += _COUNT.pack(len(topic.partitions))
+        out.pending += _SIZE.pack(len(name))
+        out.pending += name
+        out.pending += _COUNT.pack(len(topic.partitions))
         for partition in topic.partitions:
-            out.gathered += _PARTITION.pack(*partition[:4])
+            out.pending += _PARTITION.pack(*partition[:4])
             if version >= _LOG_START_OFFSET_FROM:
-                out.gathered += _LOG_START_OFFSET.pack(partition.log_start_offset)
-            out.gathered += _COUNT.pack(len(partition.aborted)) if lists_aborted else _NULL_ARRAY
-            for each in partition.aborted if lists_aborted else ():
-                out.gathered += _ABORTED.pack(each.producer_id, each.first_offset)
+                out.pending += _LOG_START_OFFSET.pack(partition.log_start_offset)
+            out.pending += _COUNT.pack(len(partition.aborted)) if lists_aborted else _NULL_ARRAY
+            for transaction in partition.aborted if lists_aborted else ():
+                out.pending += _ABORTED.pack(transaction.producer_id, transaction.first_offset)
             if version >= _PREFERRED_REPLICA_FROM:
-                out.gathered += _NO_PREFERRED_REPLICA
-            out.gathered += _COUNT.pack(partition.size_bytes)
+                out.pending += _NO_PREFERRED_REPLICA
+            out.pending += _COUNT.pack(partition.size_bytes)
             for batch in partition.batches:
                 out.add_batch(batch)
 
@@ -202,28 +202,28 @@ def _write_flexible_topics(
     out: _Output, version: int, topics: Sequence[FetchedTopic], *, lists_aborted: bool
 ) -> None:
     # `add_batch` may empty it, but keeps the object.
-    gathered = out.gathered
-    nothing = _NOTHING_COMMITTED if lists_aborted else _NOTHING
+    pending = out.pending
+    empty_tail = _EMPTY_TAIL_COMMITTED if lists_aborted else _EMPTY_TAIL
     for topic in topics:
         if version >= TOPIC_IDS_FROM:
-            gathered += topic.topic_id
+            pending += topic.topic_id
         else:
             name = topic.name.encode()
-            write_uvarint(gathered, len(name) + 1)
-            gathered += name
-        write_uvarint(gathered, len(topic.partitions) + 1)
+            write_uvarint(pending, len(name) + 1)
+            pending += name
+        write_uvarint(pending, len(topic.partitions) + 1)
         for partition in topic.partitions:
-            gathered += _FLEXIBLE_PARTITION.pack(*partition[:5])
+            pending += _FLEXIBLE_PARTITION.pack(*partition[:5])
             if not partition.batches and not partition.aborted:
-                gathered += nothing
+                pending += empty_tail
                 continue
-            write_uvarint(gathered, len(partition.aborted) + 1 if lists_aborted else 0)
-            for each in partition.aborted if lists_aborted else ():
-                gathered += _ABORTED.pack(each.producer_id, each.first_offset)
-                gathered.append(0)
-            gathered += _NO_PREFERRED_REPLICA
-            write_uvarint(gathered, partition.size_bytes + 1)
+            write_uvarint(pending, len(partition.aborted) + 1 if lists_aborted else 0)
+            for transaction in partition.aborted if lists_aborted else ():
+                pending += _ABORTED.pack(transaction.producer_id, transaction.first_offset)
+                pending.append(0)
+            pending += _NO_PREFERRED_REPLICA
+            write_uvarint(pending, partition.size_bytes + 1)
             for batch in partition.batches:
                 out.add_batch(batch)
-            gathered.append(0)
-        gathered.append(0)
+            pending.append(0)
+        pending.append(0)

@@ -1,9 +1,9 @@
-"""Responses of any size, written in steps so that the event loop goes on meanwhile.
+"""Encodes responses of any size in steps, so that the event loop is not blocked.
 
 The values are those of `tidings.protocol.wire.encoding`, with some additions. An array of
-structures may be any iterable or asynchronous iterable, such as a generator: then each item is made
-when it is written, and a large answer is never in memory as objects. An item may be the bytes of a
-structure that was encoded before, and an array may be `EncodedItems`.
+structures may be any iterable or asynchronous iterable, such as a generator: each item is then
+created as it is written, so a large response never exists as objects. An item may be the bytes of
+an already encoded structure, and an array may be `EncodedItems`.
 """
 
 import asyncio
@@ -24,10 +24,10 @@ from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity, Field, fields_of
 
 GROWTH_BYTES = 4 * 1024
-"""The bytes of a message are counted in parts of this size, or a little more."""
+"""`grow` is called whenever a message has grown by at least this much."""
 
 COPIED_BYTES = 1024 * 1024
-"""The most bytes that are copied without a break."""
+"""The maximum number of bytes to copy without yielding to the event loop."""
 
 Grow = Callable[[int], Awaitable[None]]
 
@@ -44,7 +44,7 @@ async def encode_paced(
 
 
 class EncodedItems(NamedTuple):
-    """An array whose items were encoded before, to be written several times."""
+    """An already encoded array, which can be written several times."""
 
     item_count: int
     data: bytes
@@ -63,25 +63,25 @@ async def encode_items(
 
 
 class Steps(Pace):
-    """The steps of one message, or of several, which count its bytes.
+    """Paces the encoding of one or more messages, and counts their bytes.
 
-    `grow` is awaited with the size of each part before more is written; it may refuse by an error.
+    `grow` is awaited with each increase in size before more is written. It may raise to abort.
     """
 
-    __slots__ = ("_grow", "_told_bytes", "counted_bytes")
+    __slots__ = ("_grow", "_reported_bytes", "counted_bytes")
 
     def __init__(self, grow: Grow | None = None) -> None:
         super().__init__()
         self._grow = grow
         self.counted_bytes = 0
-        self._told_bytes = 0
+        self._reported_bytes = 0
 
     async def wrote(self, size_bytes: int) -> None:
         """Count an item that was written; other tasks may run."""
         self.counted_bytes += size_bytes
-        growth_bytes = self.counted_bytes - self._told_bytes
+        growth_bytes = self.counted_bytes - self._reported_bytes
         if self._grow is not None and growth_bytes >= GROWTH_BYTES:
-            self._told_bytes = self.counted_bytes
+            self._reported_bytes = self.counted_bytes
             await self._grow(growth_bytes)
         await self.step()
 
@@ -115,7 +115,7 @@ def _writer_of(entity: Entity) -> PacedWriter:
 
 
 def _field_writers(field: Field, *, flexible: bool) -> tuple[Writer, PacedWriter | None]:
-    """Return the usual writer of a field, and one that writes in steps if it may be large."""
+    """Return the regular writer of a field, and one that writes in steps if it may be large."""
     write = field_writer(field, flexible=flexible)
     if field.entity is None:
         return write, None
@@ -146,7 +146,7 @@ def _array_writer(field: Field, *, flexible: bool) -> PacedWriter:
     write_large = _writer_of(field.entity) if _has_structures(field.entity) else None
 
     async def write_item(out: bytearray, item: Mapping[str, Any] | bytes, pace: Steps) -> None:
-        # What the item contains may be counted while it is written.
+        # Nested items are counted as they are written, and must not be counted twice.
         before = len(out) - pace.counted_bytes
         if isinstance(item, bytes):
             out += item
@@ -171,21 +171,21 @@ def _array_writer(field: Field, *, flexible: bool) -> PacedWriter:
                 await write_item(out, item, pace)
             return
         content, count = bytearray(), 0
-        async for item in items if isinstance(items, AsyncIterable) else _each(items):
+        async for item in items if isinstance(items, AsyncIterable) else _as_async(items):
             await write_item(content, item, pace)
             count += 1
         write_count(out, count)
         if len(content) <= COPIED_BYTES:
             out += content
             return
-        whole = memoryview(content)
+        view = memoryview(content)
         for start in range(0, len(content), COPIED_BYTES):
-            out += whole[start : start + COPIED_BYTES]
+            out += view[start : start + COPIED_BYTES]
             await asyncio.sleep(0)
 
     return write_array
 
 
-async def _each(items: Iterable[Any]) -> AsyncIterator[Any]:
+async def _as_async(items: Iterable[Any]) -> AsyncIterator[Any]:
     for item in items:
         yield item

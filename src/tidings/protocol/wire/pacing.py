@@ -1,4 +1,4 @@
-"""Long work in steps: the event loop goes on between them."""
+"""Splits long-running work into steps, and yields to the event loop between them."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
@@ -8,28 +8,28 @@ from typing import TypeVar
 T = TypeVar("T")
 
 STEPS_PER_TURN = 20
-"""The most steps in one turn of the event loop. A step may take some hundreds of microseconds."""
+"""The maximum steps per event loop iteration. A step may take a few hundred microseconds."""
 
 ITEMS_PER_SLICE = 500
-"""The most items in one slice. Work on an item may take a few microseconds."""
+"""The maximum items per slice. An item may take a few microseconds."""
 
 
 def slices(items: Iterable[T]) -> AsyncIterator[Sequence[T]]:
-    """Yield items in lists that a turn of the event loop has time for; other tasks run between.
+    """Yield lists of up to `ITEMS_PER_SLICE` items, and let other tasks run between them.
 
-    The last list has fewer items than a slice may have, or none.
+    The last list is always shorter than that, and may be empty.
     """
     return _Slices(iter(items))
 
 
 class _Slices(AsyncIterator[Sequence[T]]):
-    """See `slices`. No generator, because asyncio keeps a list of those that are asynchronous."""
+    """See `slices`. Not a generator, because asyncio tracks every asynchronous generator."""
 
-    __slots__ = ("_left", "_size")
+    __slots__ = ("_remaining", "_size")
 
-    def __init__(self, left: Iterator[T]) -> None:
-        self._left = left
-        # Of the last list; None before the first.
+    def __init__(self, items: Iterator[T]) -> None:
+        self._remaining = items
+        # The length of the previous list; None before the first.
         self._size: int | None = None
 
     async def __anext__(self) -> Sequence[T]:
@@ -37,28 +37,28 @@ class _Slices(AsyncIterator[Sequence[T]]):
             if self._size < ITEMS_PER_SLICE:
                 raise StopAsyncIteration
             await asyncio.sleep(0)
-        some = list(islice(self._left, ITEMS_PER_SLICE))
-        self._size = len(some)
-        return some
+        batch = list(islice(self._remaining, ITEMS_PER_SLICE))
+        self._size = len(batch)
+        return batch
 
 
 class Pace:
-    """Counts the steps of one piece of work, and lets the event loop go on when it is time.
+    """Counts the steps of one piece of work, and regularly yields to the event loop.
 
-    Steps are counted, not timed, so that a simulation runs the same way every time. What was read
-    of the log's state before a step may be outdated after it.
+    Steps are counted, not timed, so that a simulation runs the same way every time. Log state
+    read before a step may be stale after it.
     """
 
-    __slots__ = ("_left",)
+    __slots__ = ("_remaining",)
 
     def __init__(self) -> None:
-        self._left = STEPS_PER_TURN
+        self._remaining = STEPS_PER_TURN
 
     async def step(self) -> None:
         """Count a step; other tasks may run."""
-        self._left -= 1
-        if self._left <= 0:
-            self._left = STEPS_PER_TURN
+        self._remaining -= 1
+        if self._remaining <= 0:
+            self._remaining = STEPS_PER_TURN
             await asyncio.sleep(0)
 
     async def over(self, items: Iterable[T]) -> AsyncIterator[T]:

@@ -1,7 +1,7 @@
-"""Makes a response that refuses a whole request, of any API, for one reason.
+"""Builds a response that rejects a whole request with one error, for any API.
 
-It has the error wherever the API's response has room for one: at its top, and for each thing that
-the request names.
+The error goes into every error field of the response: at the top level, and for each topic,
+partition or other resource that the request names.
 """
 
 from collections.abc import Mapping
@@ -12,8 +12,8 @@ from kio.schema.errors import ErrorCode
 
 from tidings.protocol.wire.schema import Entity, Field, fields_of, response_class
 
-_KEYS = ("string", "uuid", "int8", "int32")
-"""Kinds of fields by which a response says what it is about."""
+_KEY_KINDS = ("string", "uuid", "int8", "int32")
+"""The types of fields that identify a resource in a response."""
 
 
 def refusing(
@@ -29,44 +29,53 @@ def refusing(
 
 
 def _values(
-    entity: Entity, asked: msgspec.Struct, refusal: Mapping[str, object], *, is_top: bool = False
+    entity: Entity,
+    requested: msgspec.Struct,
+    refusal: Mapping[str, object],
+    *,
+    is_top: bool = False,
 ) -> dict[str, Any]:
-    told = msgspec.structs.asdict(asked)
-    found: dict[str, Any] = dict(refusal)
+    request_fields = msgspec.structs.asdict(requested)
+    values: dict[str, Any] = dict(refusal)
     for field in fields_of(entity):
         if field.name in refusal:
             continue
         if field.is_array and field.entity is not None:
             if _has_error(field.entity):
-                things = _things(told, field.name)
-                found[field.name] = [_item(field.entity, each, refusal) for each in things]
-        elif not is_top and field.kind in _KEYS and told.get(field.name) is not None:
-            found[field.name] = told[field.name]
-    return found
+                items = _requested_items(request_fields, field.name)
+                values[field.name] = [_item(field.entity, item, refusal) for item in items]
+        elif not is_top and field.kind in _KEY_KINDS and request_fields.get(field.name) is not None:
+            values[field.name] = request_fields[field.name]
+    return values
 
 
-def _things(told: dict[str, Any], name: str) -> Any:  # noqa: ANN401 -- of any kind
-    """Return what a request lists under a name, or else all that it lists."""
-    if name in told:
-        return told[name] or ()
-    return [each for value in told.values() if isinstance(value, tuple | list) for each in value]
+def _requested_items(request_fields: dict[str, Any], name: str) -> Any:  # noqa: ANN401 -- of any kind
+    """Return the request's array with this name, or else the items of all its arrays."""
+    if name in request_fields:
+        return request_fields[name] or ()
+    return [
+        item
+        for value in request_fields.values()
+        if isinstance(value, tuple | list)
+        for item in value
+    ]
 
 
-def _item(entity: Entity, asked: object, refusal: Mapping[str, object]) -> dict[str, Any]:
-    if isinstance(asked, msgspec.Struct):
-        return _values(entity, asked, refusal)
-    # Just a name or number.
-    key = next(field for field in fields_of(entity) if _fits(field, asked))
-    return {**refusal, key.name: asked}
+def _item(entity: Entity, requested: object, refusal: Mapping[str, object]) -> dict[str, Any]:
+    if isinstance(requested, msgspec.Struct):
+        return _values(entity, requested, refusal)
+    # The request has only a name or an index.
+    key = next(field for field in fields_of(entity) if _fits(field, requested))
+    return {**refusal, key.name: requested}
 
 
 def _fits(field: Field, value: object) -> bool:
-    is_text = field.kind == "string" and not field.is_nullable
-    return field.name != "error_code" and is_text == isinstance(value, str)
+    is_string = field.kind == "string" and not field.is_nullable
+    return field.name != "error_code" and is_string == isinstance(value, str)
 
 
 def _has_error(entity: Entity) -> bool:
-    """Whether a response can say of such a thing, or of its parts, that something is wrong."""
+    """Whether a structure, or one nested in it, has an error code."""
     return any(
         field.name.startswith(("error_code", "partition_error"))
         or (field.entity is not None and _has_error(field.entity))
