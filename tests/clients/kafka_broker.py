@@ -1,4 +1,4 @@
-"""A broker as a process, for clients that are not ours."""
+"""Runs a broker process for tests with third-party clients."""
 
 import re
 import subprocess
@@ -12,13 +12,13 @@ QUICK_GROUPS = (
     "--group-consumer-session-timeout-ms=6000",
     "--group-consumer-heartbeat-interval-ms=500",
 )
-"""What clients set themselves in the classic protocol."""
+"""The timing that clients choose themselves in the classic protocol."""
 
 
 @contextmanager
 def serving() -> Iterator[str]:
-    """Run a broker that keeps everything in memory, for ever; yield `HOST:PORT`."""
-    # The records of tests are of 1970.
+    """Run an in-memory broker without retention; yield `HOST:PORT`."""
+    # Test records have timestamps from 1970.
     options = ["--memory", "--port", "0", "--retention-ms", "-1", *QUICK_GROUPS]
     command = [sys.executable, "-m", "tidings", "serve", *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from tidings.types import Json
 
 SOURCES = {1: "DYNAMIC_TOPIC_CONFIG", 4: "STATIC_BROKER_CONFIG", 5: "DEFAULT_CONFIG"}
-"""Where the value of a config comes from, by the numbers of DescribeConfigs."""
+"""Config sources by their code in DescribeConfigs."""
 
 POLLS_MAX = 300
 
@@ -23,16 +23,16 @@ class Admin(Protocol):
         """Create a topic."""
 
     def partition_count(self, topic: str) -> int:
-        """Return the partitions of a topic."""
+        """Return the partition count of a topic."""
 
     def grow(self, topic: str, partitions: int) -> int:
-        """Give a topic so many partitions in all."""
+        """Increase the partition count of a topic to `partitions`."""
 
     def delete_topic(self, topic: str) -> int:
         """Delete a topic."""
 
     def config(self, topic: str, name: str) -> tuple[str, str]:
-        """Return the value of a config, and where it comes from, as Kafka calls that."""
+        """Return the value of a config, and Kafka's name for its source."""
 
     def set_config(self, topic: str, name: str, value: str) -> int:
         """Set a config."""
@@ -44,13 +44,13 @@ class Admin(Protocol):
         """Return all groups."""
 
     def committed(self, group: str, topic: str) -> int:
-        """Return what a group committed of partition 0."""
+        """Return the group's committed offset for partition 0."""
 
     def delete_group(self, group: str) -> int:
         """Delete a group."""
 
     def delete_records(self, topic: str, before: int) -> tuple[int, int]:
-        """Delete what lies below an offset of partition 0; return code and log start offset."""
+        """Truncate partition 0 before an offset; return the error code and log start offset."""
 
     def start(self, topic: str) -> int:
         """Return the log start offset of partition 0."""
@@ -92,7 +92,7 @@ def _configs(library: Library, topic: str) -> Json:
 
 
 def _read_all(member: Member) -> None:
-    """Poll until all records have come."""
+    """Poll until all records have arrived."""
     count = 0
     for _ in range(POLLS_MAX):
         count += len(member.poll())
@@ -104,7 +104,7 @@ def _read_all(member: Member) -> None:
 def _groups(library: Library, topic: str) -> Json:
     admin = library.admin()
     group = f"{topic}-group"
-    # A client that cannot do this says so before there is a member.
+    # Raises Unsupported, if at all, before a member has joined.
     assert admin.delete_group(group) != 0
     assert admin.create_topic(topic, 1) == 0
     library.produce(topic, RECORDS)

@@ -18,7 +18,7 @@ EARLIEST, LATEST = -2, -1
 
 POLL_S = 0.2
 SESSION_MS = 6000
-"""How long the others wait for a member that died: the shortest that brokers allow."""
+"""The session timeout: the shortest that brokers allow."""
 
 HEARTBEAT_MS = 500
 
@@ -42,7 +42,7 @@ def connection_arguments(address: str) -> dict[str, Any]:
 
 
 class ClientRecord(NamedTuple):
-    """A record as a client sends or gets it."""
+    """A record as a client sends or receives it."""
 
     key: bytes | None
     value: bytes | None
@@ -58,10 +58,10 @@ class Reader(Protocol):
         """Return the next `count` records; fewer after a timeout."""
 
     def end(self) -> int:
-        """Return the end offset, as the consumer learns it."""
+        """Return the end offset."""
 
     def offset_for_time(self, timestamp_ms: int) -> int | None:
-        """Return the offset of the first record from then on."""
+        """Return the offset of the first record at or after a timestamp."""
 
     def close(self) -> None:
         """Close the consumer."""
@@ -75,10 +75,10 @@ class Transactional(Protocol):
 
 
 class Member(Protocol):
-    """A member of a consumer group, from the earliest offset on; it commits when it is told."""
+    """A consumer group member that starts at the earliest offset and commits explicitly."""
 
     def poll(self) -> Sequence[bytes | None]:
-        """Return the values of what comes in a while; be a member meanwhile."""
+        """Poll once and return the record values."""
 
     def commit(self) -> None:
         """Commit everything that was returned."""
@@ -119,7 +119,7 @@ class Library(Protocol):
         """
 
     def admin(self) -> Admin:
-        """Return what administers the broker."""
+        """Return an admin client."""
 
 
 RECORDS = [

@@ -1,6 +1,6 @@
-"""Runs software that others wrote for Kafka on Tidings, and writes docs/software.md.
+"""Runs Kafka frameworks and tools against Tidings, and writes docs/software.md.
 
-It takes some minutes. What does not do its work ends the run with an error.
+It takes a few minutes, and stops at the first wrong result.
 """
 
 import contextlib
@@ -27,39 +27,38 @@ from tidings.types import Json  # noqa: E402 -- as above
 PROGRAMS = HERE / "software"
 DOCUMENT = HERE.parents[1] / "docs" / "software.md"
 
-PATIENCE_S = 180.0
-"""How long each may take, on a busy machine."""
+TIMEOUT_S = 180.0
+"""The time limit for each program, generous enough for a busy machine."""
 
 TRANSACTION_MS = 30_000
-"""How long a worker of Connect may wait when it starts: if one that was killed had just written its
-offsets, it waits for the end of that transaction."""
+"""The transaction timeout. A new Connect worker waits for a killed one's open transaction."""
 
 HEAD = """# Software
 
-Frameworks and tools that work with the broker. `make software` runs each of them on one task and
-writes this page. [Clients](clients.md) and the [schema registry](schema-registry.md) have pages of
-their own.
+These frameworks and tools work with Tidings. `make software` runs each of them on one task and
+writes this page. [Clients](clients.md) covers client libraries, Spring Boot and older releases of
+Kafka Streams. The [schema registry](schema-registry.md) lists its own clients.
 
-| software | version | work |
+| software | version | task |
 | --- | --- | --- |
 """
 
 HEAD_OF_TESTS = """
-Other tests go further:
+The test suite also covers crashes and exported files:
 
-| software | work | test |
+| software | task | test |
 | --- | --- | --- |
 """
 
 TESTS = (
     (
         "Kafka Connect",
-        "copies 100,000 lines exactly once while it is killed",
+        "copies 100,000 lines exactly once although it is killed",
         "test_connect_copies_each_line_once_though_it_is_killed",
     ),
     (
         "Kafka Streams",
-        "counts words exactly once while it and the broker are killed",
+        "counts words exactly once although it and the broker are killed",
         "test_streams_count_every_word_once_though_all_are_killed",
     ),
     ("DuckDB", "queries an exported topic", "test_exported_topic_can_be_asked_in_sql"),
@@ -67,29 +66,29 @@ TESTS = (
 
 
 class Software(NamedTuple):
-    """One program, and what must come of it."""
+    """One program and its expected result."""
 
     name: str
     version: str
     work: str
     run: Callable[[str], Json]
-    """Takes the broker's address; returns what came of it."""
+    """Takes the broker's address; returns the result."""
     expected: Json
 
 
 def main() -> None:
-    """Run all of it, and write the page."""
-    for each in SOFTWARE:
+    """Run every program and write the page."""
+    for item in SOFTWARE:
         with brokers.tidings() as broker:
-            found = each.run(broker.address)
-        assert found == each.expected, f"{each.name}: {found}, not {each.expected}"
-        sys.stderr.write(f"{each.name} did its work\n")
+            result = item.run(broker.address)
+        assert result == item.expected, f"{item.name}: {result}, not {item.expected}"
+        sys.stderr.write(f"{item.name} passed\n")
     DOCUMENT.write_text(page())
 
 
 def page() -> str:
-    """Return the page, once all have done their work."""
-    software = [f"| {each.name} | {each.version} | {each.work} |\n" for each in SOFTWARE]
+    """Return the page. It is valid only if every program has passed."""
+    software = [f"| {item.name} | {item.version} | {item.work} |\n" for item in SOFTWARE]
     tests = [f"| {name} | {work} | `{test}` |\n" for name, work, test in TESTS]
     return "".join([HEAD, *software, HEAD_OF_TESTS, *tests])
 
@@ -98,21 +97,21 @@ def page() -> str:
 
 
 def program(name: str, package: str) -> Callable[[str], Json]:
-    """Return what runs a program of `software`, whose last line of output is JSON."""
+    """Return a runner for a program in software/, whose last line of output is JSON."""
 
     def run(address: str) -> Json:
         command = [sys.executable, str(PROGRAMS / f"{name}.py"), address]
         environment = {**os.environ, "PYTHONPATH": str(fetched.software_packages(package))}
-        done = subprocess.run(
+        process = subprocess.run(
             command,
             capture_output=True,
             text=True,
-            timeout=PATIENCE_S,
+            timeout=TIMEOUT_S,
             env=environment,
             check=False,
         )
-        lines = done.stdout.strip().splitlines()
-        assert done.returncode == 0, done.stderr[-4000:]
+        lines = process.stdout.strip().splitlines()
+        assert process.returncode == 0, process.stderr[-4000:]
         return json.loads(lines[-1])
 
     return run
@@ -123,7 +122,7 @@ def program(name: str, package: str) -> Callable[[str], Json]:
 
 @contextlib.contextmanager
 def java(*words: str) -> Iterator[None]:
-    """Run a Java program beside the block."""
+    """Run a Java program until the block ends."""
     jars = fetched.software_jars()
     command = fetched.java("-Xmx500m", "-cp", f"{jars}/*:{jars}", *words)
     with (
@@ -140,21 +139,21 @@ def java(*words: str) -> Iterator[None]:
             process.kill()
 
 
-def surely(what: Callable[[], Json], wanted: Callable[[Json], bool]) -> Json:
-    """Ask until the answer is wanted, or time is up; return the last answer."""
-    deadline = time.monotonic() + PATIENCE_S  # noqa: TID251 -- a real process
+def poll_until(probe: Callable[[], Json], is_accepted: Callable[[Json], bool]) -> Json:
+    """Poll until a result is accepted or the timeout expires; return the last result."""
+    deadline = time.monotonic() + TIMEOUT_S  # noqa: TID251 -- a real process
     while True:
-        found = what()
-        if wanted(found) or time.monotonic() > deadline:  # noqa: TID251 -- as above
-            return found
+        result = probe()
+        if is_accepted(result) or time.monotonic() > deadline:  # noqa: TID251 -- as above
+            return result
         time.sleep(0.5)
 
 
 def tidings(*words: str, text: str | None = None) -> list[str]:
-    """Run a command of ours; return the lines of its output."""
+    """Run a `tidings` command; return the lines of its output."""
     command = [sys.executable, "-m", "tidings", *words]
-    done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
-    return done.stdout.splitlines()
+    process = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
+    return process.stdout.splitlines()
 
 
 def streams(address: str, *settings: str) -> Json:
@@ -166,7 +165,7 @@ def streams(address: str, *settings: str) -> Json:
         return dict(line.split("\t") for line in lines)
 
     with tempfile.TemporaryDirectory() as folder, java("StreamsWords", address, folder, *settings):
-        return surely(counts, lambda found: found == WORD_COUNTS)
+        return poll_until(counts, lambda result: result == WORD_COUNTS)
 
 
 def connect(address: str) -> Json:
@@ -183,7 +182,7 @@ def connect(address: str) -> Json:
         with connect_worker(address, folder) as connectors:
             add_connector(connectors, "Source", source_of(folder))
             add_connector(connectors, "Sink", sink)
-            return surely(copied, lambda found: len(found) == len(LINES))
+            return poll_until(copied, lambda result: len(result) == len(LINES))
 
 
 @contextlib.contextmanager
@@ -199,7 +198,7 @@ def connect_worker(address: str, folder: Path) -> Iterator[str]:
         "offset.flush.interval.ms": 1000,
         "exactly.once.source.support": "enabled",
         "producer.transaction.timeout.ms": TRANSACTION_MS,
-        # The place of a worker that was killed is free soon.
+        # Reassign a killed worker's tasks quickly.
         "session.timeout.ms": 6000,
         "heartbeat.interval.ms": 500,
         "scheduled.rebalance.max.delay.ms": 0,
@@ -220,10 +219,10 @@ def source_of(folder: Path) -> dict[str, str]:
 
 
 def add_connector(connectors: str, kind: str, config: dict[str, str]) -> None:
-    """Have Connect run a connector for files; `kind` is Source or Sink."""
+    """Start a file connector; `kind` is Source or Sink."""
     plugin = f"org.apache.kafka.connect.file.FileStream{kind}Connector"
     body = {"name": kind, "config": {"connector.class": plugin, **config}}
-    assert surely(lambda: _post(connectors, body), bool), f"Connect did not take {body}"
+    assert poll_until(lambda: _post(connectors, body), bool), f"Connect did not accept {body}"
 
 
 def mirror(address: str) -> Json:
@@ -232,8 +231,8 @@ def mirror(address: str) -> Json:
     tidings("produce", "files", "-b", address, text="one\ntwo\nthree\n")
     tidings("consume", "files", "--group", "readers", "-b", address)
     with brokers.tidings() as other, tempfile.TemporaryDirectory() as name:
-        kept = ("checkpoints.topic", "heartbeats.topic", "offset-syncs.topic")
-        kept += ("offset.storage", "status.storage", "config.storage")
+        internal_topics = ("checkpoints.topic", "heartbeats.topic", "offset-syncs.topic")
+        internal_topics += ("offset.storage", "status.storage", "config.storage")
         settings = {
             "clusters": "one,two",
             "one.bootstrap.servers": address,
@@ -249,15 +248,15 @@ def mirror(address: str) -> Json:
             "emit.checkpoints.interval.seconds": 1,
             "offset.lag.max": 0,
             "replication.factor": 1,
-            **{f"{each}.replication.factor": 1 for each in kept},
+            **{f"{item}.replication.factor": 1 for item in internal_topics},
         }
         properties = _properties(Path(name), settings)
         with java(f"{MIRROR}.MirrorMaker", properties):
-            return surely(lambda: _mirrored(other.address), lambda found: found == MIRRORED)
+            return poll_until(lambda: _mirrored(other.address), lambda result: result == MIRRORED)
 
 
 def _mirrored(address: str) -> Json:
-    """Return what MirrorMaker brought: the lines, a config of their topic, a group's offset."""
+    """Return the mirrored state: the lines, a config of their topic, a group's offset."""
     topic, group = (
         json.loads("".join(tidings(kind, "describe", name, "--json", "-b", address)) or "{}")
         for kind, name in (("topics", "files"), ("groups", "readers"))
@@ -265,7 +264,7 @@ def _mirrored(address: str) -> Json:
     return {
         "lines": tidings("consume", "files", "-b", address),
         "retention": topic.get("configs", {}).get("retention.ms"),
-        "offsets": [each["committed_offset"] for each in group.get("partitions", [])],
+        "offsets": [item["committed_offset"] for item in group.get("partitions", [])],
     }
 
 
@@ -276,7 +275,7 @@ def _properties(folder: Path, settings: dict[str, object]) -> str:
 
 
 def _plugins(folder: Path, name: str) -> str:
-    """Put the jar of a plugin into a folder of its own, as Connect wants it."""
+    """Put the jar of a plugin into its own folder, as Connect requires."""
     plugin = folder / "plugins" / name
     if not plugin.exists():
         plugin.mkdir(parents=True)
@@ -291,7 +290,7 @@ def _post(url: str, body: Json) -> bool:
     # A proxy does not know this machine's loopback.
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
-        with opener.open(request, timeout=PATIENCE_S):
+        with opener.open(request, timeout=TIMEOUT_S):
             return True
     except (OSError, urllib.error.URLError):
         return False
@@ -318,7 +317,7 @@ SOFTWARE: Sequence[Software] = (
     Software(
         "Kafka Streams, `group.protocol=streams`",
         KAFKA,
-        "the same, with tasks that the broker assigns",
+        "the same, with tasks assigned by the broker",
         lambda address: streams(address, "group.protocol=streams"),
         WORD_COUNTS,
     ),
@@ -332,7 +331,7 @@ SOFTWARE: Sequence[Software] = (
     Software(
         "FastStream",
         VERSIONS["faststream[confluent]"],
-        "a subscriber publishes to the topic of another",
+        "one subscriber publishes records that another consumes",
         program("faststream_bills", "faststream"),
         list(range(0, 20, 2)),
     ),
@@ -346,21 +345,21 @@ SOFTWARE: Sequence[Software] = (
     Software(
         "Faust",
         VERSIONS["faust-streaming"],
-        "counts words in a table, grouped through another topic",
+        "counts words in a table, with a repartition topic",
         program("faust_words", "faust-streaming"),
         {"a": 3, "b": 1},
     ),
     Software(
         "Bytewax",
         VERSIONS["bytewax"],
-        "a dataflow from one topic to another",
+        "runs a dataflow from one topic to another",
         program("bytewax_doubles", "bytewax"),
         ["00", "11", "22", "33", "44"],
     ),
     Software(
         "Celery",
         VERSIONS["celery"],
-        "a task and its worker, with kombu's `confluentkafka` transport",
+        "runs a task on a worker, with kombu's `confluentkafka` transport",
         program("celery_sums", "celery"),
         5,
     ),

@@ -1,7 +1,7 @@
-"""What tests and benchmarks run beside Tidings: fetched from registries once, built, and kept.
+"""Fetches, builds and caches the servers and clients that tests and benchmarks need.
 
-Everything lands in the folder that TIDINGS_CACHE names, ~/.cache/tidings without it. A name ends in
-a digest of its recipe and is never changed, so many processes may use one folder.
+The cache is TIDINGS_CACHE, or ~/.cache/tidings by default. Each entry's name ends in a digest of
+its inputs, and entries never change, so many processes can share the cache.
 """
 
 import fcntl
@@ -20,18 +20,18 @@ LAKEHOUSE = HERE.parent / "services" / "iceberg" / "lakehouse"
 APPLICATIONS = HERE.parent / "testing" / "trouble" / "applications"
 
 FETCH_TIMEOUT_S = 1800.0
-"""How long a registry and a compiler may take together."""
+"""The time limit for one download or build command."""
 
 ERROR_CHARACTERS_MAX = 2000
-"""How much of what a failed command printed is told."""
+"""How much of a failed command's output goes into the error."""
 
 
 class Missing(Exception):
-    """Something cannot be had on this machine; the text says what, and what would help."""
+    """A dependency is unavailable on this machine; the message says which one and why."""
 
 
 def cache_folder() -> Path:
-    """Return the folder where everything fetched lies."""
+    """Return the cache directory."""
     return Path(os.environ.get("TIDINGS_CACHE") or Path.home() / ".cache" / "tidings")
 
 
@@ -41,16 +41,16 @@ def program(name: str) -> str:
     Raises:
         Missing: It is not installed.
     """
-    found = shutil.which(name)
-    if found is None:
+    path = shutil.which(name)
+    if path is None:
         raise Missing(f"{name} is not installed")
-    return found
+    return path
 
 
 def java(*options: str) -> list[str]:
-    """Return how the command of a Java program begins that runs for seconds.
+    """Return the start of a command line for a short-lived Java program.
 
-    Java's defaults suit programs that run for days: they take half as much CPU time again.
+    The JVM's defaults suit long-running programs, and take 50% more CPU time here.
 
     Raises:
         Missing: There is no Java.
@@ -64,7 +64,7 @@ def kafka_jars(version: str | None = None) -> Path:
     The default version is the one in kafka/pom.xml.
 
     Raises:
-        Missing: There is no Java or Maven, or the registry is out of reach.
+        Missing: There is no Java or Maven, or the registry is unreachable.
     """
     program("java")
     recipe = HERE / "kafka" / "pom.xml"
@@ -93,18 +93,18 @@ def software_jars() -> Path:
 
 
 def software_packages(name: str) -> Path:
-    """Return a folder with a Python package that works on a Kafka cluster, and what it needs.
+    """Return a folder with a Python framework for Kafka and its dependencies.
 
-    Each has a folder of its own, for they want different versions of the same client.
+    Each framework has its own folder, because they need different versions of the same client.
 
     Raises:
-        Missing: The registry is out of reach.
+        Missing: The registry is unreachable.
     """
     recipe = CLIENTS / "software" / "packages.txt"
-    (wanted,) = [line for line in recipe.read_text().splitlines() if line.startswith(name)]
+    (requirements,) = [line for line in recipe.read_text().splitlines() if line.startswith(name)]
 
     def build(folder: Path) -> None:
-        options = ["--quiet", "--target", str(folder), *wanted.split()]
+        options = ["--quiet", "--target", str(folder), *requirements.split()]
         _run([sys.executable, "-m", "pip", "install", *options])
 
     return _kept(f"software-{name}", [recipe], build)
@@ -114,7 +114,7 @@ def duckdb_2() -> Path:
     """Return a folder with DuckDB 2; the virtual environment has DuckDB 1.
 
     Raises:
-        Missing: The registry is out of reach.
+        Missing: The registry is unreachable.
     """
     recipe = SQL / "duckdb_2.txt"
 
@@ -126,10 +126,10 @@ def duckdb_2() -> Path:
 
 
 def spark() -> tuple[Path, Path]:
-    """Return a folder with Spark for Python, and one with the jars that let it read tables.
+    """Return a folder with PySpark, and one with its Iceberg jars.
 
     Raises:
-        Missing: There is no Java or Maven, or the registry is out of reach.
+        Missing: There is no Java or Maven, or the registry is unreachable.
     """
     version, _ = (LAKEHOUSE / "packages.txt").read_text().split()
     recipe = LAKEHOUSE / "pom.xml"
@@ -145,10 +145,10 @@ def spark() -> tuple[Path, Path]:
 
 
 def trino() -> Path:
-    """Return the folder of the server Trino, with what reads Iceberg tables. It takes 500 MB.
+    """Return the folder of a Trino server with the Iceberg connector (500 MB).
 
     Raises:
-        Missing: There is no Maven, or the registry is out of reach.
+        Missing: There is no Maven, or the registry is unreachable.
     """
     _, version = (LAKEHOUSE / "packages.txt").read_text().split()
     number = version.partition("==")[2]
@@ -183,7 +183,7 @@ def java_client() -> Path:
 
 
 def java_applications() -> Path:
-    """Return a folder with the classes of the applications that are tried with trouble.
+    """Return a folder with the classes of the Java applications for the trouble tests.
 
     Raises:
         Missing: As for `java_client`.
@@ -238,7 +238,7 @@ def python_packages(version: str, requirements: Sequence[str]) -> Path:
     """Return a folder with these packages, installed from wheels for a Python version.
 
     Raises:
-        Missing: That Python is not installed, or the registry is out of reach.
+        Missing: That Python is not installed, or the registry is unreachable.
     """
 
     def build(folder: Path) -> None:
@@ -254,7 +254,7 @@ def go_client(module: str, version: str, adapter: str, *more_files: str) -> Path
     `adapter` and `more_files` are names of files in tests/clients/go, without the suffix.
 
     Raises:
-        Missing: There is no Go, or the registry is out of reach.
+        Missing: There is no Go, or the registry is unreachable.
     """
     sources = [CLIENTS / "go" / f"{name}.go" for name in ("main", adapter, *more_files)]
     requirements = [f"{module} v{version}", "github.com/xdg-go/scram v1.1.2"]
@@ -274,10 +274,10 @@ def go_client(module: str, version: str, adapter: str, *more_files: str) -> Path
 
 
 def kfake() -> Path:
-    """Return the server kfake.
+    """Return the kfake server.
 
     Raises:
-        Missing: There is no Go, or the registry is out of reach.
+        Missing: There is no Go, or the registry is unreachable.
     """
     return _go_program("kfake", HERE / "kfake")
 
@@ -292,10 +292,10 @@ def load_generator() -> Path:
 
 
 def tansu() -> Path:
-    """Return the server Tansu, out of a package that brings it as a program, without SQLite.
+    """Return the Tansu server, from a package that ships a build without SQLite.
 
     Raises:
-        Missing: The registry is out of reach, or has it not for this machine.
+        Missing: The registry is unreachable, or has no build for this machine.
     """
     recipe = HERE / "tansu" / "requirements.txt"
 
@@ -311,34 +311,34 @@ def franz_go_copier() -> Path:
     """Return the franz-go program that copies a topic in transactions.
 
     Raises:
-        Missing: There is no Go, or the registry is out of reach.
+        Missing: There is no Go, or the registry is unreachable.
     """
     return _go_program("franz-go-copier", CLIENTS / "franz_go_copier")
 
 
 def go_applications() -> Path:
-    """Return the program with the Go applications that are tried with trouble.
+    """Return the program with the Go applications for the trouble tests.
 
     Raises:
-        Missing: There is no Go, or the registry is out of reach.
+        Missing: There is no Go, or the registry is unreachable.
     """
     return _go_program("go-applications", APPLICATIONS / "go")
 
 
 def current_etcd() -> Path:
-    """Return a server etcd that is newer than Debian's. To build it takes minutes.
+    """Return an etcd server that is newer than Debian's. The build takes minutes.
 
     Raises:
-        Missing: There is no Go, or the registry is out of reach.
+        Missing: There is no Go, or the registry is unreachable.
     """
     return _go_program("etcd", HERE / "etcd")
 
 
 def versitygw() -> Path:
-    """Return the S3 server versitygw. To build it takes minutes.
+    """Return the S3 server versitygw. The build takes minutes.
 
     Raises:
-        Missing: There is no Go, or the registry is out of reach.
+        Missing: There is no Go, or the registry is unreachable.
     """
     source = HERE / "versitygw"
 
@@ -350,10 +350,10 @@ def versitygw() -> Path:
 
 
 def azurite() -> Path:
-    """Return the script of Azurite, which speaks like Azure's blob storage. It takes 350 MB.
+    """Return the script of Azurite, the Azure Blob Storage emulator (350 MB).
 
     Raises:
-        Missing: There is no Node.js or npm, or the registry is out of reach.
+        Missing: There is no Node.js or npm, or the registry is unreachable.
     """
     package = _npm_packages("azurite", HERE / "azurite") / "node_modules" / "azurite"
     return package / "dist" / "src" / "blob" / "main.js"
@@ -363,7 +363,7 @@ def biome() -> Path:
     """Return Biome, which lints and formats JavaScript. It takes 90 MB.
 
     Raises:
-        Missing: There is no Node.js or npm, or the registry is out of reach.
+        Missing: There is no Node.js or npm, or the registry is unreachable.
     """
     return _npm_packages("biome", HERE / "biome") / "node_modules" / ".bin" / "biome"
 
@@ -379,35 +379,35 @@ def kafkajs_client(version: str) -> Path:
     """Return the script of the KafkaJS client program, installed with this release.
 
     Raises:
-        Missing: There is no Node.js or npm, or the registry is out of reach.
+        Missing: There is no Node.js or npm, or the registry is unreachable.
     """
     folder = _npm_packages(f"kafkajs-client-{version}", CLIENTS / "kafkajs", f"kafkajs@{version}")
     return folder / "client.js"
 
 
 def javascript_applications() -> Path:
-    """Return the script with the applications on kafkajs that are tried with trouble.
+    """Return the script with the KafkaJS applications for the trouble tests.
 
     Raises:
-        Missing: There is no Node.js or npm, or the registry is out of reach.
+        Missing: There is no Node.js or npm, or the registry is unreachable.
     """
     return _npm_program("javascript-applications", APPLICATIONS / "javascript")
 
 
 def registry_go_client() -> Path:
-    """Return the program that tries a schema registry with franz-go.
+    """Return the program that tests a schema registry with franz-go.
 
     Raises:
-        Missing: There is no Go, or the registry is out of reach.
+        Missing: There is no Go, or the registry is unreachable.
     """
     return _go_program("registry-go-client", CLIENTS / "registry_go")
 
 
 def registry_npm_client() -> Path:
-    """Return the script that tries a schema registry with clients of npm.
+    """Return the script that tests a schema registry with clients from npm.
 
     Raises:
-        Missing: There is no Node.js or npm, or the registry is out of reach.
+        Missing: There is no Node.js or npm, or the registry is unreachable.
     """
     return _npm_program("registry-npm-client", CLIENTS / "registry_npm")
 
@@ -421,8 +421,8 @@ def _npm_packages(name: str, source: Path, *overrides: str) -> Path:
     program("node")
 
     def build(folder: Path) -> None:
-        for each in source.iterdir():
-            shutil.copy(each, folder)
+        for file in source.iterdir():
+            shutil.copy(file, folder)
         quiet = ["--no-audit", "--no-fund", "--ignore-scripts", "--loglevel=error"]
         action = ["install", *overrides] if overrides else ["ci"]
         _run([program("npm"), *action, *quiet], folder=folder)
@@ -441,17 +441,17 @@ def _kept(name: str, recipe: Sequence[Path | str], build: Callable[[Path], None]
     with (cache_folder() / f"{name}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not folder.exists():
-            half_made = folder.with_name(f"{folder.name}.half-made")
-            shutil.rmtree(half_made, ignore_errors=True)
-            half_made.mkdir()
-            build(half_made)
-            half_made.rename(folder)
+            partial = folder.with_name(f"{folder.name}.partial")
+            shutil.rmtree(partial, ignore_errors=True)
+            partial.mkdir()
+            build(partial)
+            partial.rename(folder)
     return folder
 
 
 def _run(command: Sequence[str], folder: Path | None = None) -> None:
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             command,
             cwd=folder,
             capture_output=True,
@@ -460,7 +460,7 @@ def _run(command: Sequence[str], folder: Path | None = None) -> None:
             check=False,
         )
     except subprocess.TimeoutExpired:
-        raise Missing(f"{command[0]} did not end within {FETCH_TIMEOUT_S:g} s") from None
-    if done.returncode:
-        told = (done.stdout + done.stderr)[-ERROR_CHARACTERS_MAX:]
-        raise Missing(f"{' '.join(command[:3])} … failed:\n{told}")
+        raise Missing(f"{command[0]} did not finish within {FETCH_TIMEOUT_S:g} s") from None
+    if process.returncode:
+        output = (process.stdout + process.stderr)[-ERROR_CHARACTERS_MAX:]
+        raise Missing(f"{' '.join(command[:3])} … failed:\n{output}")
