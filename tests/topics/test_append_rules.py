@@ -118,10 +118,10 @@ SKIPPED_FRAME = struct.pack("<II", 0x184D2A50, 4) + b"free"
     ("code", "payload", "told"),
     [
         (Compression.LZ4, lz4(ONE + TWO, linked=True), "Java"),
-        (Compression.LZ4, lz4(ONE) + lz4(TWO), "one whole frame"),
-        (Compression.LZ4, lz4(ONE + TWO) + SKIPPED_FRAME, "one whole frame"),
-        (Compression.LZ4, SKIPPED_FRAME + lz4(ONE + TWO), "do not begin as a frame"),
-        (Compression.SNAPPY, xerial(ONE + TWO) + b"\0\0", "do not end with a block"),
+        (Compression.LZ4, lz4(ONE) + lz4(TWO), "one complete frame"),
+        (Compression.LZ4, lz4(ONE + TWO) + SKIPPED_FRAME, "one complete frame"),
+        (Compression.LZ4, SKIPPED_FRAME + lz4(ONE + TWO), "frame header is missing"),
+        (Compression.SNAPPY, xerial(ONE + TWO) + b"\0\0", "not end at a block boundary"),
     ],
     ids=["linked blocks", "two frames", "a frame after it", "a frame before it", "half a block"],
 )

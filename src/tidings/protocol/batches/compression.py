@@ -1,7 +1,7 @@
-"""Compression of the records of a batch, and decompression within a bound.
+"""Compresses the records of a batch, and decompresses them with a size limit.
 
 The broker stores and serves batches as their producer compressed them, unless the topic's
-`compression.type` says otherwise. It decompresses each to check its records.
+`compression.type` says otherwise. It decompresses each batch to validate its records.
 """
 
 import mmap
@@ -16,12 +16,12 @@ from tidings.errors import InvalidRequest
 from tidings.protocol.batches.record_batch import Compression
 
 DECOMPRESSED_BYTES_MAX = 32 * 1024 * 1024
-"""The most bytes of records in one batch, because a small batch may decompress to gigabytes."""
+"""The maximum decompressed size of a batch. A small batch could otherwise expand to gigabytes."""
 
 SCRATCH_BYTES_MIN = 64 * 1024
 SCRATCH_BYTES_MAX = 4 * 1024 * 1024
 SCRATCH_GROWTH = 4
-"""The memory that a thread keeps to decompress into. It grows when records do not fit."""
+"""The size of a thread's scratch buffer, which grows when records do not fit."""
 
 LZ4_LEVEL = 9
 ZSTD_LEVEL = 3
@@ -29,24 +29,25 @@ ZSTD_LEVEL = 3
 
 _LZ4_MAGIC = b"\x04\x22\x4d\x18"
 _LZ4_VERSION_MASK, _LZ4_VERSION = 0xC0, 0x40
-_LZ4_INDEPENDENT, _LZ4_BLOCK_SUMS, _LZ4_SIZE, _LZ4_SUM, _LZ4_RESERVED = 0x20, 0x10, 0x08, 0x04, 0x03
+_LZ4_INDEPENDENT, _LZ4_SIZE, _LZ4_RESERVED = 0x20, 0x08, 0x03
+_LZ4_BLOCK_CHECKSUMS, _LZ4_CHECKSUM = 0x10, 0x04
 _LZ4_HEADER_BYTES = 7
-"""Magic, flags, block size, and a checksum; the size of the contents may stand before that."""
+"""Magic, flags, block size and checksum. An optional content size precedes the checksum."""
 
-_LZ4_PIECE_BYTES = 256 * 1024
-"""A multiple of the block size, so that the frame is the same."""
+_LZ4_CHUNK_BYTES = 256 * 1024
+"""A multiple of the block size, so that compressing in chunks does not change the frame."""
 
 _LZ4_BLOCK_SIZE = struct.Struct("<I")
 _LZ4_BLOCK_MASK = 0x7FFF_FFFF
-"""The other bit says that the block is not compressed."""
+"""The highest bit marks an uncompressed block."""
 
 _XERIAL_MAGIC = b"\x82SNAPPY\x00"
 _XERIAL_HEADER_BYTES = 16
 _BLOCK_SIZE = struct.Struct(">i")
 
-_Into = Callable[[bytes | memoryview, bytearray | memoryview], int]
+_DecompressInto = Callable[[bytes | memoryview, bytearray | memoryview], int]
 
-_FRAMED: dict[int, _Into] = {
+_FRAMED: dict[int, _DecompressInto] = {
     Compression.GZIP: cramjam.gzip.decompress_into,
     Compression.LZ4: cramjam.lz4.decompress_into,
     Compression.ZSTD: cramjam.zstd.decompress_into,
@@ -61,7 +62,7 @@ _SAMPLES: dict[int, Callable[[], bytes]] = {
 
 
 class TooManyBytes(InvalidRequest):
-    """The records of a batch are larger than they may be."""
+    """The decompressed records of a batch exceed the size limit."""
 
 
 def compress(code: int, data: bytes, level: int | None = None) -> bytes:
@@ -74,9 +75,9 @@ def compress(code: int, data: bytes, level: int | None = None) -> bytes:
         case Compression.LZ4:
             # Kafka's Java clients refuse a frame whose blocks refer to earlier ones.
             compressor = cramjam.lz4.Compressor(level=level or LZ4_LEVEL, block_linked=False)
-            # In pieces, because it keeps other threads waiting.
-            for start in range(0, len(data), _LZ4_PIECE_BYTES):
-                compressor.compress(data[start : start + _LZ4_PIECE_BYTES])
+            # In chunks, because the compressor holds the GIL.
+            for start in range(0, len(data), _LZ4_CHUNK_BYTES):
+                compressor.compress(data[start : start + _LZ4_CHUNK_BYTES])
             return bytes(compressor.finish())
         case Compression.ZSTD:
             return bytes(cramjam.zstd.compress(data, level or ZSTD_LEVEL))
@@ -85,19 +86,19 @@ def compress(code: int, data: bytes, level: int | None = None) -> bytes:
 
 
 class _Scratch(threading.local):
-    """Memory that a thread decompresses into again and again.
+    """A thread's reusable decompression buffer.
 
-    For new memory, the system needs longer than most records take to decompress.
+    Allocating fresh memory takes longer than decompressing most batches.
     """
 
     def __init__(self) -> None:
-        self.kept = bytearray(SCRATCH_BYTES_MIN)
+        self.buffer = bytearray(SCRATCH_BYTES_MIN)
 
     def grow(self) -> bool:
-        """Get more memory, unless the thread has the most it may keep."""
-        if len(self.kept) >= SCRATCH_BYTES_MAX:
+        """Enlarge the buffer; return False if it already has the maximum size."""
+        if len(self.buffer) >= SCRATCH_BYTES_MAX:
             return False
-        self.kept = bytearray(SCRATCH_GROWTH * len(self.kept))
+        self.buffer = bytearray(SCRATCH_GROWTH * len(self.buffer))
         return True
 
 
@@ -110,24 +111,24 @@ def decompress(
     """Return the decompressed records; `code` is one of `Compression`.
 
     Raises:
-        InvalidRequest: The data is not compressed in that way.
-        TooManyBytes: The records have more than `size_bytes_max`.
+        InvalidRequest: The data is not valid for this codec.
+        TooManyBytes: The records exceed `size_bytes_max`.
     """
     records = _decompress(code, data, size_bytes_max)
-    is_own = code == Compression.NONE or len(records) > SCRATCH_BYTES_MAX
-    return records if is_own else memoryview(bytes(records))
+    needs_no_copy = code == Compression.NONE or len(records) > SCRATCH_BYTES_MAX
+    return records if needs_no_copy else memoryview(bytes(records))
 
 
 def decompress_for_all(
     code: int, data: memoryview, size_bytes_max: int = DECOMPRESSED_BYTES_MAX
 ) -> memoryview:
-    """Return the decompressed records, if every client can read them.
+    """Return the decompressed records, after checking that every client can decompress them.
 
-    They are only there until the thread decompresses something else.
+    The result is valid only until the next decompression on this thread.
 
     Raises:
-        InvalidRequest: They are not compressed in that way, or only some clients could read them.
-        TooManyBytes: The records have more than `size_bytes_max`.
+        InvalidRequest: The data is not valid for this codec, or some clients could not read it.
+        TooManyBytes: The records exceed `size_bytes_max`.
     """
     if code == Compression.LZ4:
         _check_lz4(data)
@@ -137,7 +138,7 @@ def decompress_for_all(
 
 
 def _decompress(code: int, data: memoryview, size_bytes_max: int) -> memoryview:
-    """Decompress into the thread's scratch, or into new memory if that is too small."""
+    """Decompress into the thread's scratch buffer, or into new memory if that is too small."""
     if code == Compression.NONE:
         return data
     try:
@@ -145,22 +146,22 @@ def _decompress(code: int, data: memoryview, size_bytes_max: int) -> memoryview:
             return _from_snappy(data, size_bytes_max)
         return _from_frame(code, data, size_bytes_max)
     except cramjam.DecompressionError as error:
-        raise InvalidRequest(f"these are not {Compression(code).name} records: {error}") from error
+        raise InvalidRequest(f"invalid {Compression(code).name} data: {error}") from error
 
 
 def _check_lz4(data: memoryview) -> None:
-    """Accept only a single frame of independent blocks, because Java's clients read nothing else.
+    """Accept only a single frame of independent blocks, the only kind that Java clients read.
 
-    They would never get past another batch. `cramjam` and `lz4` write such a frame by default.
+    They would get stuck at any other batch. `cramjam` and `lz4` write such a frame by default.
     """
     if len(data) < _LZ4_HEADER_BYTES or data[:4] != _LZ4_MAGIC:
-        raise InvalidRequest("these are not LZ4 records: they do not begin as a frame")
+        raise InvalidRequest("invalid LZ4 data: the frame header is missing")
     flags = data[4]
     if flags & _LZ4_VERSION_MASK != _LZ4_VERSION or flags & _LZ4_RESERVED:
-        raise InvalidRequest("these are not LZ4 records: Kafka's clients know no such frame")
+        raise InvalidRequest("invalid LZ4 data: Kafka clients do not support these frame flags")
     if not flags & _LZ4_INDEPENDENT:
         raise InvalidRequest(
-            "the blocks of the LZ4 frame are linked, which Java's clients cannot read: "
+            "the blocks of the LZ4 frame are linked, which Java clients cannot read: "
             "compress with independent blocks"
         )
     position = _LZ4_HEADER_BYTES + (8 if flags & _LZ4_SIZE else 0)
@@ -169,10 +170,10 @@ def _check_lz4(data: memoryview) -> None:
         position += _LZ4_BLOCK_SIZE.size
         if not size:
             break
-        position += size + (4 if flags & _LZ4_BLOCK_SUMS else 0)
-    position += 4 if flags & _LZ4_SUM else 0
+        position += size + (4 if flags & _LZ4_BLOCK_CHECKSUMS else 0)
+    position += 4 if flags & _LZ4_CHECKSUM else 0
     if position != len(data):
-        raise InvalidRequest("the LZ4 records are not one whole frame")
+        raise InvalidRequest("invalid LZ4 data: expected exactly one complete frame")
 
 
 def _check_xerial(data: memoryview) -> None:
@@ -181,38 +182,37 @@ def _check_xerial(data: memoryview) -> None:
     while position + _BLOCK_SIZE.size <= len(data):
         position += _BLOCK_SIZE.size + max(_BLOCK_SIZE.unpack_from(data, position)[0], 0)
     if position != len(data):
-        raise InvalidRequest("the snappy records do not end with a block")
+        raise InvalidRequest("invalid snappy data: it does not end at a block boundary")
 
 
 def _from_frame(code: int, data: memoryview, size_bytes_max: int) -> memoryview:
     """Decompress a frame, which need not contain its decompressed size.
 
-    Invalid data gets no more memory than there is.
+    The buffer grows only if it is too small, never because the data is invalid.
     """
-    into = _FRAMED[code]
-    out = memoryview(_scratch.kept)[:size_bytes_max]
+    decompress_into = _FRAMED[code]
+    out = memoryview(_scratch.buffer)[:size_bytes_max]
     while True:
         try:
-            return out[: into(data, out)]
+            return out[: decompress_into(data, out)]
         except cramjam.DecompressionError as error:
-            if str(error) != _complaint_about_room(code):
+            if str(error) != _buffer_full_message(code):
                 raise
             if len(out) == size_bytes_max:
-                raise _too_many(size_bytes_max) from error
-        out = _more_room(size_bytes_max)
+                raise _too_large(size_bytes_max) from error
+        out = _larger_buffer(size_bytes_max)
 
 
-def _more_room(size_bytes_max: int) -> memoryview:
+def _larger_buffer(size_bytes_max: int) -> memoryview:
     if _scratch.grow():
-        return memoryview(_scratch.kept)[:size_bytes_max]
-    # The system gives pages with zeros as they are used. To fill a large array with zeros would
-    # keep other threads waiting.
+        return memoryview(_scratch.buffer)[:size_bytes_max]
+    # The kernel zeroes these pages on first use. Zeroing a large bytearray would hold the GIL.
     return memoryview(mmap.mmap(-1, size_bytes_max))
 
 
 @cache
-def _complaint_about_room(code: int) -> str:
-    """Return cramjam's message for a buffer that is too small, because its errors have no types."""
+def _buffer_full_message(code: int) -> str:
+    """Return cramjam's message for a full buffer; it has no exception type for that."""
     try:
         _FRAMED[code](_SAMPLES[code](), bytearray(1))
     except cramjam.DecompressionError as error:
@@ -227,10 +227,10 @@ def _from_snappy(data: memoryview, size_bytes_max: int) -> memoryview:
     for block in blocks:
         size_bytes += cramjam.snappy.decompress_raw_len(block)
     if size_bytes > size_bytes_max:
-        raise _too_many(size_bytes_max)
-    out = memoryview(_scratch.kept)
+        raise _too_large(size_bytes_max)
+    out = memoryview(_scratch.buffer)
     while size_bytes > len(out):
-        out = _more_room(size_bytes)
+        out = _larger_buffer(size_bytes)
     position = 0
     for block in blocks:
         position += cramjam.snappy.decompress_raw_into(block, out[position:])
@@ -240,7 +240,7 @@ def _from_snappy(data: memoryview, size_bytes_max: int) -> memoryview:
 def _xerial_blocks(data: memoryview) -> Sequence[memoryview]:
     """Return the blocks of a frame.
 
-    It has eight bytes of magic, two versions of four, then blocks with their size before them.
+    The frame has an 8-byte magic, two 4-byte versions, and then size-prefixed blocks.
     """
     blocks = []
     position = _XERIAL_HEADER_BYTES
@@ -254,5 +254,5 @@ def _xerial_blocks(data: memoryview) -> Sequence[memoryview]:
     return blocks
 
 
-def _too_many(size_bytes_max: int) -> TooManyBytes:
-    return TooManyBytes(f"the records of a batch have more than {size_bytes_max} bytes")
+def _too_large(size_bytes_max: int) -> TooManyBytes:
+    return TooManyBytes(f"the decompressed records of a batch exceed {size_bytes_max} bytes")
