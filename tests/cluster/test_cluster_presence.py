@@ -464,6 +464,11 @@ async def test_unregistered_broker_does_not_count_for_any_other() -> None:
                 await gone.presence.leave()
             await asyncio.sleep(SETTINGS.unlinked_session_s + 2 * SETTINGS.beat_interval_s)
             assert first.presence.absent_ids == [gone.presence.own.node_id]
+            (absent,) = first.presence.absent(gone.presence.own.every_listener[0])
+            assert (absent.node_id, absent.port) == (
+                gone.presence.own.node_id,
+                gone.presence.own.port,
+            )
             await first.presence.unregister(gone.presence.own.node_id)
             assert first.presence.absent_ids == []
             if is_told:

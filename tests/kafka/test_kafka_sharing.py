@@ -238,6 +238,20 @@ async def test_group_begins_with_records_of_the_last_hour(broker: Broker) -> Non
     assert await Member(broker).take() == [(2, 2, 1)]
 
 
+@sharing()
+async def test_adjacent_batches_are_acquired_in_ranges_of_the_batch_size(broker: Broker) -> None:
+    for _ in range(5):
+        await append(broker, b"1", b"2")
+    assert await Member(broker).take(batch_size=4) == [(0, 3, 1), (4, 7, 1), (8, 9, 1)]
+
+
+@sharing(auto_offset_reset="latest")
+async def test_only_the_first_response_names_a_partition_without_records(broker: Broker) -> None:
+    member = Member(broker)
+    assert (await member.fetch()).acquired_records == ()
+    assert await member.fetch() is None
+
+
 @sharing(auto_offset_reset="by_duration:PT1H")
 async def test_group_skips_older_records_of_the_first_batch(broker: Broker) -> None:
     now_ms = broker.clock.now_ms()

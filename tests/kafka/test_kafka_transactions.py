@@ -445,7 +445,8 @@ def test_tools_see_and_abort_transactions() -> None:
         topics = [{"name": "a", "partition_indexes": [0, 1]}]
         producers = await call(broker, "describe_producers", 0, topics=topics)
         found, missing = producers.topics[0].partitions
-        assert found.active_producers[0].current_txn_start_offset == 0
+        (producer,) = found.active_producers
+        assert (producer.current_txn_start_offset, producer.coordinator_epoch) == (0, -1)
         assert missing.error_code is ErrorCode.unknown_topic_or_partition
         marker = {
             "producer_id": producer_id,
@@ -464,6 +465,9 @@ def test_tools_see_and_abort_transactions() -> None:
         assert found.error_code is ErrorCode.none
         assert missing.error_code is ErrorCode.unknown_topic_or_partition
         assert (await fetch(broker)).last_stable_offset == 2
+        producers = await call(broker, "describe_producers", 0, topics=topics)
+        (producer,) = producers.topics[0].partitions[0].active_producers
+        assert (producer.current_txn_start_offset, producer.coordinator_epoch) == (-1, 0)
 
     with_broker(scenario)
 

@@ -54,6 +54,9 @@ class KnownBrokers(Protocol):
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         """Return the live brokers that have this listener, by node id, with their addresses."""
 
+    def absent(self, listener: Listener) -> Sequence[KnownBroker]:
+        """Return the brokers of `absent_ids` that had this listener, with their last addresses."""
+
     def preferred(self, thing: str | TopicPartition, listener: Listener | None = None) -> int:
         """Return the node id of the broker that clients should use for a partition or group.
 
@@ -87,6 +90,11 @@ class OneBroker:
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         """See `KnownBrokers`."""
         return [KnownBroker(self._node_id, listener.host, listener.port, self._rack)]
+
+    def absent(self, listener: Listener) -> Sequence[KnownBroker]:
+        """See `KnownBrokers`."""
+        del listener
+        return ()
 
     def preferred(self, thing: str | TopicPartition, listener: Listener | None = None) -> int:
         """See `KnownBrokers`."""

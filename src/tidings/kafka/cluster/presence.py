@@ -151,8 +151,8 @@ class Presence:
         self._can_beat = True
         # Live brokers by node id, this one included.
         self._live: tuple[Registration, ...] = (own,)
-        # When each broker was last in the cell, by node id, for those that may come back.
-        self._listed_at: dict[int, float] = {}
+        # Each broker's last registration and when it was in the cell, for those that may come back.
+        self._listed: dict[int, tuple[Registration, float]] = {}
         self._preferences = Preferences(self._node_ids_on)
         # Brokers that may not have seen yet that this one serves, with their beat at that time.
         self._unaware: dict[str, int] | None = None
@@ -178,7 +178,7 @@ class Presence:
     @property
     def absent_ids(self) -> Sequence[int]:
         """See `KnownBrokers`."""
-        return sorted(set(self._listed_at) - set(self.node_ids))
+        return sorted(set(self._listed) - set(self.node_ids))
 
     @property
     def beat_age_s(self) -> float:
@@ -210,11 +210,11 @@ class Presence:
 
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         """See `KnownBrokers`."""
-        return [
-            KnownBroker(each.node_id, found.host, found.port, each.rack)
-            for each in self._live
-            if (found := each.listener_named(listener.name)) is not None
-        ]
+        return _on_listener(self._live, listener)
+
+    def absent(self, listener: Listener) -> Sequence[KnownBroker]:
+        """See `KnownBrokers`."""
+        return _on_listener([self._listed[node_id][0] for node_id in self.absent_ids], listener)
 
     def preferred(self, thing: str | TopicPartition, listener: Listener | None = None) -> int:
         """See `KnownBrokers`; this broker if none has the listener."""
@@ -345,12 +345,12 @@ class Presence:
         readable_s, writable_s = self._now
         self._now = Moment(readable_s + passed_s, writable_s + passed_s * self._can_beat)
         self._sightings.note(brokers, self._now)
-        self._listed_at |= dict.fromkeys((each.node_id for each in brokers), now)
+        self._listed |= {broker.node_id: (broker, now) for broker in brokers}
         absent_since = now - self._settings.absent_s
         gone = [each.node_id for each in brokers if each.is_unregistered]
-        self._listed_at = {
-            node_id: at
-            for node_id, at in self._listed_at.items()
+        self._listed = {
+            node_id: (broker, at)
+            for node_id, (broker, at) in self._listed.items()
             if at >= absent_since and node_id not in gone
         }
         if not self._can_beat:
@@ -437,3 +437,11 @@ def _listed(brokers: Sequence[Registration]) -> str:
 
 
 _known_brokers: type[KnownBrokers] = Presence
+
+
+def _on_listener(brokers: Sequence[Registration], listener: Listener) -> list[KnownBroker]:
+    return [
+        KnownBroker(broker.node_id, address.host, address.port, broker.rack)
+        for broker in brokers
+        if (address := broker.listener_named(listener.name)) is not None
+    ]

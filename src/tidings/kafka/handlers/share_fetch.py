@@ -13,7 +13,7 @@ from typing import Any
 from kio.schema.errors import ErrorCode
 
 from tidings.core.membership.assignors import TopicIdPartition
-from tidings.core.sharing import Acknowledgement, Verdict
+from tidings.core.sharing import Acknowledgement, Acquired, Verdict
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.share_sessions import BEGINS, ENDS, SessionKey, ShareSession
@@ -231,7 +231,7 @@ async def _answer(
                         "last_offset": each.last,
                         "delivery_count": each.delivery_count,
                     }
-                    for each in found.acquired
+                    for each in _merged(found.acquired, field(request, "batch_size", 0))
                 ],
             }
         )
@@ -249,6 +249,23 @@ async def _answer(
             if each.node_id in leaders
         ],
     }
+
+
+def _merged(ranges: Sequence[Acquired], batch_size: int) -> list[Acquired]:
+    """Join adjacent ranges with the same delivery count until they have `batch_size` records."""
+    merged: list[Acquired] = []
+    for acquired in ranges:
+        previous = merged[-1] if merged else None
+        if (
+            previous is not None
+            and previous.last + 1 == acquired.first
+            and previous.delivery_count == acquired.delivery_count
+            and acquired.first - previous.first < batch_size
+        ):
+            merged[-1] = previous._replace(last=acquired.last)
+        else:
+            merged.append(acquired)
+    return merged
 
 
 def _leader_of(broker: Broker, name: TopicIdPartition) -> dict[str, int]:

@@ -26,6 +26,7 @@ from tidings.kafka.security.rights import (
     READ_TOPIC,
 )
 from tidings.protocol.wire.codec import field
+from tidings.protocol.wire.pacing import slices
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.transactions.transaction_coordinator import STATE_NAMES
 from tidings.types import TopicPartition
@@ -134,6 +135,9 @@ def _described(context: Context, name: str, known: TransactionalProducer | None)
 async def describe_producers(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
     """Describe the producers that partitions remember."""
     await broker.catch_up()
+    transactional: set[int] = set()
+    async for some in slices(list(broker.log.state.transactions.by_id.values())):
+        transactional.update(producer.producer_id for producer in some)
     return {
         "topics": (
             {
@@ -141,7 +145,9 @@ async def describe_producers(broker: Broker, context: Context, request: Entity) 
                 "partitions": (
                     _refused_producers(partition)
                     if not context.allows(READ_TOPIC, topic.name)
-                    else _producers(broker.log.state, TopicPartition(topic.name, partition))
+                    else _producers(
+                        broker.log.state, TopicPartition(topic.name, partition), transactional
+                    )
                     for partition in topic.partition_indexes
                 ),
             }
@@ -154,11 +160,12 @@ def _refused_producers(index: int) -> dict[str, Any]:
     return {"partition_index": index, "error_code": READ_TOPIC.refusal}
 
 
-def _producers(state: State, name: TopicPartition) -> dict[str, Any]:
+def _producers(state: State, name: TopicPartition, transactional: set[int]) -> dict[str, Any]:
     index = name.partition
     if not state.has_partition(name):
         return {"partition_index": index, "error_code": ErrorCode.unknown_topic_or_partition}
     partition = state.partitions.get(name, Partition())
+    open_since = partition.isolation.open_since
     return {
         "partition_index": index,
         "error_code": ErrorCode.none,
@@ -168,8 +175,11 @@ def _producers(state: State, name: TopicPartition) -> dict[str, Any]:
                 "producer_epoch": known.epoch,
                 "last_sequence": known.recent[-1].last_sequence if known.recent else _NONE,
                 "last_timestamp": known.placed_ms,
-                "coordinator_epoch": 0 if partition.isolation.open_since else _NONE,
-                "current_txn_start_offset": partition.isolation.open_since.get(producer_id, _NONE),
+                # Kafka returns the epoch of the producer's last marker, if it has one.
+                "coordinator_epoch": (
+                    0 if producer_id in transactional and producer_id not in open_since else _NONE
+                ),
+                "current_txn_start_offset": open_since.get(producer_id, _NONE),
             }
             for producer_id, known in partition.producers.known.items()
         ],
