@@ -1,0 +1,172 @@
+"""Counts a broker's instructions per request with callgrind. A busy machine does not change them.
+
+The broker has a data folder and serves metrics. It is stopped while a group of requests is sent, so
+that it finds all of them in one turn of its event loop.
+"""
+
+import itertools
+import os
+import re
+import signal
+import socket
+import struct
+import subprocess
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any, BinaryIO, NamedTuple
+
+import brokers
+from measures import Figures
+
+from clients import Failed
+from tidings.clock import SystemClock
+from tidings.protocol.batches.record_batch import Compression
+from tidings.protocol.batches.records import RecordFields, encode_batch
+from tidings.protocol.wire.decoding import Cursor, reader_of
+from tidings.protocol.wire.encoding import encode
+from tidings.protocol.wire.schema import request_class, response_class
+
+TOPIC = "counted"
+PARTITIONS = 20
+CONNECTIONS = 50
+PATIENCE_S = 600.0
+"""A broker under callgrind is slow."""
+
+_producer_ids = itertools.count(1)
+
+
+class Request(NamedTuple):
+    """A request of a flexible version, and the connection that sends it."""
+
+    connection: int
+    module: str
+    version: int
+    values: Mapping[str, Any]
+
+
+Workload = Callable[[int], Sequence[Request]]
+"""Returns the group of requests with this number."""
+
+
+def produces(connections: int, partitions: int, code: Compression = Compression.NONE) -> Workload:
+    """One record of 100 bytes for each partition, from an idempotent producer per connection."""
+    producer_ids = [next(_producer_ids) for _ in range(connections)]
+
+    def request(connection: int, number: int) -> Request:
+        record = RecordFields(SystemClock().now_ms(), None, bytes(100), ())
+        records = encode_batch([record], code, (producer_ids[connection], 0, number))
+        indexes = [(connection + offset) % PARTITIONS for offset in range(partitions)]
+        data = [{"index": index, "records": records} for index in indexes]
+        topics = [{"name": TOPIC, "partition_data": data}]
+        return Request(
+            connection, "produce", 9, {"acks": -1, "timeout": 600_000, "topic_data": topics}
+        )
+
+    return lambda number: [request(connection, number) for connection in range(connections)]
+
+
+def commits(count: int) -> Workload:
+    """So many commits of one connection, each of one offset."""
+
+    def request(offset: int) -> Request:
+        partitions = [{"partition_index": 0, "committed_offset": offset, "committed_metadata": ""}]
+        topics = [{"name": TOPIC, "partitions": partitions}]
+        return Request(0, "offset_commit", 8, {"group_id": "counted", "topics": topics})
+
+    return lambda number: [request(number * count + offset) for offset in range(count)]
+
+
+WORKLOADS: dict[str, tuple[Workload, int]] = {
+    "one Produce": (produces(1, 1), 100),
+    "Produce, 50 at once": (produces(CONNECTIONS, 1), 20),
+    "Produce with lz4, 50 at once": (produces(CONNECTIONS, 1, Compression.LZ4), 10),
+    "Produce to 20 partitions": (produces(1, PARTITIONS), 30),
+    "one OffsetCommit": (commits(1), 50),
+    "OffsetCommit, 16 at once": (commits(16), 10),
+}
+"""Each with the number of groups that are counted. As many come before, to warm up."""
+
+
+def measure(folder: Path) -> Figures:
+    """Start a broker in a folder; return thousands of instructions per request, by workload."""
+    figures = {}
+    with _broker(folder) as (process_id, port), ExitStack() as stack:
+        streams = []
+        for _ in range(CONNECTIONS):
+            connection = socket.create_connection(("127.0.0.1", port), PATIENCE_S)
+            streams.append(stack.enter_context(stack.enter_context(connection).makefile("rwb")))
+        topic = {"name": TOPIC, "num_partitions": PARTITIONS, "replication_factor": 1}
+        values = {"topics": [{**topic, "assignments": [], "configs": []}], "timeout": 600_000}
+        _exchange(process_id, streams, [Request(0, "create_topics", 7, values)])
+        _control(process_id, "--instr=on")
+        for name, (workload, groups) in WORKLOADS.items():
+            count = 0
+            for number in range(2 * groups):
+                if number == groups:
+                    _control(process_id, "--zero")
+                    count = 0
+                requests = workload(number)
+                _exchange(process_id, streams, requests)
+                count += len(requests)
+            figures[f"{name}, thousand instructions"] = _dump(process_id, folder) / count / 1000
+    return figures
+
+
+@contextmanager
+def _broker(folder: Path) -> Iterator[tuple[int, int]]:
+    """Run a broker under callgrind; yield its process id and its port."""
+    port = brokers.free_port()
+    command = ["valgrind", "--quiet", "--tool=callgrind", "--instr-atstart=no"]
+    command += [
+        f"--callgrind-out-file={folder / 'counts'}",
+        sys.executable,
+        "-m",
+        "tidings",
+        "serve",
+    ]
+    command += ["--data", str(folder / "data"), "--port", str(port)]
+    command += ["--metrics-port", str(brokers.free_port()), "--no-console", "--no-schema-registry"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+        try:
+            assert process.stdout is not None
+            if not process.stdout.readline():
+                raise Failed("the broker did not start under callgrind")
+            yield process.pid, port
+        finally:
+            process.kill()
+
+
+def _exchange(process_id: int, streams: Sequence[BinaryIO], requests: Sequence[Request]) -> None:
+    """Send requests at once, and read their responses.
+
+    Raises:
+        Failed: A response has an error.
+    """
+    os.kill(process_id, signal.SIGSTOP)
+    for connection, module, version, values in requests:
+        entity = request_class(module, version)
+        header = struct.pack(">hhih5sx", entity.__api_key__, version, 1, 5, b"count")
+        frame = header + encode(entity, values)
+        streams[connection].write(len(frame).to_bytes(4) + frame)
+    for stream in streams:
+        stream.flush()
+    os.kill(process_id, signal.SIGCONT)
+    for connection, module, version, _ in requests:
+        data = streams[connection].read(int.from_bytes(streams[connection].read(4)))
+        response = repr(reader_of(response_class(module, version))(Cursor(data, 5)))
+        if set(re.findall(r"error_code=(-?\d+)", response)) != {"0"}:
+            raise Failed(response)
+
+
+def _control(process_id: int, option: str) -> None:
+    command = ["callgrind_control", option, str(process_id)]
+    subprocess.run(command, check=True, capture_output=True, timeout=PATIENCE_S)
+
+
+def _dump(process_id: int, folder: Path) -> int:
+    """Return the instructions since the counters were zeroed."""
+    _control(process_id, "--dump")
+    newest = max(folder.glob("counts.*"), key=lambda path: int(path.suffix[1:]))
+    return int(re.findall(r"^totals: (\d+)", newest.read_text(), re.MULTILINE)[0])
