@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from tidings.core.entry import Append
 from tidings.core.isolation import AbortedTransaction
 from tidings.core.partition import Partition
 from tidings.core.results import Placed, Result
@@ -26,7 +27,13 @@ class Topic:
     configs: dict[str, str] = field(default_factory=dict)
 
 
-class RecordsState:
+def data_of(batch: NewBatch | Append) -> bytes:
+    return batch.payload.data if isinstance(batch, Append) else batch.data
+
+
+class RecordsState(dict):
+    """Also its own `partitions`: an empty dictionary whose `get` creates them."""
+
     def __init__(self) -> None:
         self.shared = SharedDocuments()
         self.topics: dict[str, Topic] = {}
@@ -38,7 +45,7 @@ class RecordsState:
         # How often somebody asked for the end of each partition.
         self.looks: Counter[TopicPartition] = Counter()
 
-    def get(self, name: TopicPartition, default: Partition) -> Partition:
+    def get(self, name: TopicPartition, default: Partition | None = None) -> Partition | None:
         """Return what a fetch looks at of a partition."""
         if name not in self.batches and name not in self.log_starts:
             return default
@@ -72,6 +79,7 @@ class RecordsLog:
     def __init__(self, **partition_counts: int) -> None:
         self.state = RecordsState()
         self.watchers = Watchers()
+        self.inline_bytes_max = 64 * 1024
         self.appended: list[Sequence[NewBatch]] = []
         # What reads and appends meet from now on.
         self.error: TidingsError | None = None
@@ -119,7 +127,7 @@ class RecordsLog:
     def _result(self, batch: NewBatch) -> Result:
         if self.refusals:
             return self.refusals.pop(0)
-        return Placed(self.add(batch.partition, batch.data))
+        return Placed(self.add(batch.partition, data_of(batch)))
 
     def set_topic_defaults(self, defaults) -> None:
         self.topic_defaults = defaults

@@ -9,7 +9,7 @@ from batches_made import MadeRecord, batch_of
 from broker_in_memory import broker_on, request_frame
 from connection_scene import settle
 from memory_transport import MemoryTransport
-from records_log import RecordsLog
+from records_log import RecordsLog, data_of
 
 from tidings.core.results import Placed
 from tidings.errors import Unavailable
@@ -64,7 +64,13 @@ def play(act: Callable[[Scene], Awaitable[None]], log: RecordsLog | None = None)
 
 
 def values_of(log: RecordsLog) -> list[bytes]:
-    return [value for (batch, *_) in log.appended for value in VALUES if value in batch.data[61:]]
+    return [
+        value
+        for batches in log.appended
+        for batch in batches
+        for value in VALUES
+        if value in data_of(batch)[61:]
+    ]
 
 
 def test_requests_of_all_kinds_are_appended_in_the_order_in_which_they_came() -> None:
@@ -75,7 +81,7 @@ def test_requests_of_all_kinds_are_appended_in_the_order_in_which_they_came() ->
             produce_frame(VALUES[0]),
             produce_frame(VALUES[1], b"another"),
             produce_frame(VALUES[2]),
-            produce_frame(VALUES[3], version=8),
+            produce_frame(VALUES[3], version=8, timeout_ms=6000),
             produce_frame(VALUES[4]),
         ]
         scene.connection.data_received(b"".join(frames))
@@ -91,7 +97,8 @@ def test_answers_keep_the_order_whatever_ends_first() -> None:
     log.is_stuck = True
 
     async def act(scene: Scene) -> None:
-        scene.connection.data_received(produce_frame(b"1") + produce_frame(b"2"))
+        scene.connection.data_received(produce_frame(b"1") + produce_frame(b"2", timeout_ms=9000))
+        await settle()
         scene.finish(1)
         await settle()
         assert scene.answer_count == 0

@@ -23,14 +23,12 @@ from served import versions_of
 from tidings.core.results import Placed, Reason, Refused
 from tidings.errors import Indeterminate, InvalidRequest, TidingsError, Unavailable
 from tidings.kafka.broker import Broker
-from tidings.kafka.handlers import produce_one
 from tidings.kafka.handlers.produce import TIMEOUT_S_MIN
 from tidings.kafka.known_brokers import OneBroker
 from tidings.kafka.server.request_handler import accept, answer
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.state.deadlines import STEP_S
 from tidings.protocol.batches.record_batch import read_header
-from tidings.protocol.wire.codec import Prefix
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import run
 from tidings.types import Offset, TopicPartition
@@ -350,7 +348,7 @@ def test_produce_without_acknowledgement_that_fails_closes_the_connection() -> N
         ask_without_acknowledgement(broker_on(RecordsLog(a=1)), BAD)
 
 
-# The short way ------------------------------------------------------------------------------------
+# Without a task -----------------------------------------------------------------------------------
 
 CASES: dict[str, dict[str, Any]] = {
     "good": {},
@@ -392,7 +390,7 @@ def test_produce_without_a_task_is_answered_as_with_one(case: str, version: int)
 
 @pytest.mark.parametrize("version", versions_of("produce", since=9))
 @pytest.mark.parametrize("failure", ["refused", "unavailable", "at once", "late"])
-def test_produce_that_fails_on_the_fast_path_has_the_same_response(
+def test_produce_that_fails_without_a_task_has_the_same_response(
     version: int, failure: str
 ) -> None:
     frame = request_frame("produce", version, body(GOOD))
@@ -409,32 +407,6 @@ def test_produce_that_fails_on_the_fast_path_has_the_same_response(
     (partition,) = response.responses[0].partition_responses
     assert partition.error_code != ErrorCode.none
     assert partition.base_offset == -1
-
-
-def goes_the_short_way(log: RecordsLog, version: int, **values: Any) -> bool:
-    async def main() -> bool:
-        frame = request_frame("produce", version, body(GOOD, **values))
-        work = produce_one.begin(broker_on(log), PEER.client, Prefix(0, version, 7), frame)
-        return work is not None
-
-    return run(main())
-
-
-def test_produce_uses_the_fast_path_for_usual_requests() -> None:
-    log = RecordsLog(a=1)
-    assert all(goes_the_short_way(log, version) for version in versions_of("produce", since=9))
-    assert not goes_the_short_way(log, 8)
-    assert not goes_the_short_way(log, 9, acks=0)
-    assert not goes_the_short_way(log, 9, topic="nowhere")
-    for configs in [
-        {"message.timestamp.type": "LogAppendTime"},
-        {"compression.type": "zstd"},
-        {"max.message.bytes": "10"},
-    ]:
-        log.state.topics["a"].configs = configs
-        assert not goes_the_short_way(log, 9)
-    log.state.topics["a"].configs = {"retention.ms": "10"}
-    assert goes_the_short_way(log, 9)
 
 
 def test_produce_of_nothing_is_answered_with_nothing() -> None:

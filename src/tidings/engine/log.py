@@ -354,16 +354,19 @@ class Log:
         *,
         commits: Sequence[CommitOffsets] = (),
         create_topics: bool = False,
+        commit: CommitOffsets | None = None,
     ) -> list[Offset | TidingsError]:
         """Append batches in order; return the offset of each, or the error that refused it.
 
         One entry takes all batches, and `commits` after them. If this raises, either nothing was
         appended, or all of it is uncertain. With `create_topics`, topics that do not exist are
-        created with the one partition 0.
+        created with the one partition 0. `commit` is one more of `commits`.
 
         Raises:
-            InvalidRequest: They do not fit one entry.
+            InvalidRequest: They are too many for one entry, or larger than the queue.
         """
+        if commit is not None:
+            commits = [*commits, commit]
         names = {batch.partition.topic: None for batch in batches} if create_topics else {}
         new = [self._new_topic(name, 1) for name in names if name not in self.state.topics]
         operations = [*new, *self._appends(batches), *map(self._with_ids, commits)]
@@ -372,8 +375,12 @@ class Log:
         results = await self._submitter.submit(operations)
         return [outcome(result) for result in results[len(new) : len(new) + len(batches)]]
 
-    def append_soon(self, batches: Sequence[NewBatch]) -> asyncio.Future[list[Result]]:
+    def append_soon(
+        self, batches: Sequence[NewBatch | Append], additions: Sequence[AddToTransaction] = ()
+    ) -> asyncio.Future[list[Result]]:
         """Start an `append_all`; return a future of the results, each for `outcome`.
+
+        `additions` to transactions take effect before the batches. Their results come first.
 
         It needs no task of the caller. If you cancel the future, the batches may or may not be
         appended.
@@ -381,7 +388,12 @@ class Log:
         Raises:
             InvalidRequest, Unavailable: See `append_all`, if the reason is known at once.
         """
-        return self._submitter.submit_soon(self._appends(batches))
+        return self._submitter.submit_soon([*additions, *self._appends(batches)])
+
+    @property
+    def inline_bytes_max(self) -> int:
+        """The largest batch that is stored without waiting for a blob."""
+        return self.journal.store.inline_bytes_max
 
     def note_refused(
         self, topic: TopicKey, partition: int, stamp: ProducerStamp, *, may_skip: bool
@@ -389,9 +401,11 @@ class Log:
         """Report a batch that a front end refused, so that no later one overtakes it (R5)."""
         self._parts.refused_batches.note(topic, partition, stamp, may_skip=may_skip)
 
-    def _appends(self, batches: Sequence[NewBatch]) -> list[Operation]:
+    def _appends(self, batches: Sequence[NewBatch | Append]) -> list[Operation]:
         return [
-            Append(
+            batch
+            if isinstance(batch, Append)
+            else Append(
                 batch.partition,
                 batch.record_count,
                 Inline(batch.data),

@@ -101,18 +101,18 @@ class Watchers:
         """Wake the watches of the partitions that an entry appends to."""
         if not self._open:
             return
+        appended: dict[TopicPartition, None] = {}
         for submission, results in applied:
             for operation, result in zip(submission.operations, results or (), strict=False):
-                match operation, result:
-                    case Append(partition), _:
-                        self.stir(partition)
-                    case _, TransactionEnded(partitions=partitions):
-                        for partition in partitions:
-                            self.stir(partition)
-                    case DeleteTopic(), _:
-                        self.stir_all()
-                    case _:
-                        pass
+                if type(operation) is Append:
+                    # Nearly all are appends, and a `match` takes several times as long.
+                    appended[operation.partition] = None
+                elif isinstance(result, TransactionEnded):
+                    appended.update(dict.fromkeys(result.partitions))
+                elif isinstance(operation, DeleteTopic):
+                    self.stir_all()
+        for name in appended:
+            self.stir(name)
 
     def stir(self, name: TopicPartition) -> None:
         """Wake the watches of a partition."""

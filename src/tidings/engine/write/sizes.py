@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from tidings.core.entry import Append, Inline, Operation, operation_size
+from tidings.core.entry import OPERATION_BYTES, Append, Inline, Operation, operation_size
 
 BLOB_PLACE_BYTES = 128
 """An upper bound for the size of a reference to a batch in a blob."""
@@ -33,14 +33,20 @@ def sizes_of(operations: Iterable[Operation], inline_bytes_max: int) -> Sizes:
     """Return the sizes of operations. Batches above `inline_bytes_max` go into a blob."""
     total = batches = batch_bytes = large_batches = large_bytes = 0
     for operation in operations:
-        total += operation_size(operation)
-        if type(operation) is Append and type(operation.payload) is Inline:
-            data_bytes = len(operation.payload.data)
-            batches += 1
-            batch_bytes += data_bytes
-            if data_bytes > inline_bytes_max:
-                large_batches += 1
-                large_bytes += data_bytes
+        if type(operation) is not Append or type(operation.payload) is not Inline:
+            total += operation_size(operation)
+            continue
+        data_bytes, topic = len(operation.payload.data), operation.partition[0]
+        if operation.transaction is None and topic.isascii():
+            # The same as below, without three calls for each batch.
+            total += OPERATION_BYTES + len(topic) + data_bytes
+        else:
+            total += operation_size(operation)
+        batches += 1
+        batch_bytes += data_bytes
+        if data_bytes > inline_bytes_max:
+            large_batches += 1
+            large_bytes += data_bytes
     return Sizes(
         total,
         total - large_bytes + large_batches * BLOB_PLACE_BYTES,

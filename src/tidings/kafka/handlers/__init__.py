@@ -1,8 +1,8 @@
 """The handlers: one function for each API of Kafka, in files by family.
 
-A fetch begins in `fetch_few` or `fetch`, a produce request in `produce_one` or `produce`
-(`produce_large` handles what takes long), a group join in `classic_groups` or, by the new protocol,
-in `consumer_groups`, an offset commit in `offsets`.
+A fetch begins in `fetch_few` or `fetch`, a group join in `classic_groups` or, by the new protocol,
+in `consumer_groups`, an offset commit in `offsets`. `produce_codec` reads usual Produce requests
+for the server's rounds; `produce` handles the others, and `produce_large` those that take long.
 
 - `api_versions`, `metadata`, `cluster`, `find_coordinator`: the first requests of a client.
 - `controller`, `config_resources`, `reassignments`: requests of tools that manage a cluster.

@@ -1,11 +1,12 @@
-"""A request that waits for its append without a task of its own, as most Produce requests do."""
+"""Batches that wait for their append without a task: those of a Produce request, or of a round."""
 
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Generic, TypeVar
 
-from tidings.core.results import Result
-from tidings.engine.log import NewBatch, outcome
+from tidings.core.entry import Append
+from tidings.core.results import Placed, Result
+from tidings.engine.log import NewBatch, refusal
 from tidings.errors import Indeterminate, TidingsError
 from tidings.kafka.broker import Broker
 from tidings.kafka.state.deadlines import TimeoutBucket
@@ -35,7 +36,7 @@ class PendingAppend(Generic[T]):
     def __init__(
         self,
         broker: Broker,
-        batches: Sequence[NewBatch],
+        batches: Sequence[NewBatch | Append],
         timeout_s: float,
         answer_of: Callable[[Sequence[Outcome]], T],
     ) -> None:
@@ -123,4 +124,7 @@ class PendingAppend(Generic[T]):
             failure = error
         if failure is not None:
             return [failure] * len(self._batches)
-        return [outcome(result) for result in self.results.result()]
+        return [
+            result.base_offset if type(result) is Placed else refusal(result)
+            for result in self.results.result()
+        ]

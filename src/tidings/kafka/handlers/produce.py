@@ -3,6 +3,7 @@
 Each batch can be refused individually. `begin` does all checks before the first await, so requests
 are appended in their order, on which idempotent producers with several requests in flight depend.
 `tidings.kafka.handlers.produce_large` handles requests that would hold the event loop for long.
+Most requests never come here: see `tidings.kafka.server.produce_rounds`.
 
 v5: log start offset. v8: the refused records and an error message. v13: topic ids.
 """
@@ -13,7 +14,7 @@ from typing import NamedTuple, TypeVar
 
 from kio.schema.errors import ErrorCode
 
-from tidings.core.entry import InTransaction, ProducerStamp
+from tidings.core.entry import Append, InTransaction, ProducerStamp
 from tidings.engine.log import NewBatch
 from tidings.engine.write.refused_batches import EarlierBatchRefused
 from tidings.errors import InvalidRequest, NoTransaction, ProducerFenced, TidingsError
@@ -31,7 +32,12 @@ from tidings.protocol.batches.record_batch import (
     read_header,
 )
 from tidings.protocol.wire.codec import Encoded
-from tidings.protocol.wire.produce_response import ProducedPartition, ProducedTopic, encode
+from tidings.protocol.wire.produce_response import (
+    NO_TIME_MS,
+    ProducedPartition,
+    ProducedTopic,
+    encode,
+)
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.append_rules import (
     COMPRESSED_ON_LOOP_BYTES_MAX,
@@ -43,7 +49,7 @@ from tidings.topics.append_rules import (
     rules_of,
 )
 from tidings.topics.names import INTERNAL_TOPICS, NAME_CHARACTERS_MAX
-from tidings.types import Offset, TopicPartition
+from tidings.types import TopicPartition
 
 T = TypeVar("T")
 
@@ -295,11 +301,9 @@ def produced(
     left = iter(outcomes)
     for item in items:
         if isinstance(item.outcome, Accepted):
-            result = next(left)
-            if isinstance(result, TidingsError):
-                yield _not_appended(broker, context, request, item, result)
-            else:
-                yield _appended(broker, item, item.outcome, result)
+            batch = _new_batch(item, item.outcome, request.transactional_id, joins=False)
+            time_ms = item.outcome.log_append_time_ms
+            yield result_of(broker, context.api_version, batch, next(left), time_ms)
         else:
             yield ProducedPartition(
                 item.partition,
@@ -309,7 +313,7 @@ def produced(
             )
 
 
-def refusal_code(error: TidingsError, version: int) -> ErrorCode:
+def _refusal_code(error: TidingsError, version: int) -> ErrorCode:
     """Return the code of a batch that was not appended."""
     if isinstance(error, ProducerFenced):
         # The same code as for a batch that the partition refuses.
@@ -322,24 +326,23 @@ def refusal_code(error: TidingsError, version: int) -> ErrorCode:
     return code_of(error)
 
 
-def _not_appended(
-    broker: Broker, context: Context, request: Entity, item: Item, error: TidingsError
+def result_of(
+    broker: Broker,
+    version: int,
+    batch: NewBatch | Append,
+    outcome: Outcome,
+    log_append_time_ms: int = NO_TIME_MS,
 ) -> ProducedPartition:
-    code = refusal_code(error, context.api_version)
-    assert isinstance(item.outcome, Accepted), "the others were not given to the log"
-    holder = item.outcome.header.producer_id, item.outcome.header.producer_epoch
-    text = broker.transactions.reason_of(error, request.transactional_id, holder)
-    return ProducedPartition(item.partition, code, error_text=text)
-
-
-def _appended(
-    broker: Broker, item: Item, accepted: Accepted, base_offset: Offset
-) -> ProducedPartition:
-    name = TopicPartition(item.topic.name, item.partition)
-    start = broker.log.state.log_start_offset(name)
-    return ProducedPartition(
-        item.partition, ErrorCode.none, base_offset, accepted.log_append_time_ms, start
-    )
+    """Return what a response says about a batch that was given to the log."""
+    name = batch.partition
+    if not isinstance(outcome, TidingsError):
+        start = broker.log.state.log_start_offset(name)
+        return ProducedPartition(name.partition, ErrorCode.none, outcome, log_append_time_ms, start)
+    text = str(outcome)
+    if (claim := batch.transaction) is not None:
+        holder = claim.producer_id, claim.epoch
+        text = broker.transactions.reason_of(outcome, claim.transactional_id, holder)
+    return ProducedPartition(name.partition, _refusal_code(outcome, version), error_text=text)
 
 
 def raise_unless_all_appended(results: Iterable[ProducedPartition]) -> None:

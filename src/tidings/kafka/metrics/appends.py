@@ -6,7 +6,7 @@ add up.
 
 from collections.abc import Iterator
 
-from tidings.core.entry import Append, Entry, InBlob, Inline
+from tidings.core.entry import Append, Entry, Inline
 from tidings.core.results import Placed
 from tidings.core.state import Applied
 from tidings.engine.write.gossip import node_of
@@ -30,13 +30,18 @@ class AppendMetrics:
         """Count what an entry appended."""
         if node_of(entry.publisher) != self._node_id:
             return
-        batches = 0
+        batches = records = size_bytes = 0
         for submission, results in applied:
             for operation, result in zip(submission.operations, results or (), strict=False):
-                if isinstance(operation, Append) and isinstance(result, Placed):
+                if type(result) is Placed and type(operation) is Append:
                     batches += 1
-                    self._records += operation.record_count
-                    self._bytes += _size_bytes(operation.payload)
+                    records += operation.record_count
+                    payload = operation.payload
+                    size_bytes += (
+                        len(payload.data) if isinstance(payload, Inline) else payload.size_bytes
+                    )
+        self._records += records
+        self._bytes += size_bytes
         if batches:
             self._batches.observe(batches)
 
@@ -60,7 +65,3 @@ class AppendMetrics:
             "Bytes of record batches in these, as their producers compressed them.",
             [Sample(self._bytes)],
         )
-
-
-def _size_bytes(payload: Inline | InBlob) -> int:
-    return len(payload.data) if isinstance(payload, Inline) else payload.size_bytes

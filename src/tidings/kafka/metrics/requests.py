@@ -87,7 +87,7 @@ class RequestMetrics:
     @property
     def request_handler(self) -> RequestHandler:
         """The request handler, with counters."""
-        return RequestHandler(self._answer, self._begin)
+        return RequestHandler(self._answer, self._begin, self._inner.allows_rounds)
 
     async def _answer(
         self, broker: Broker, peer: Peer, pending: Pending, answer_bytes_max: int
@@ -115,12 +115,25 @@ class RequestMetrics:
 
     def _asked(self, pending: Pending) -> "_Counts":
         """Count a request; return the counters for its outcome."""
-        module = pending.api.module
+        counts = self._counts_of(pending.api.module)
+        counts.request_bytes += SIZE_BYTES + len(pending.frame)
+        return counts
+
+    def _counts_of(self, module: str) -> "_Counts":
         counts = self._of.get(module)
         if counts is None:
             counts = self._of[module] = _Counts()
-        counts.request_bytes += SIZE_BYTES + len(pending.frame)
         return counts
+
+    def observe_round(
+        self, count: int, request_bytes: int, response_bytes: int, duration_s: float
+    ) -> None:
+        """Count the Produce requests of a round; see `ProduceRounds`."""
+        counts = self._counts_of("produce")
+        counts.request_bytes += request_bytes
+        counts.response_bytes += response_bytes
+        for _ in range(count):
+            counts.durations.observe(duration_s)
 
     def observe_hold(self, module: str, held_s: float) -> None:
         """Count for how long a request held the event loop; see `Holds`."""

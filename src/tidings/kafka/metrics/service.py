@@ -55,6 +55,7 @@ class Metrics:
         probe = BlobProbe(blobs, self.stores) if around.known else None
         appends = AppendMetrics(around.peers.node_id)
         broker.holds.observe = self.requests.observe_hold
+        connections.produce_rounds.observe = self.requests.observe_round
 
         async def metrics() -> Page:
             found = [

@@ -2,7 +2,8 @@
 
 `server` accepts a client. `connection` reads its requests, starts several at a time where that
 keeps their order, and sends the responses in the order of the requests. `request_handler` decodes a
-request, calls the handler of its API and encodes the response.
+request, calls the handler of its API and encodes the response. Usual Produce requests go to
+`produce_rounds` instead, which appends those of all connections together.
 
 - `entrance` receives the clients of listeners with TLS or a login. A client is a `guest` until it
   has authenticated, and `logging_in` answers it. `complaints` logs which clients were refused.

@@ -23,7 +23,10 @@ from enum import IntEnum
 from functools import partial
 from typing import cast
 
+import msgspec
+
 from tidings.errors import InvalidRequest, Unavailable
+from tidings.kafka.apis import API_OF_KEY, Api
 from tidings.kafka.broker import Broker, Turn
 from tidings.kafka.security.quota_limits import Limit
 from tidings.kafka.server.connections import Connections, Held
@@ -42,7 +45,7 @@ from tidings.kafka.server.throttling import Throttled
 from tidings.kafka.server.unsupported import UnsupportedRequest
 from tidings.kafka.settings import ListenerSettings
 from tidings.protocol.security.principal import ANONYMOUS, Client
-from tidings.protocol.wire.codec import API_VERSIONS_KEY, Buffers
+from tidings.protocol.wire.codec import API_VERSIONS_KEY, PRODUCE_KEY, Buffers
 from tidings.protocol.wire.framing import SIZE_BYTES, FrameReader
 
 logger = logging.getLogger(__name__)
@@ -52,6 +55,9 @@ DEPARTED_PATIENCE_S = 60.0
 
 UNKNOWN_HOST = "unknown"
 """The address of a client that left before the broker could read its address."""
+
+_PRODUCE = API_OF_KEY[PRODUCE_KEY]
+_PRODUCE_PREFIX = PRODUCE_KEY.to_bytes(2)
 
 
 class State(IntEnum):
@@ -69,18 +75,18 @@ class State(IntEnum):
     """The same, after the transport has ended."""
 
 
-class PendingResponse:
+class PendingResponse(msgspec.Struct):
     """The place of one response in the order of responses."""
 
-    __slots__ = ("buffers", "held_s", "pending", "work")
-
-    def __init__(self, pending: Pending) -> None:
-        self.pending = pending
-        self.work: asyncio.Task[None] | Begun | None = None
-        # How long its beginning held the event loop, if it has no task.
-        self.held_s = 0.0
-        # None until the response is known.
-        self.buffers: Buffers | None = None
+    api: Api
+    size_bytes: int
+    """Of the request, with its size."""
+    work: asyncio.Task[None] | Begun | None = None
+    """None for a request in a round."""
+    held_s: float = 0.0
+    """How long its beginning held the event loop, if it has no task."""
+    buffers: Buffers | None = None
+    """None until the response is known."""
 
 
 class Connection(asyncio.Protocol):
@@ -108,6 +114,7 @@ class Connection(asyncio.Protocol):
         self._principal = principal
         self._tasks = tasks
         self._connections = connections
+        self._rounds = connections.produce_rounds
         self._loop = asyncio.get_running_loop()
         self._frames = FrameReader(broker.settings.request_bytes_max)
         # Frames of requests that have not begun, in order.
@@ -170,13 +177,26 @@ class Connection(asyncio.Protocol):
         unsent_bytes, self._unsent_bytes = self._unsent_bytes, 0
         self._connections.leave(self, incomplete_bytes + unsent_bytes)
         for slot in self._slots:
-            if slot.pending.api.only_reads and slot.work is not None:
+            if slot.api.only_reads and slot.work is not None:
                 slot.work.cancel()
                 slot.buffers = ()
         self._send_what_is_ready()
 
     def data_received(self, data: bytes) -> None:
         """See `asyncio.Protocol`."""
+        # The usual case, in half the time: an idle connection gets one small Produce request.
+        if (
+            data.startswith(_PRODUCE_PREFIX, SIZE_BYTES)
+            and not (self._state or self._slots or self._waiting or self._unsent_bytes)
+            and self._silence is None
+            and (frame := self._frames.single_frame(data))
+            and not self._connections.is_full
+            and self._join_round(frame)
+        ):
+            self._received_bytes += len(data)
+            self._connections.hold(len(data))
+            self._last_s = self._loop.time()
+            return
         if self._state >= State.CLOSING:
             return
         was_amid = self._frames.buffered_bytes > 0
@@ -205,7 +225,7 @@ class Connection(asyncio.Protocol):
         is_encrypted = self._transport.get_extra_info("sslcontext") is not None
         if is_encrypted or not self._slots:
             return False
-        api = self._slots[0].pending.api
+        api = self._slots[0].api
         if api.only_reads or not api.is_pipelined:
             return False
         self.stop()
@@ -265,7 +285,7 @@ class Connection(asyncio.Protocol):
 
     def requests_at_work(self) -> list[str]:
         """See `Held`."""
-        return [slot.pending.api.module for slot in self._slots]
+        return [slot.api.module for slot in self._slots]
 
     def stop(self) -> None:
         """See `Held`."""
@@ -295,8 +315,12 @@ class Connection(asyncio.Protocol):
             and not self._unsent_bytes
             and (self._silence is None or self._state >= State.CLOSING)
         ):
+            frame = self._waiting[0]
+            if frame[:2] == _PRODUCE_PREFIX and self._join_round(frame):
+                self._waiting.popleft()
+                continue
             try:
-                pending = accept(self._waiting[0], self._settings)
+                pending = accept(frame, self._settings)
             except InvalidRequest as error:
                 if not self._slots:
                     self._refuse(error)
@@ -304,53 +328,83 @@ class Connection(asyncio.Protocol):
             if not self._may_begin(pending):
                 break
             self._waiting.popleft()
+            slot = PendingResponse(pending.api, SIZE_BYTES + len(frame))
             if self._state >= State.CUT and pending.api.only_reads:
-                self._release(pending)
+                self._release(slot.size_bytes)
                 continue
-            slot = PendingResponse(pending)
+            if self._slots:
+                # Earlier requests of this connection may be in the open round.
+                self._rounds.end_round()
             self._slots.append(slot)
-            self._begin(slot)
+            self._begin(slot, pending)
         if self._state >= State.CLOSING:
             self._finish_if_done()
         else:
             self._read_if_room()
 
+    # Called by `ProduceRounds` -----------------------------------------------------------------
+
+    def respond(self, slot: PendingResponse, buffers: Buffers, /) -> None:
+        """See `Requester`."""
+        slot.buffers = buffers
+        self._send_what_is_ready()
+
+    def fail(self, slot: PendingResponse, error: Exception, /) -> None:
+        """See `Requester`."""
+        self._fail(slot, error)
+
     # Requests ----------------------------------------------------------------------------------
+
+    def _join_round(self, frame: bytes | memoryview) -> bool:
+        """Begin a Produce request as part of a round; return False if it cannot join one now."""
+        broker, peer = self._broker, self._peer
+        slot = PendingResponse(_PRODUCE, SIZE_BYTES + len(frame))
+        if (
+            self._connections.is_ready
+            and (not self._slots or self._may_follow(_PRODUCE))
+            and self._request_handler.allows_rounds(broker, peer)
+            and self._rounds.join(broker, peer, frame, self, slot)
+        ):
+            self._slots.append(slot)
+            return True
+        return False
 
     def _may_begin(self, pending: Pending) -> bool:
         if not self._connections.is_ready and pending.api.key != API_VERSIONS_KEY:
             return False
-        if not self._slots:
-            return True
+        return not self._slots or self._may_follow(pending.api)
+
+    def _may_follow(self, api: Api) -> bool:
+        """Whether a request may begin while others are in progress."""
         return (
-            pending.api.is_pipelined
+            api.is_pipelined
             and not self._turn.is_taken
-            and pending.api.key == self._slots[0].pending.api.key
+            and api.key == self._slots[0].api.key
             and len(self._slots) < self._settings.pipelined_requests_max
         )
 
-    def _begin(self, slot: PendingResponse) -> None:
+    def _begin(self, slot: PendingResponse, pending: Pending) -> None:
         """Begin a request, without a task if it needs none."""
         now_s = self._broker.holds.now_s
         begun_s = now_s()
         try:
-            work = self._request_handler.begin(self._broker, self._peer, slot.pending)
+            work = self._request_handler.begin(self._broker, self._peer, pending)
         except Exception as error:  # noqa: BLE001 -- `_fail` tells a bug from a bad request
             self._fail(slot, error)
             return
         if work is None:
-            self._begin_task(slot)
+            self._begin_task(slot, pending)
         else:
             slot.held_s = now_s() - begun_s
             slot.work = work
-            work.results.add_done_callback(partial(self._end, slot, work))
+            work.results.add_done_callback(partial(self._end, slot, pending, work))
 
-    def _begin_task(self, slot: PendingResponse) -> None:
-        if slot.pending.api.is_pipelined:
+    def _begin_task(self, slot: PendingResponse, pending: Pending) -> None:
+        if slot.api.is_pipelined:
             self._turn.take(partial(self._loop.call_soon, self.go_on))
-        slot.work = self._tasks.create_task(self._work(slot))
+        slot.work = self._tasks.create_task(self._work(slot, pending))
 
-    def _end(self, slot: PendingResponse, work: Begun, _results: object) -> None:
+    def _end(self, slot: PendingResponse, pending: Pending, work: Begun, _results: object) -> None:
         holds = self._broker.holds
         begun_s = holds.now_s()
         try:
@@ -360,20 +414,20 @@ class Connection(asyncio.Protocol):
             return
         if buffers is not None:
             held_s = holds.now_s() - begun_s
-            holds.note(slot.pending.api.module, max(slot.held_s, held_s))
+            holds.note(slot.api.module, max(slot.held_s, held_s))
             slot.buffers = buffers
         elif self._state < State.CUT:
-            self._begin_task(slot)
+            self._begin_task(slot, pending)
             return
         else:
             # Nobody reads what it would return.
             slot.buffers = ()
         self._send_what_is_ready()
 
-    async def _work(self, slot: PendingResponse) -> None:
+    async def _work(self, slot: PendingResponse, pending: Pending) -> None:
         try:
             slot.buffers = await self._request_handler.answer(
-                self._broker, self._peer, slot.pending, self._connections.answer_bytes_max
+                self._broker, self._peer, pending, self._connections.answer_bytes_max
             )
         except Exception as error:  # noqa: BLE001 -- `_fail` tells a bug from a bad request
             self._end_turn(slot)
@@ -393,7 +447,7 @@ class Connection(asyncio.Protocol):
         if isinstance(error, InvalidRequest):
             self._refuse(error)
             return
-        module = slot.pending.api.module
+        module = slot.api.module
         if isinstance(error, Unavailable):
             # Clients connect again, and may reach a broker that can answer.
             logger.warning("a %s request cannot be answered: %s", module, error)
@@ -420,13 +474,13 @@ class Connection(asyncio.Protocol):
     def _send_what_is_ready(self) -> None:
         slots = self._slots
         while slots and (buffers := slots[0].buffers) is not None:
-            answered = slots.popleft().pending
+            size_bytes = slots.popleft().size_bytes
             if buffers and self._state < State.CUT:
                 self._send(buffers)
-            self._release(answered)
+            self._release(size_bytes)
             if isinstance(buffers, Throttled):
                 self._be_silent(buffers.silence_s)
-        if self._waiting or self._state is not State.OPEN:
+        if self._waiting or self._state:
             self.go_on()
 
     def _be_silent(self, duration_s: float) -> None:
@@ -445,11 +499,10 @@ class Connection(asyncio.Protocol):
         self._silence = None
         self.go_on()
 
-    def _release(self, pending: Pending) -> None:
+    def _release(self, size_bytes: int) -> None:
         """Stop counting the bytes of a request."""
-        size = SIZE_BYTES + len(pending.frame)
-        self._received_bytes -= size
-        self._connections.release(size)
+        self._received_bytes -= size_bytes
+        self._connections.release(size_bytes)
 
     def _finish_if_done(self) -> None:
         """Close when all requests are carried out and answered."""

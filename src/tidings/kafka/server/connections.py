@@ -12,6 +12,7 @@ import logging
 from collections.abc import Sequence
 from typing import Protocol
 
+from tidings.kafka.server.produce_rounds import ProduceRounds
 from tidings.kafka.settings import BrokerSettings
 
 logger = logging.getLogger(__name__)
@@ -89,6 +90,8 @@ class Connections:
         self._unserved: set[tuple[str, str]] = set()
         self.guests: Guests | None = None
         """The guests of listeners with TLS or a login, if there are such listeners."""
+        self.produce_rounds = ProduceRounds()
+        """Appends the Produce requests of all connections together."""
         self.arrivals = 0
         """The number of clients that have connected since the start."""
         self.is_ending = False

@@ -120,7 +120,10 @@ class Renewals:
     @property
     def request_handler(self) -> RequestHandler:
         """The functions that handle the requests."""
-        return RequestHandler(self._answer, self._begin)
+        return RequestHandler(self._answer, self._begin, self._allows_rounds)
+
+    def _allows_rounds(self, broker: Broker, peer: Peer) -> bool:
+        return not self._has_ended() and self._inner.allows_rounds(broker, peer)
 
     def _begin(self, broker: Broker, peer: Peer, pending: Pending) -> Begun | None:
         self._check(pending)
@@ -144,9 +147,10 @@ class Renewals:
 
     def _check(self, pending: Pending) -> None:
         """Raise InvalidRequest for a request that needs a login, if that has ended."""
-        if pending.api.key in (SASL_HANDSHAKE_KEY, SASL_AUTHENTICATE_KEY):
-            return
+        if pending.api.key not in (SASL_HANDSHAKE_KEY, SASL_AUTHENTICATE_KEY) and self._has_ended():
+            raise InvalidRequest("its login has ended, and it has not renewed it")
+
+    def _has_ended(self) -> bool:
         session = self._login.session
         assert session is not None, "the client is in"
-        if session.ends_s is not None and asyncio.get_running_loop().time() > session.ends_s:
-            raise InvalidRequest("its login has ended, and it has not renewed it")
+        return session.ends_s is not None and asyncio.get_running_loop().time() > session.ends_s

@@ -11,7 +11,7 @@ from kio.schema.errors import ErrorCode
 from tidings.errors import InvalidRequest
 from tidings.kafka.apis import API_OF_KEY, APIS, Answer, Api, advertised
 from tidings.kafka.broker import Broker, Context, Turn
-from tidings.kafka.handlers import api_versions, fetch_few, produce_one
+from tidings.kafka.handlers import api_versions, fetch_few
 from tidings.kafka.handlers.produce import BYTES_ON_LOOP_MAX
 from tidings.kafka.known_brokers import Listener
 from tidings.kafka.server.throttling import Charging
@@ -23,7 +23,6 @@ from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.codec import (
     API_VERSIONS_KEY,
     FETCH_KEY,
-    PRODUCE_KEY,
     Buffers,
     Encoded,
     Prefix,
@@ -98,6 +97,8 @@ class RequestHandler(NamedTuple):
     answer: Callable[[Broker, Peer, Pending, int], Awaitable[Buffers]]
     begin: Callable[[Broker, Peer, Pending], Begun | None]
     """Begins a request; returns None if it needs a task."""
+    allows_rounds: Callable[[Broker, Peer], bool] = lambda _broker, _peer: False
+    """Whether a client's usual Produce requests may bypass both now, and go to `produce_rounds`."""
 
 
 def accept(frame: bytes | memoryview, settings: BrokerSettings) -> Pending:
@@ -129,7 +130,7 @@ async def answer(broker: Broker, peer: Peer, pending: Pending, answer_bytes_max:
     if not api.serves(prefix.api_version):
         return _unsupported_version(prefix)
     request = await _decoded(broker, pending)
-    context = _context(broker, peer, prefix, request.client_id, answer_bytes_max)
+    context = context_of(broker, peer, prefix, request.client_id, answer_bytes_max)
     work = Timed(_body(broker, context, api, request.body), broker.holds.now_s)
     with Held(broker.large_answers.memory) as held:
         held.add(request.item_count * ITEM_BYTES)
@@ -140,7 +141,7 @@ async def answer(broker: Broker, peer: Peer, pending: Pending, answer_bytes_max:
             if request.item_count > ITEMS_DROPPED_AT_ONCE_MAX:
                 await drop_items(request.body)
     respond = partial(response, api, prefix)
-    if not _has_quotas(broker, peer):
+    if not has_quotas(broker, peer):
         return respond(body)
     return Charging(broker, context, api, len(frame), respond, work.busy_s)(body)
 
@@ -162,13 +163,6 @@ async def _body(broker: Broker, context: Context, api: Api, request: Entity) -> 
     return Encoded([data])
 
 
-_SHORTCUTS: dict[int, Callable[[Broker, Client, Prefix, bytes | memoryview], Begun | None]] = {
-    PRODUCE_KEY: produce_one.begin,
-    FETCH_KEY: fetch_few.begin,
-}
-"""Handle the usual request of an API sooner; others return None for the general way."""
-
-
 def begin(broker: Broker, peer: Peer, pending: Pending) -> Begun | None:
     """Begin to handle a request; return None if it needs a task.
 
@@ -179,20 +173,18 @@ def begin(broker: Broker, peer: Peer, pending: Pending) -> Begun | None:
         InvalidRequest: The bytes are no such request.
     """
     api, prefix, frame = pending.api, pending.prefix, pending.frame
-    shortcut = _SHORTCUTS.get(api.key)
-    if shortcut is None or len(frame) > BYTES_ON_LOOP_MAX:
+    if api.key == FETCH_KEY:
+        is_plain = len(frame) <= BYTES_ON_LOOP_MAX and not has_quotas(broker, peer)
+        return fetch_few.begin(broker, peer.client, prefix, frame) if is_plain else None
+    if api.begin is None or len(frame) > BYTES_ON_LOOP_MAX:
         return None
-    has_quotas = _has_quotas(broker, peer)
     try:
-        begun = None if has_quotas else shortcut(broker, peer.client, prefix, frame)
-        if begun is not None or api.begin is None:
-            return begun
         begun_s = broker.holds.now_s()
         request = decode(api.module, prefix.api_version, frame, ITEMS_ON_LOOP_MAX)
         # The response has no records, so its size needs no limit.
-        context = _context(broker, peer, prefix, request.client_id, 0)
+        context = context_of(broker, peer, prefix, request.client_id, 0)
         respond = partial(response, api, prefix)
-        if not has_quotas:
+        if not has_quotas(broker, peer):
             return api.begin(broker, context, request.body, respond)
         charging = Charging(broker, context, api, len(frame), respond)
         pending_append = api.begin(broker, context, request.body, charging)
@@ -202,14 +194,16 @@ def begin(broker: Broker, peer: Peer, pending: Pending) -> Begun | None:
     return pending_append
 
 
-def _has_quotas(broker: Broker, peer: Peer) -> bool:
+def has_quotas(broker: Broker, peer: Peer) -> bool:
+    """Whether the requests of a client may have to be charged."""
     limits = broker.quotas.limits
     return bool(limits.known) and limits.concerns(peer.client.user)
 
 
-def _context(
+def context_of(
     broker: Broker, peer: Peer, prefix: Prefix, client_id: str | None, answer_bytes_max: int
 ) -> Context:
+    """Return what a handler knows of a request besides its body."""
     return Context(
         prefix.api_version,
         client_id,
@@ -240,7 +234,7 @@ def response(api: Api, prefix: Prefix, body: Answer) -> Buffers:
     return (head, *parts)
 
 
-REQUEST_HANDLER = RequestHandler(answer, begin)
+REQUEST_HANDLER = RequestHandler(answer, begin, allows_rounds=lambda _broker, _peer: True)
 
 
 def _unsupported_version(prefix: Prefix) -> Buffers:

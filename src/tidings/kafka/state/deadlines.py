@@ -57,6 +57,13 @@ class Deadlines:
             for expirable in list(bucket):
                 expirable.recall()
 
+    def give_up(self) -> None:
+        """Time out every request in progress now."""
+        for bucket in list(self._due.values()):
+            for expirable in list(bucket):
+                del bucket[expirable]
+                expirable.give_up()
+
     def _expire(self, step: int) -> None:
         for expirable in list(self._due.pop(step)):
             expirable.give_up()

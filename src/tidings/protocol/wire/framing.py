@@ -50,6 +50,7 @@ class FrameReader:
 
     def __init__(self, frame_bytes_max: int) -> None:
         self._frame_bytes_max = frame_bytes_max
+        self._single_bytes_max = min(frame_bytes_max, _COPIED_BYTES_MAX - SIZE_BYTES)
         # The incomplete frame, with its size.
         self._beginning = bytearray()
         # The number of bytes needed for the next step: a size, or size and frame.
@@ -62,21 +63,29 @@ class FrameReader:
             InvalidRequest: A size is negative or above the limit; the stream cannot be read any
                 further.
         """
-        size = len(data)
-        if (
-            not self._beginning
-            and _SIZE.size <= size <= _COPIED_BYTES_MAX
-            and _SIZE.unpack_from(data)[0] == size - _SIZE.size
-            and size - _SIZE.size <= self._frame_bytes_max
-        ):
-            # One whole frame: the client waits for its answer.
-            return [data[_SIZE.size :]]
+        frame = self.single_frame(data)
+        if frame is not None:
+            return [frame]
         if not self._beginning:
             return self._cut(memoryview(data))
         self._beginning += data
         if len(self._beginning) < self.wanted_bytes:
             return []
         return self._cut(memoryview(self._beginning))
+
+    def single_frame(self, data: bytes) -> bytes | None:
+        """Return the frame if the next bytes of the stream are exactly one small frame, else None.
+
+        That is usual for a client that waits for each response. The reader does not change.
+        """
+        size = len(data) - SIZE_BYTES
+        if (
+            0 <= size <= self._single_bytes_max
+            and not self._beginning
+            and _SIZE.unpack_from(data)[0] == size
+        ):
+            return data[SIZE_BYTES:]
+        return None
 
     @property
     def buffered_bytes(self) -> int:

@@ -32,14 +32,8 @@ _COUNT = struct.Struct(">i")
 _SIZE = struct.Struct(">h")
 _PARTITION = struct.Struct(">ihqq")
 _LOG_START_OFFSET = struct.Struct(">q")
-_ONE = 2
-"""The size of a compact array with one item."""
-_ONE_BEFORE = struct.Struct(">iiBB")
-_ONE_PARTITION = struct.Struct(">Bihqqq")
 _NULL_STRING = b"\xff\xff"
 _NO_THROTTLE = bytes(4)
-_ONE_END = b"\x01\x00\x00\x00" + _NO_THROTTLE + b"\x00"
-"""No record errors, no error message, and no tagged fields."""
 
 
 class ProducedPartition(NamedTuple):
@@ -82,24 +76,6 @@ def throttled(version: int, body: Sequence[bytes | memoryview], delay_ms: int) -
     whole = b"".join(body)
     end = len(whole) - (version >= FLEXIBLE_FROM)
     return [whole[: end - len(_NO_THROTTLE)] + _COUNT.pack(delay_ms) + whole[end:]]
-
-
-def one_appended(
-    correlation_id: int, topic: bytes, partition: int, *, base_offset: int, log_start_offset: int
-) -> bytes:
-    """Return a whole response, size and header included, for one appended batch.
-
-    For version 9 and later; `topic` is its compact name, or its id.
-    """
-    size = _ONE_BEFORE.size - 4 + len(topic) + _ONE_PARTITION.size + len(_ONE_END)
-    return b"".join(
-        (
-            _ONE_BEFORE.pack(size, correlation_id, 0, _ONE),
-            topic,
-            _ONE_PARTITION.pack(_ONE, partition, 0, base_offset, NO_TIME_MS, log_start_offset),
-            _ONE_END,
-        )
-    )
 
 
 def _write_topics(out: bytearray, version: int, topics: Sequence[ProducedTopic]) -> None:

@@ -1,0 +1,177 @@
+"""Turns a usual Produce request into appends, and their offsets into its response.
+
+A request is usual if it wants a response and all its batches are valid and stored unchanged.
+`tidings.kafka.handlers.produce` handles all others. `_produce.c` does the work if there was a
+compiler when Tidings was installed. Otherwise the Python code here does, with the same results.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from itertools import groupby
+from typing import Final, NamedTuple
+
+import msgspec
+from kio.schema.errors import ErrorCode
+
+from tidings.core.entry import Append, Inline, ProducerStamp
+from tidings.core.partition import Partition
+from tidings.crc import crc32c
+from tidings.errors import InvalidRequest
+from tidings.kafka.handlers.pending_append import Outcome
+from tidings.kafka.handlers.produce import PARTITIONS_ON_LOOP_MAX
+from tidings.protocol.batches.walk import Limits, walk_records
+from tidings.protocol.wire.codec import PRODUCE_KEY, decode, read_prefix, response_head
+from tidings.protocol.wire.produce_response import (
+    FLEXIBLE_FROM,
+    TOPIC_IDS_FROM,
+    ProducedPartition,
+    ProducedTopic,
+    encode,
+)
+from tidings.types import TopicPartition
+
+VERSIONS: Final = range(3, 14)
+"""The versions of Produce that are read here. `_produce.c` has the same."""
+
+_NATIVE_VERSION: Final = 1
+"""The version of `_produce.c` that belongs to this module."""
+
+_WANTS_RESPONSE: Final = (-1, 1)
+"""Values of `acks`."""
+
+
+class TopicPlan(NamedTuple):
+    """What a topic accepts from one client. `_produce.c` reads the fields by position."""
+
+    name: str
+    topic_id: bytes
+    partition_count: int
+    plain_bytes_max: int
+    """The largest uncompressed batch that is stored unchanged; 0 if the topic compresses them."""
+    limits: Limits
+    accept: Callable[[TopicPartition, bytes, str | None, int], Append | None]
+    """Takes a partition, a batch, the transactional id and the API version. Returns None unless the
+    batch is stored unchanged. Compiled code checks plain batches without it."""
+
+
+Plans = Mapping[str | bytes, TopicPlan | None]
+"""By a topic's name or id; None if the topic is missing or the client may not write to it."""
+
+
+class UsualProduce(msgspec.Struct, frozen=True, gc=False):
+    """A request whose batches are all accepted."""
+
+    version: int
+    correlation_id: int
+    client_id: str | None
+    timeout_ms: int
+    has_producer: bool
+    """Whether any batch is from an idempotent producer."""
+    appends: list[Append]
+
+
+def read_in_python(frame: bytes | memoryview, plans: Plans, /) -> UsualProduce | None:
+    """Return a usual Produce request, given without its size; None for any other bytes.
+
+    Raises:
+        TakesLong: From `TopicPlan.accept`.
+    """
+    try:
+        prefix = read_prefix(frame)
+        version = prefix.api_version
+        if prefix.api_key != PRODUCE_KEY or version not in VERSIONS:
+            return None
+        # Each batch may have a topic of its own, which counts as an item too.
+        request = decode("produce", version, frame, 2 * PARTITIONS_ON_LOOP_MAX)
+    except InvalidRequest:
+        return None
+    body = request.body
+    if body.acks not in _WANTS_RESPONSE or not body.topic_data:
+        return None
+    appends: list[Append] = []
+    for topic in body.topic_data:
+        if version < TOPIC_IDS_FROM:
+            plan = plans[topic.name]
+        else:
+            plan = plans[topic.topic_id.bytes] if topic.topic_id else None
+        if plan is None or not 0 < len(topic.partition_data) <= PARTITIONS_ON_LOOP_MAX - len(
+            appends
+        ):
+            return None
+        for partition in topic.partition_data:
+            name, records = TopicPartition(plan.name, partition.index), partition.records
+            is_valid = records is not None and 0 <= partition.index < plan.partition_count
+            append = is_valid and plan.accept(name, records, body.transactional_id, version)
+            if not append:
+                return None
+            appends.append(append)
+    timeout_ms = round(body.timeout.total_seconds() * 1000)
+    has_producer = any(append.producer for append in appends)
+    return UsualProduce(
+        version, prefix.correlation_id, request.client_id, timeout_ms, has_producer, appends
+    )
+
+
+def respond_in_python(
+    request: UsualProduce,
+    outcomes: Sequence[object],
+    start: int,
+    partitions: Mapping[TopicPartition, Partition],
+    /,
+) -> bytes | None:
+    """Return the whole response, size included; None unless every batch has an offset.
+
+    The outcomes of the request's batches begin at `start`. `partitions` are those of the state.
+    """
+    results = []
+    for position, append in enumerate(request.appends, start):
+        offset, partition = outcomes[position], partitions.get(append.partition)
+        if not isinstance(offset, int) or partition is None:
+            return None
+        results.append(
+            ProducedPartition(
+                append.partition.partition,
+                ErrorCode.none,
+                offset,
+                log_start_offset=partition.log_start_offset,
+            )
+        )
+    return response_with(request, results)
+
+
+def response_with(request: UsualProduce, results: Sequence[ProducedPartition]) -> bytes:
+    """Return the whole response, size included, with a result for each batch."""
+    by_topic = groupby(
+        zip(request.appends, results, strict=True),
+        lambda pair: (pair[0].partition.topic, pair[0].topic_id),
+    )
+    topics = [ProducedTopic(*topic, [result for _, result in pairs]) for topic, pairs in by_topic]
+    body = encode(request.version, topics)
+    head = response_head(
+        PRODUCE_KEY,
+        flexible=request.version >= FLEXIBLE_FROM,
+        correlation_id=request.correlation_id,
+        body_bytes=len(body),
+    )
+    return head + body
+
+
+Read = Callable[[bytes | memoryview, Plans], UsualProduce | None]
+Respond = Callable[
+    [UsualProduce, list[Outcome], int, dict[TopicPartition, Partition]], bytes | None
+]
+
+
+def _fastest() -> tuple[Read, Respond]:
+    try:
+        from tidings.kafka.handlers import _produce  # noqa: PLC0415 -- not everywhere
+    except ImportError:
+        return read_in_python, respond_in_python
+    if _produce.VERSION != _NATIVE_VERSION:
+        return read_in_python, respond_in_python
+    classes = Append, Inline, ProducerStamp, TopicPartition, UsualProduce
+    _produce.learn(*classes, crc32c, walk_records, PARTITIONS_ON_LOOP_MAX)
+    return _produce.read, _produce.respond
+
+
+read, respond = _fastest()
+"""The compiled functions if they exist. The compiled `read` also declines tagged fields."""

@@ -1,0 +1,310 @@
+"""Appends the usual Produce requests of one loop turn together, as a *round*.
+
+A round is one request to the log, with one timeout and one completion. A client's rights and a
+topic's configs are looked up once per turn. `tidings.kafka.handlers.produce` handles unusual
+requests one by one, and would give the same responses to the usual ones.
+"""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import chain
+from typing import Any, Final, Protocol
+
+import msgspec
+
+from tidings.core.entry import Append, Inline
+from tidings.kafka.apis import API_OF_KEY
+from tidings.kafka.broker import Broker
+from tidings.kafka.handlers import produce_codec
+from tidings.kafka.handlers.pending_append import Outcome, PendingAppend
+from tidings.kafka.handlers.produce import (
+    BYTES_ON_LOOP_MAX,
+    JOINS_FROM,
+    TIMEOUT_S_MIN,
+    result_of,
+)
+from tidings.kafka.handlers.produce_codec import TopicPlan, UsualProduce
+from tidings.kafka.security.rights import WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
+from tidings.kafka.server.request_handler import Peer, context_of, has_quotas, response
+from tidings.kafka.server.throttling import Charging
+from tidings.protocol.batches.record_batch import Compression, Refusal, check
+from tidings.protocol.security.principal import Client
+from tidings.protocol.wire.codec import PRODUCE_KEY, Buffers, Encoded, Prefix
+from tidings.protocol.wire.framing import SIZE_BYTES
+from tidings.protocol.wire.produce_response import FLEXIBLE_FROM
+from tidings.topics.append_rules import AppendRules, Room, TakesLong, accept_plain, rules_of
+from tidings.topics.names import INTERNAL_TOPICS
+from tidings.types import TopicPartition
+
+ROUND_BYTES_MAX: Final = 96 * 1024
+"""A round ends with the request that exceeds this size, so that it needs no blob."""
+
+ROUND_BATCHES_MAX: Final = 500
+"""A round also ends at this many batches, so that its responses do not hold the loop for long."""
+
+TRANSACTIONAL_ID_LENGTH_MAX: Final = 128
+"""Requests with a longer id are unusual: each batch repeats it in the entry."""
+
+ZSTD_FROM: Final = 7
+"""Older versions of Produce restrict the compression, which `accept_plain` does not check."""
+
+_PRODUCE: Final = API_OF_KEY[PRODUCE_KEY]
+_CORRELATION_ID_BYTES: Final = 4
+
+ObserveRound = Callable[[int, int, int, float], None]
+"""Takes the number of requests, their bytes, the bytes of the responses, and the duration."""
+
+
+class Requester(Protocol):
+    """The connection of a request. Each request gets one of these calls, in their order."""
+
+    def respond(self, ticket: Any, buffers: Buffers, /) -> None:  # noqa: ANN401 -- its own
+        """Send the response."""
+
+    def fail(self, ticket: Any, error: Exception, /) -> None:  # noqa: ANN401 -- its own
+        """End the connection, because the broker has a bug."""
+
+
+_Member = tuple[UsualProduce, Requester, object, Charging | None]
+"""A request in a round: its connection, its ticket there, and what charges its quotas."""
+
+
+class _Acceptor(msgspec.Struct, frozen=True):
+    """Checks the batches of one client in this turn."""
+
+    broker: Broker
+    client: Client
+    room: Room
+    now_ms: int
+
+    def accept(  # noqa: PLR0917 -- a plan binds the first two
+        self,
+        topic_id: bytes,
+        rules: AppendRules,
+        name: TopicPartition,
+        data: bytes,
+        transactional_id: str | None,
+        version: int,
+    ) -> Append | None:
+        """See `TopicPlan.accept`."""
+        if transactional_id is not None and not (
+            len(transactional_id) <= TRANSACTIONAL_ID_LENGTH_MAX
+            and self.broker.authorizer.shows(self.client, WRITE_TRANSACTIONAL_ID, transactional_id)
+        ):
+            return None
+        if version < ZSTD_FROM and isinstance(
+            check(data, produce_version=version, size_bytes_max=len(data)), Refusal
+        ):
+            return None
+        joins, room = version >= JOINS_FROM, self.room
+        batch = accept_plain(
+            name, data, rules, self.now_ms, transactional_id, joins=joins, room=room
+        )
+        if batch is None:
+            return None
+        count, time_ms = batch.record_count, batch.max_timestamp_ms
+        return Append(
+            name, count, Inline(data), batch.producer, time_ms, topic_id, batch.transaction
+        )
+
+
+class _Plans(dict[str | bytes, TopicPlan | None]):
+    """What topics accept from one client in this turn, looked up on first use."""
+
+    def __init__(self, broker: Broker, peer: Peer, room: Room) -> None:
+        self._acceptor = _Acceptor(broker, peer.client, room, broker.clock.now_ms())
+        self.has_quotas = has_quotas(broker, peer)
+
+    def __missing__(self, key: str | bytes) -> TopicPlan | None:
+        acceptor = self._acceptor
+        broker, state = acceptor.broker, acceptor.broker.log.state
+        name = state.topic_ids.get(key, "") if isinstance(key, bytes) else key
+        topic = state.topics.get(name)
+        # `shows` does not log a refusal. The general handler does that next.
+        if topic is None or not broker.authorizer.shows(acceptor.client, WRITE_TOPIC, name):
+            return None
+        rules = rules_of(broker.configs.of_topic(topic.configs))
+        if rules.log_append_time or name in INTERNAL_TOPICS:
+            return None
+        is_plain = rules.compression in (None, Compression.NONE)
+        plan = self[key] = TopicPlan(
+            name,
+            topic.topic_id,
+            topic.partition_count,
+            rules.max_message_bytes if is_plain else 0,
+            rules.limits(acceptor.now_ms),
+            partial(acceptor.accept, topic.topic_id, rules),
+        )
+        return plan
+
+
+class _Round:
+    """Requests that are appended together. They have the same timeout."""
+
+    __slots__ = ("appends", "begun_s", "has_producer", "members", "size_bytes", "timeout_ms")
+
+    def __init__(self, first: UsualProduce, begun_s: float) -> None:
+        self.timeout_ms = first.timeout_ms
+        # Batches of idempotent producers outlive a timeout, and others do not.
+        self.has_producer = first.has_producer
+        self.begun_s = begun_s
+        self.members: list[_Member] = []
+        self.appends: list[Append] = []
+        self.size_bytes = 0
+
+
+class ProduceRounds:
+    """Gathers the rounds of a broker, and sends their responses."""
+
+    def __init__(self) -> None:
+        self.observe: ObserveRound | None = None
+        """Called for each round that is answered; for the metrics."""
+        # All of this belongs to the current turn. Tests may replace the broker between two turns.
+        self._broker: Broker | None = None
+        self._plans: dict[Client, _Plans] = {}
+        self._room = Room()
+        self._inline_bytes_max = 0
+        self._round: _Round | None = None
+
+    def join(
+        self,
+        broker: Broker,
+        peer: Peer,
+        frame: bytes | memoryview,
+        requester: Requester,
+        ticket: object,
+    ) -> bool:
+        """Add a Produce request to the current round; return False if it is unusual.
+
+        Requests are appended in the order of these calls. Call `end_round` before appending
+        anything else that must come after them.
+        """
+        size_bytes = len(frame)
+        if size_bytes > BYTES_ON_LOOP_MAX or not (
+            broker is self._broker or self._begin_turn(broker)
+        ):
+            return False
+        now_s = broker.holds.now_s
+        begun_s = now_s()
+        plans = self._plans.get(peer.client)
+        if plans is None:
+            plans = self._plans[peer.client] = _Plans(broker, peer, self._room)
+        try:
+            request = produce_codec.read(frame, plans)
+        except TakesLong:
+            return False
+        if request is None:
+            return False
+        # A request that may need a blob stays alone, or the others would wait for that blob.
+        is_large = size_bytes > self._inline_bytes_max
+        current = self._round
+        if (
+            current is None
+            or is_large
+            or request.timeout_ms != current.timeout_ms
+            or request.has_producer is not current.has_producer
+        ):
+            self.end_round()
+            current = self._round = _Round(request, begun_s)
+        charging = None
+        if plans.has_quotas:
+            charging = _charging(broker, peer, request, size_bytes, now_s() - begun_s)
+        current.members.append((request, requester, ticket, charging))
+        current.appends += request.appends
+        current.size_bytes += size_bytes
+        if is_large:
+            broker.holds.note(_PRODUCE.module, now_s() - begun_s)
+        if (
+            is_large
+            or current.size_bytes > ROUND_BYTES_MAX
+            or len(current.appends) >= ROUND_BATCHES_MAX
+        ):
+            self.end_round()
+        return True
+
+    def _begin_turn(self, broker: Broker) -> bool:
+        """Prepare for the requests of this turn; return False if the broker can have no rounds."""
+        if self._broker is not None or broker.brokers.may_count_as_dead:
+            return False
+        self._broker = broker
+        self._room = Room(BYTES_ON_LOOP_MAX, is_on_loop=True)
+        self._inline_bytes_max = broker.log.inline_bytes_max
+        broker.deadlines.loop.call_soon(self._end_turn)
+        return True
+
+    def _end_turn(self) -> None:
+        self.end_round()
+        self._broker = None
+        self._plans.clear()
+
+    def end_round(self) -> None:
+        """Give the requests that have joined so far their place in the log's order."""
+        current, broker = self._round, self._broker
+        if current is None or broker is None:
+            return
+        self._round = None
+        timeout_s = max(current.timeout_ms / 1000, TIMEOUT_S_MIN)
+        try:
+            pending = PendingAppend(broker, current.appends, timeout_s, list)
+        except Exception as error:  # noqa: BLE001 -- a bug; it ends only these connections
+            broker.deadlines.loop.call_soon(_fail, current.members, error)
+        else:
+            pending.results.add_done_callback(partial(self._complete, broker, current, pending))
+
+    def _complete(
+        self, broker: Broker, done: _Round, pending: PendingAppend[list[Outcome]], _results: object
+    ) -> None:
+        holds = broker.holds
+        begun_s = holds.now_s()
+        try:
+            responses = _responses(broker, done.members, pending.answer())
+        except Exception as error:  # noqa: BLE001 -- a bug; it ends only these connections
+            _fail(done.members, error)
+            return
+        ended_s = holds.now_s()
+        holds.note(_PRODUCE.module, ended_s - begun_s)
+        if self.observe is not None:
+            count = len(responses)
+            sent_bytes = sum(map(len, chain.from_iterable(responses)))
+            self.observe(
+                count, done.size_bytes + count * SIZE_BYTES, sent_bytes, ended_s - done.begun_s
+            )
+        for (_, requester, ticket, _), buffers in zip(done.members, responses, strict=True):
+            requester.respond(ticket, buffers)
+
+
+def _responses(
+    broker: Broker, members: Sequence[_Member], outcomes: list[Outcome]
+) -> list[Buffers]:
+    respond, partitions = produce_codec.respond, broker.log.state.partitions
+    responses: list[Buffers] = []
+    start = 0
+    for request, _, _, charging in members:
+        end = start + len(request.appends)
+        data = respond(request, outcomes, start, partitions)
+        if data is None:
+            pairs = zip(request.appends, outcomes[start:end], strict=True)
+            results = [result_of(broker, request.version, *pair) for pair in pairs]
+            data = produce_codec.response_with(request, results)
+        if charging is None:
+            responses.append((data,))
+        else:
+            head_bytes = SIZE_BYTES + _CORRELATION_ID_BYTES + (request.version >= FLEXIBLE_FROM)
+            responses.append(charging(Encoded([data[head_bytes:]])))
+        start = end
+    return responses
+
+
+def _charging(
+    broker: Broker, peer: Peer, request: UsualProduce, size_bytes: int, busy_s: float
+) -> Charging:
+    prefix = Prefix(PRODUCE_KEY, request.version, request.correlation_id)
+    context = context_of(broker, peer, prefix, request.client_id, 0)
+    return Charging(
+        broker, context, _PRODUCE, size_bytes, partial(response, _PRODUCE, prefix), busy_s
+    )
+
+
+def _fail(members: Sequence[_Member], error: Exception) -> None:
+    for _, requester, ticket, _ in members:
+        requester.fail(ticket, error)
