@@ -1,7 +1,7 @@
-"""Cuts a stream of bytes into frames: four bytes with the size, then the bytes. No I/O here.
+"""Splits a byte stream into frames, each with a 4-byte size prefix. It does no I/O.
 
-The reader appends each chunk to the incomplete frame as it arrives: to join 100 MB at the end would
-hold the event loop. A frame within one chunk is a view of it, or a copy if it is small, because
+The reader appends each chunk to the incomplete frame as it arrives; joining 100 MB at the end would
+block the event loop. A frame within one chunk is a view of it, or a copy if it is small, because
 slices of bytes are cheaper than slices of views.
 """
 
@@ -16,14 +16,14 @@ Buffer: TypeAlias = bytes | bytearray | memoryview
 _SIZE = struct.Struct(">i")
 
 SIZE_BYTES = _SIZE.size
-"""What stands before each frame."""
+"""The length of the size prefix."""
 
 
 _TLS = 0x1603
-"""The first bytes of a TLS client, where others send the size of a request."""
+"""The first two bytes of a TLS handshake."""
 
 _HTTP = (b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"OPTI", b"PRI ")
-"""The same of browsers, health checks and other clients of HTTP."""
+"""The first four bytes of HTTP requests, such as those of browsers and health checks."""
 
 _COPIED_BYTES_MAX = 16 * 1024
 """A frame up to this size is copied if it is the whole chunk."""
@@ -41,12 +41,12 @@ def read_size(data: Buffer, position: int, frame_bytes_max: int) -> int:
     if size >> 16 == _TLS:
         raise InvalidRequest("it speaks TLS, and this listener does not")
     if _SIZE.pack(size) in _HTTP:
-        raise InvalidRequest("it speaks HTTP on a listener for Kafka's clients")
+        raise InvalidRequest("it speaks HTTP on a Kafka listener")
     raise InvalidRequest(f"a frame of {size} bytes; the limit is {frame_bytes_max}")
 
 
 class FrameReader:
-    """Cuts one stream into frames."""
+    """Splits one stream into frames."""
 
     def __init__(self, frame_bytes_max: int) -> None:
         self._frame_bytes_max = frame_bytes_max
@@ -57,7 +57,7 @@ class FrameReader:
         self.wanted_bytes = _SIZE.size
 
     def feed(self, data: bytes) -> Sequence[bytes | memoryview]:
-        """Take the next bytes of the stream; return the frames that they complete, in order.
+        """Consume the next bytes of the stream; return the frames that they complete, in order.
 
         Raises:
             InvalidRequest: A size is negative or above the limit; the stream cannot be read any
@@ -71,7 +71,7 @@ class FrameReader:
         self._beginning += data
         if len(self._beginning) < self.wanted_bytes:
             return []
-        return self._cut(memoryview(self._beginning))
+        return self._split(memoryview(self._partial))
 
     def single_frame(self, data: bytes) -> bytes | None:
         """Return the frame if the next bytes of the stream are exactly one small frame, else None.
@@ -89,10 +89,10 @@ class FrameReader:
 
     @property
     def buffered_bytes(self) -> int:
-        """The bytes of the incomplete frame that have arrived."""
-        return len(self._beginning)
+        """The number of bytes received for the incomplete frame."""
+        return len(self._partial)
 
-    def _cut(self, data: memoryview) -> list[memoryview]:
+    def _split(self, data: memoryview) -> list[memoryview]:
         frames: list[memoryview] = []
         start, size = 0, len(data)
         self.wanted_bytes = _SIZE.size
@@ -103,8 +103,8 @@ class FrameReader:
                 break
             frames.append(data[start + _SIZE.size : end])
             start = end
-        # A new object, because the frames are views of the former one.
-        self._beginning = bytearray(data[start:])
+        # A new object, because the frames are views of the previous one.
+        self._partial = bytearray(data[start:])
         return frames
 
     def _frame_size(self, data: memoryview, position: int) -> int:
