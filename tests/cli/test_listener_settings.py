@@ -147,7 +147,7 @@ def test_certificates_and_keys_can_be_values_of_settings(
     assert "PRIVATE" not in repr(settings)
     said = command.refused("--ssl-keystore-location", issue("b"), variables=variables)
     assert "contradict each other" in " ".join(said.split())
-    assert "has no text of a PEM file" in command.refused("--ssl-keystore-key", "secret")
+    assert "does not contain PEM data" in command.refused("--ssl-keystore-key", "secret")
     said = command.refused("--ssl-key-password", "x")
     assert "requires a private key" in " ".join(said.split())
 

@@ -134,7 +134,7 @@ def test_contradictory_connection_options_are_refused(options: list[str], reason
         ("security.protocol=TLS", "there is no security.protocol 'TLS'"),
         ("ssl.truststore.type=BCFKS", "Convert the file"),
         ("ssl.keystore.key=x", "there is a private key, and no certificate"),
-        ("ssl.ca.pem=x", "ssl.ca.pem has no text of a PEM file"),
+        ("ssl.ca.pem=x", "ssl.ca.pem does not contain PEM data"),
         ("sasl.mechanism=GSSAPI", "is not one of PLAIN"),
         ("sasl.password=", "there is no user with a password"),
         ("=x", "begins with no name"),

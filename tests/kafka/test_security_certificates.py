@@ -115,7 +115,7 @@ def test_file_that_cannot_be_used_is_named(authority: Authority, tmp_path: Path)
         (TlsSettings(broken), "broken.pem cannot be used"),
         (
             TlsSettings(PemText("x", "--ssl-keystore-key")),
-            "ssl-keystore-key has no text of a PEM",
+            "ssl-keystore-key does not contain PEM",
         ),
         (TlsSettings(both, client_auth=ClientAuth.REQUIRED), "--ssl-truststore-location"),
         (TlsSettings(both, None, None, key, ClientAuth.REQUIRED), "broker.key has no certificate"),
@@ -137,7 +137,7 @@ def test_certificate_and_key_are_reloaded_once_they_match(
     for _ in range(3):
         assert not certificates.renew()
     assert certificates.context is former
-    assert [each for each in caplog.messages if "keeps the former certificate" in each] != []
+    assert [each for each in caplog.messages if "keeping the previous certificate" in each] != []
     assert len(caplog.messages) == 1
     new_key.replace(key)
     assert certificates.renew()

@@ -1,7 +1,7 @@
-"""The broker's certificate and key, which are read again when their files change.
+"""The broker's certificate and key, which are reloaded when their files change.
 
-New connections then get the new certificate, and open ones stay. While certificate and key do not
-match, because only one was replaced so far, the broker keeps the former ones.
+New connections then get the new certificate, and open ones are unaffected. If certificate and key
+do not match because only one has been replaced so far, the broker keeps the previous pair.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from tidings.protocol.security.settings import ClientAuth, PemSource, TlsSetting
 logger = logging.getLogger(__name__)
 
 CHECK_INTERVAL_S = 10.0
-"""The time between two checks whether the files have changed."""
+"""How often the files are checked for changes."""
 
 _MODES = {
     ClientAuth.NONE: ssl.CERT_NONE,
@@ -27,21 +27,21 @@ _MODES = {
     ClientAuth.REQUIRED: ssl.CERT_REQUIRED,
 }
 
-_State = tuple[tuple[int, int, int], ...]
+_FileState = tuple[tuple[int, int, int], ...]
 
 
 class Certificates:
-    """The certificate of some listeners, and the authorities for their clients."""
+    """The certificate of one or more listeners, and the CAs that they trust for clients."""
 
     def __init__(self, settings: TlsSettings) -> None:
         """Read the files.
 
         Raises:
-            InvalidRequest: One of them cannot be used; the text says why.
+            InvalidRequest: One of them cannot be used; the message says why.
         """
         self.settings = settings
-        self._seen: _State | None = None
-        self._complained: _State | None = None
+        self._loaded_state: _FileState | None = None
+        self._warned_state: _FileState | None = None
         self.context: ssl.SSLContext
         """The context for new connections."""
         self.own: bytes
@@ -50,10 +50,10 @@ class Certificates:
         """When it expires, in seconds since 1970; None if it is not valid now."""
         self._read()
 
-    async def keep_fresh(self, clock: Clock, tell: Callable[[], None]) -> None:
+    async def keep_fresh(self, clock: Clock, notify: Callable[[], None]) -> None:
         """Check the files until cancelled.
 
-        `tell` is called when the certificate has changed, and when it has expired.
+        `notify` is called when the certificate has changed, and when it has expired.
         """
         loop = asyncio.get_running_loop()
         was_valid = self.expires_s is not None
@@ -62,11 +62,11 @@ class Certificates:
             is_new = await loop.run_in_executor(None, self.renew)
             is_valid = self.expires_s is not None and clock.now_ms() / 1000 < self.expires_s
             if is_new or (was_valid and not is_valid):
-                tell()
+                notify()
             was_valid = is_valid
 
     def following_context(self) -> ssl.SSLContext:
-        """Return a context for servers that keep one; it always shows the newest certificate."""
+        """Return a context that always presents the newest certificate, without being replaced."""
 
         def follow(connection: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext) -> None:
             self.renew()
@@ -77,17 +77,17 @@ class Certificates:
         return context
 
     def renew(self) -> bool:
-        """Read the files again if they have changed; return whether the certificate changed."""
+        """Reload the files if they have changed; return whether the certificate changed."""
         try:
             state = self._state()
-            if state == self._seen:
+            if state == self._loaded_state:
                 return False
             self._read()
         except InvalidRequest as error:
-            found = self._state_or_none()
-            if self._complained != found:
-                self._complained = found
-                logger.warning("keeps the former certificate: %s", error)
+            failed_state = self._state_or_none()
+            if self._warned_state != failed_state:
+                self._warned_state = failed_state
+                logger.warning("keeping the previous certificate: %s", error)
             return False
         logger.info("reloaded the certificate in %s", self.settings.certificate)
         return True
@@ -97,35 +97,35 @@ class Certificates:
         state = self._state()
         context = server_context(self.settings)
         first = read_pem(self.settings.certificate, self.settings.key_password).certificates[0]
-        self.context, self._seen = context, state
+        self.context, self._loaded_state = context, state
         self.own = ssl.PEM_cert_to_DER_cert(first)
         self.expires_s = expiry_s(self.settings)
 
-    def _state_or_none(self) -> _State | None:
+    def _state_or_none(self) -> _FileState | None:
         try:
             return self._state()
         except InvalidRequest:
             return None
 
-    def _state(self) -> _State:
+    def _state(self) -> _FileState:
         """Return a value that changes when a file is written or replaced."""
         settings = self.settings
-        found = []
+        states = []
         for path in (settings.certificate, settings.key, settings.client_authorities):
             if isinstance(path, Path):
                 try:
                     status = path.stat()
                 except OSError as error:
                     raise InvalidRequest(f"{path} cannot be read: {error.strerror}.") from error
-                found.append((status.st_mtime_ns, status.st_size, status.st_ino))
-        return tuple(found)
+                states.append((status.st_mtime_ns, status.st_size, status.st_ino))
+        return tuple(states)
 
 
 def server_context(settings: TlsSettings) -> ssl.SSLContext:
     """Return a context for TLS 1.2 and 1.3 with Python's defaults.
 
     Raises:
-        InvalidRequest: A file cannot be used; the text says why.
+        InvalidRequest: A file cannot be used; the message says why.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -135,8 +135,8 @@ def server_context(settings: TlsSettings) -> ssl.SSLContext:
     if settings.client_auth is not ClientAuth.NONE:
         if settings.client_authorities is None:
             raise InvalidRequest(
-                f"Certificates of clients are {settings.client_auth}, and nothing says which "
-                "authorities they may come from. Name a PEM file with --ssl-truststore-location."
+                f"Client certificates are {settings.client_auth}, but no certificate authority is "
+                "trusted. Pass a PEM file with --ssl-truststore-location."
             )
         load_authorities(context, settings.client_authorities, settings.client_authorities_password)
     return context
@@ -145,19 +145,19 @@ def server_context(settings: TlsSettings) -> ssl.SSLContext:
 def load_certificate(
     context: ssl.SSLContext, certificate: PemSource, key: PemSource | None, password: str | None
 ) -> None:
-    """Let a context show a certificate.
+    """Load a certificate chain and its private key into a context.
 
     Raises:
-        InvalidRequest: A source cannot be used; the text says why.
+        InvalidRequest: A source cannot be used; the message says why.
     """
     chain = _certificates(certificate, password)
     keys = read_pem(key or certificate, password).keys
     if not keys:
-        needed = "" if password else ", or needs its password: --ssl-key-password-file"
-        raise InvalidRequest(f"{key or certificate} has no private key{needed}.")
+        hint = "" if password else ", or needs its password: --ssl-key-password-file"
+        raise InvalidRequest(f"{key or certificate} has no private key{hint}.")
     with as_file("".join([keys[0], *chain])) as file:
         try:
-            # A function, because OpenSSL would ask at the terminal without a password.
+            # A function, because OpenSSL would otherwise prompt for a password.
             context.load_cert_chain(file, password=lambda: password or "")
         except ssl.SSLError as error:
             raise InvalidRequest(_reason(error, certificate, key, password, keys[0])) from error
@@ -168,10 +168,10 @@ def load_certificate(
 def load_authorities(
     context: ssl.SSLContext, source: PemSource, password: str | None = None
 ) -> None:
-    """Let a context trust the authorities in a source.
+    """Make a context trust the certificate authorities in a source.
 
     Raises:
-        InvalidRequest: The source cannot be used; the text says why.
+        InvalidRequest: The source cannot be used; the message says why.
     """
     try:
         context.load_verify_locations(cadata="".join(_certificates(source, password)))
@@ -180,10 +180,10 @@ def load_authorities(
 
 
 def _certificates(source: PemSource, password: str | None) -> tuple[str, ...]:
-    found = read_pem(source, password).certificates
-    if not found:
+    certificates = read_pem(source, password).certificates
+    if not certificates:
         raise InvalidRequest(f"{source} has no certificate.")
-    return found
+    return certificates
 
 
 _WEAKNESSES = {
@@ -191,13 +191,13 @@ _WEAKNESSES = {
     "CA_KEY_TOO_SMALL": "the key of an issuer is too short. RSA needs 2048 bits",
     "EE_KEY_TOO_SMALL": "its key is too short. RSA needs 2048 bits",
 }
-"""What clients would refuse, by OpenSSL's reasons."""
+"""Explanations of weak certificates, by OpenSSL's reason code."""
 
 _MISMATCHES = ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
-"""OpenSSL's reasons if a key belongs to another certificate, perhaps one of another type."""
+"""OpenSSL's reason codes if a key belongs to another certificate, perhaps one of another type."""
 
 _UNREADABLE = (None, "BAD_DECRYPT", "BAD_PASSWORD_READ")
-"""OpenSSL's reasons if it cannot read a key."""
+"""OpenSSL's reason codes if it cannot read a key."""
 
 
 def _reason(
@@ -208,10 +208,10 @@ def _reason(
     text: str,
 ) -> str:
     if error.reason in _MISMATCHES:
-        where = f"{key} is" if key else f"The one in {certificate} is"
+        subject = f"{key} is" if key else f"The key in {certificate} is"
         return (
-            f"{where} not the private key of the first certificate in {certificate}. The broker's "
-            "own certificate comes first, then those of its issuers."
+            f"{subject} not the private key of the first certificate in {certificate}. The "
+            "broker's own certificate must come first, followed by its issuers."
         )
     if error.reason not in _UNREADABLE:
         reason = _WEAKNESSES.get(error.reason, error.reason)
@@ -219,14 +219,14 @@ def _reason(
     if password is None and "ENCRYPTED" in text:
         return f"The key in {key or certificate} is encrypted. Add --ssl-key-password-file."
     if password is not None:
-        return f"The key in {key or certificate} cannot be read with the password that was given."
+        return f"The key in {key or certificate} cannot be decrypted with the given password."
     return f"{certificate} cannot be used: {error.reason or error}."
 
 
 def refusal_of_clients(settings: TlsSettings, host: str) -> str | None:
-    """Return why clients that connect to `host` would refuse the certificate; None if not."""
+    """Return why clients that connect to `host` would reject the certificate, or None."""
     try:
-        _greet_itself(settings, host)
+        _self_handshake(settings, host)
     except ssl.SSLCertVerificationError as error:
         return error.verify_message
     return None
@@ -235,17 +235,17 @@ def refusal_of_clients(settings: TlsSettings, host: str) -> str | None:
 def expiry_s(settings: TlsSettings) -> float | None:
     """Return when the certificate expires, in seconds since 1970; None if it is not valid now."""
     try:
-        shown = _greet_itself(settings, None)
+        peer_certificate = _self_handshake(settings, None)
     except ssl.SSLCertVerificationError:
         return None
-    return ssl.cert_time_to_seconds(str(shown["notAfter"]))
+    return ssl.cert_time_to_seconds(str(peer_certificate["notAfter"]))
 
 
-def _greet_itself(settings: TlsSettings, host: str | None) -> Mapping[str, object]:
+def _self_handshake(settings: TlsSettings, host: str | None) -> Mapping[str, object]:
     """Do a TLS handshake in memory, as a client that trusts this certificate; return it.
 
     Raises:
-        SSLCertVerificationError: Such a client refuses it.
+        SSLCertVerificationError: The client rejects the certificate.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = host is not None
@@ -255,14 +255,14 @@ def _greet_itself(settings: TlsSettings, host: str | None) -> Mapping[str, objec
     client = context.wrap_bio(to_client, to_server, server_hostname=host)
     own = server_context(replace(settings, client_auth=ClientAuth.NONE))
     server = own.wrap_bio(to_server, to_client, server_side=True)
-    while not _shakes(client.do_handshake):
-        _shakes(server.do_handshake)
-    shown = client.getpeercert()
-    assert shown, "a client verifies what it is shown"
-    return shown
+    while not _advance(client.do_handshake):
+        _advance(server.do_handshake)
+    peer_certificate = client.getpeercert()
+    assert peer_certificate, "the client has verified a certificate"
+    return peer_certificate
 
 
-def _shakes(step: Callable[[], None]) -> bool:
+def _advance(step: Callable[[], None]) -> bool:
     """Continue a handshake; return whether it is done."""
     try:
         step()

@@ -1,8 +1,8 @@
-r"""Reads certificates and private keys in PEM, also from files that were changed by other programs.
+r"""Reads certificates and private keys in PEM, including files that other programs have mangled.
 
-OpenSSL needs ASCII with a line end after each marker. Editors, shells and container tools may add a
-byte-order mark, encode the file as UTF-16, change line ends, indent lines, or put all in one line,
-with spaces or `\n` between the former lines. All of these are read.
+OpenSSL needs ASCII with a line break after each marker. Editors, shells and container tools may add
+a byte-order mark, encode the file as UTF-16, change line endings, indent lines, or join all lines
+with spaces or a literal `\n`. All of these forms are accepted.
 """
 
 import base64
@@ -35,7 +35,7 @@ _LINE_CHARACTERS = 64
 _BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", re.DOTALL)
 _ESCAPED_END = re.compile(r"(?:\\r)?\\n")
 _HEADER = re.compile(r"\s*((?:Proc-Type|DEK-Info):\s*\S+)")
-"""How encrypted keys of old tools begin."""
+"""A header line of a key in the legacy encrypted format."""
 
 _BEGIN = b"-----BEGIN "
 _DER_SEQUENCE = b"\x30"
@@ -49,25 +49,25 @@ class Pem(NamedTuple):
 
 
 def read_pem(source: PemSource, password: str | None = None) -> Pem:
-    """Return what is in a source, in its order.
+    """Return the certificates and keys of a source, in order.
 
-    `password` is that of a file which is a keystore of Java. Its key is not encrypted any more.
+    `password` unlocks a Java keystore, whose key is then returned unencrypted.
 
     Raises:
-        InvalidRequest: It cannot be read, or has something else.
+        InvalidRequest: The source cannot be read, or has an unknown format.
     """
     if isinstance(source, PemText):
         text = source.text
     else:
-        data = _data(source)
-        if _BEGIN not in data and (found := _converted(source, data, password)) is not None:
-            return found
-        text = _text(data)
+        data = _read_file(source)
+        if _BEGIN not in data and (pem := _convert(source, data, password)) is not None:
+            return pem
+        text = _decode(data)
     blocks = [(label, body) for label, body in _BLOCK.findall(_ESCAPED_END.sub("\n", text)) if body]
     if not blocks:
         if isinstance(source, PemText):
-            raise InvalidRequest(f"{source} has no text of a PEM file.")
-        raise _foreign(source)
+            raise InvalidRequest(f"{source} does not contain PEM data.")
+        raise _unknown_format(source)
     certificates, keys = [], []
     for label, body in blocks:
         if label.endswith("CERTIFICATE"):
@@ -77,14 +77,14 @@ def read_pem(source: PemSource, password: str | None = None) -> Pem:
     return Pem(tuple(certificates), tuple(keys))
 
 
-def _data(file: Path) -> bytes:
+def _read_file(file: Path) -> bytes:
     try:
         return file.read_bytes()
     except OSError as error:
         raise InvalidRequest(f"{file} cannot be read: {error.strerror}.") from error
 
 
-def _text(data: bytes) -> str:
+def _decode(data: bytes) -> str:
     try:
         return decode_text(data)
     except UnicodeDecodeError:
@@ -92,30 +92,32 @@ def _text(data: bytes) -> str:
         return data.decode("latin-1")
 
 
-def _converted(file: Path, data: bytes, password: str | None) -> Pem | None:
-    """Return what a keystore or a certificate in DER has; None if the file is neither."""
+def _convert(file: Path, data: bytes, password: str | None) -> Pem | None:
+    """Convert a keystore or a DER certificate; return None if the file is neither."""
     try:
         if data.startswith(JKS):
-            found = read_jks(data, password)
+            keystore = read_jks(data, password)
         elif data[:1] != _DER_SEQUENCE:
             return None
         elif der_value(data)[1].startswith(PKCS12):
-            found = read_pkcs12(data, password)
+            keystore = read_pkcs12(data, password)
         else:
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=data)
-            found = Keystore((data,), None)
+            keystore = Keystore((data,), None)
     except InvalidRequest as error:
         raise InvalidRequest(f"{file} cannot be opened: {error}.") from error
     except (ValueError, struct.error, ssl.SSLError):
         return None
     keys = (
-        [] if found.key is None else [_block("PRIVATE KEY", base64.b64encode(found.key).decode())]
+        []
+        if keystore.key is None
+        else [_block("PRIVATE KEY", base64.b64encode(keystore.key).decode())]
     )
-    return Pem(tuple(map(ssl.DER_cert_to_PEM_cert, found.certificates)), tuple(keys))
+    return Pem(tuple(map(ssl.DER_cert_to_PEM_cert, keystore.certificates)), tuple(keys))
 
 
-def _foreign(file: Path) -> InvalidRequest:
-    """Return what to say of a file that has something else."""
+def _unknown_format(file: Path) -> InvalidRequest:
+    """Return the error for a file in an unknown format."""
     return InvalidRequest(
         f"{file} is not a PEM file, nor a keystore that can be read. Convert it: openssl pkcs12 "
         f"-in {file} -out broker.pem, after keytool -importkeystore -deststoretype pkcs12 if it is "
@@ -124,7 +126,7 @@ def _foreign(file: Path) -> InvalidRequest:
 
 
 def _block(label: str, body: str) -> str:
-    """Return a block with normal line ends and without other white space."""
+    """Return a block with normalized line breaks and no other whitespace."""
     headers = []
     while (header := _HEADER.match(body)) is not None:
         headers.append(" ".join(header[1].split()))
@@ -146,9 +148,9 @@ def _certificate(body: str, source: PemSource) -> str:
 
 @contextmanager
 def as_file(text: str) -> Iterator[str]:
-    """Keep a text in a file while the block runs, because OpenSSL reads keys only from files."""
+    """Yield the path of a temporary file with this text; OpenSSL reads keys only from files."""
     if sys.platform == "linux":
-        # It is in memory, so it needs no writable folder.
+        # An in-memory file needs no writable directory.
         with os.fdopen(os.memfd_create("pem"), "w", encoding="ascii") as file:
             file.write(text)
             file.flush()
