@@ -42,6 +42,7 @@ fuzz: setup  ## hostile bytes on the broker's connection and in record batches, 
 	$(BIN)/python -m pip install --quiet "atheris>=2.3"
 	$(BIN)/python tests/fuzz/connection.py -runs=$(FUZZ_INPUTS)
 	$(BIN)/python tests/fuzz/batches.py -runs=$(FUZZ_INPUTS)
+	$(BIN)/python tests/fuzz/produce.py -runs=$(FUZZ_INPUTS)
 
 matrix: setup  ## every correct design under every latency and fault; about half an hour
 	$(BIN)/python benchmarks/matrix.py $(OPTIONS)

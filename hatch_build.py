@@ -16,7 +16,11 @@ from typing import Any
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 from packaging.tags import sys_tags
 
-SOURCES = [Path("src/tidings/protocol/batches/_walk.c"), Path("src/tidings/core/_fold.c")]
+SOURCES = [
+    Path("src/tidings/protocol/batches/_walk.c"),
+    Path("src/tidings/core/_fold.c"),
+    Path("src/tidings/kafka/handlers/_produce.c"),
+]
 
 SUFFIX = ".abi3.so"
 """The suffix of a module that is compiled for `LIMITED_API`."""
