@@ -19,10 +19,10 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tidings.challenge.workbench.displays import PlainDisplay
 from tidings.challenge.workbench.figures import measure
 from tidings.challenge.workbench.runner import precise_loop, run
 from tidings.challenge.workbench.settings import Settings
-from tidings.challenge.workbench.spectators import PlainSpectator
 
 NODES = Path(__file__).parent / "nodes"
 KINDS = ("send", "poll")
@@ -68,8 +68,8 @@ def measure_run(command: tuple[str, ...], rate: float, time_limit_s: float) -> s
 
         async def main() -> str:
             before_s = processor_s()
-            spectator = PlainSpectator(ignore, ignore)
-            outcome = await run(settings, spectator=spectator, interrupt=asyncio.Event())
+            display = PlainDisplay(ignore, ignore)
+            outcome = await run(settings, display=display, interrupt=asyncio.Event())
             if outcome.failure is not None:
                 return outcome.failure
             used_s = processor_s() - before_s

@@ -14,6 +14,7 @@ from tidings.challenge.checker.history import find_history
 from tidings.challenge.node.designs import MODULES, TRANSACTIONAL
 from tidings.challenge.node.posix import require_posix
 from tidings.challenge.workbench import challenge as workbench
+from tidings.challenge.workbench.displays import make_display
 from tidings.challenge.workbench.settings import (
     DEFAULT_PARTITIONS,
     Fault,
@@ -21,7 +22,6 @@ from tidings.challenge.workbench.settings import (
     PartitionKind,
     Settings,
 )
-from tidings.challenge.workbench.spectators import make_spectator
 from tidings.cli.copied_options import name_nodes, without_effect
 from tidings.cli.options import (
     NOT_NEGATIVE,
@@ -44,7 +44,7 @@ _FAULTS = tuple(Fault)
 _PARTITIONS = tuple(PartitionKind)
 
 _KEYS_MAX = 1000
-"""Each key is twice as popular as the one before; with more keys, floats cannot tell them apart."""
+"""Each key is twice as popular as the previous one. More keys would overflow a float."""
 
 
 def _own_node(design: str) -> tuple[str, ...]:
@@ -55,26 +55,26 @@ def _compared(
     context: click.Context, parameter: click.Parameter, text: str | None
 ) -> dict[str, tuple[str, ...]]:
     """Return the commands to run, by their names in the comparison."""
-    found: dict[str, tuple[str, ...]] = {}
+    commands: dict[str, tuple[str, ...]] = {}
     for name in (text or "").split(",") if text else ():
         path = read_path(name.strip())
         if str(path).lower() in MODULES:
-            found[str(path).lower()] = _own_node(str(path).lower())
+            commands[str(path).lower()] = _own_node(str(path).lower())
         elif path.is_file():
             executable = _executable(context, parameter, path)
-            shown = path.name if path.name not in found else f"{path.name}-{len(found) + 1}"
-            found[shown] = (str(executable),)
+            label = path.name if path.name not in commands else f"{path.name}-{len(commands) + 1}"
+            commands[label] = (str(executable),)
         else:
             raise click.BadParameter(
                 f"{name!r} is neither a design nor a file. The designs are {', '.join(MODULES)}."
             )
-    return found
+    return commands
 
 
 def _concurrency(
     context: click.Context, parameter: click.Parameter, text: str
 ) -> Callable[[int], int]:
-    """Return a function from the number of nodes to that of clients."""
+    """Return a function that maps the number of nodes to the number of clients."""
     del context, parameter
     digits, per_node, rest = text.strip().lower().partition("n")
     if not digits.isdecimal() or int(digits) < 1 or rest:
@@ -95,13 +95,11 @@ def _partitions(context: click.Context, parameter: click.Parameter, text: str) -
     return _names(text, _PARTITIONS, "kind of partition")
 
 
-def _names(text: str, known: tuple[str, ...], what: str) -> tuple[str, ...]:
+def _names(text: str, choices: tuple[str, ...], noun: str) -> tuple[str, ...]:
     names = tuple(dict.fromkeys(name.strip().lower() for name in text.split(",")))
     for name in names:
-        if name not in known:
-            raise click.BadParameter(
-                f"{name!r} is not a {what}. Choose from {', '.join(known)}, with commas."
-            )
+        if name not in choices:
+            raise click.BadParameter(f"{name!r} is not a {noun}. Choose from {', '.join(choices)}.")
     return names
 
 
@@ -126,7 +124,7 @@ def _executable(
     del context, parameter
     if file is not None and not os.access(file, os.X_OK):
         raise click.BadParameter(f"{file} is not executable. Try: chmod +x {file}")
-    # Not resolved: a link such as a virtual environment's python is more than what it points to.
+    # Keep symlinks: a virtual environment's python behaves differently from its target.
     return file and file.absolute()
 
 
@@ -143,33 +141,33 @@ _strict_commits_option = click.option(
     "--workload",
     type=Word(["kafka"]),
     default="kafka",
-    help="The workload. There is only kafka.",
+    help="The workload. Only kafka is supported.",
 )
 @click.option(
     "--bin",
     "binary",
     type=FilePath(exists=True, dir_okay=False),
     callback=_executable,
-    help="The node to run, in any language. Default: the node of --design.",
+    help="The node executable, in any language. Default: the built-in node for --design.",
 )
 @design_option
 @click.option(
     "--compare",
     "compared",
     callback=_compared,
-    help="Designs and executables, with commas. They run in turn and are shown side by side.",
+    help="Comma-separated designs and executables to run in turn and compare.",
 )
 @click.option(
     "--node-count",
     type=POSITIVE,
-    help="Number of nodes, which are called n0, n1 and so on. Default: n1 to n5.",
+    help="Number of nodes, named n0, n1 and so on. Default: n1 to n5.",
 )
-@click.option("--nodes", help="The names of the nodes, with commas, if there is no --node-count.")
-@click.option("-n", "--node", multiple=True, help="The name of one node; can be repeated.")
+@click.option("--nodes", help="Comma-separated node names. Ignored with --node-count.")
+@click.option("-n", "--node", multiple=True, help="A node name. Can be repeated.")
 @click.option(
     "--nodes-file",
     type=FilePath(exists=True, dir_okay=False),
-    help="A file with the name of a node on each line.",
+    help="A file with one node name per line.",
 )
 @click.option(
     "--concurrency",
@@ -183,7 +181,7 @@ _strict_commits_option = click.option(
     type=SECONDS_ABOVE_ZERO,
     default=60,
     show_default=True,
-    help="How long clients work, in seconds.",
+    help="Duration of the workload, in seconds.",
 )
 @click.option(
     "--rate", type=NOT_NEGATIVE, default=5, show_default=True, help="Operations per second."
@@ -193,21 +191,21 @@ _strict_commits_option = click.option(
     type=Duration(unit=MILLISECOND),
     default=0,
     show_default=True,
-    help="Mean delay of messages between servers, in milliseconds.",
+    help="Mean latency between servers, in milliseconds.",
 )
 @click.option(
     "--latency-dist",
     type=Word(["constant", "uniform", "exponential"]),
     default="constant",
     show_default=True,
-    help="The distribution of that delay.",
+    help="The latency distribution.",
 )
 @click.option(
     "--nemesis",
     default="none",
     show_default=True,
     callback=_faults,
-    help=f"Faults to inject, with commas: {', '.join(_FAULTS)}.",
+    help=f"Comma-separated faults to inject: {', '.join(_FAULTS)}.",
 )
 @click.option(
     "--partition",
@@ -215,45 +213,45 @@ _strict_commits_option = click.option(
     default=",".join(DEFAULT_PARTITIONS),
     show_default=True,
     callback=_partitions,
-    help=f"The kinds of network partitions to choose from, with commas: {', '.join(_PARTITIONS)}.",
+    help=f"Comma-separated kinds of partition to choose from: {', '.join(_PARTITIONS)}.",
 )
 @click.option(
     "--nemesis-interval",
     type=SECONDS_ABOVE_ZERO,
     default=10,
     show_default=True,
-    help="Mean time between the steps of a fault, in seconds.",
+    help="Mean time between the starts and stops of a fault, in seconds.",
 )
 @click.option(
     "--max-writes-per-key",
     type=POSITIVE,
     default=16,
     show_default=True,
-    help="Sends to a key before a new key replaces it.",
+    help="Number of sends after which a key is retired.",
 )
 @click.option(
     "--key-count",
     type=click.IntRange(1, _KEYS_MAX),
     default=10,
     show_default=True,
-    help="How many keys are in use at a time.",
+    help="Number of keys in use at a time.",
 )
 @click.option(
     "--txn",
     is_flag=True,
-    help="Clients do several things at once, in a transaction. Of our designs, only journal can.",
+    help="Combine sends and polls into transactions. Of the designs, only journal supports this.",
 )
 @click.option(
     "--max-txn-length",
     type=POSITIVE,
     default=4,
     show_default=True,
-    help="With --txn: how many sends and polls a transaction has at most.",
+    help="Maximum number of sends and polls in a transaction, with --txn.",
 )
 @click.option(
     "--availability",
     callback=_availability,
-    help="The part of all operations that must succeed: a number from 0 to 1, or total.",
+    help="Minimum fraction of operations that must succeed: a number from 0 to 1, or total.",
 )
 @_strict_commits_option
 @click.option(
@@ -261,21 +259,21 @@ _strict_commits_option = click.option(
     type=POSITIVE,
     default=1,
     show_default=True,
-    help="How many runs to carry out; the first that is not valid is the last.",
+    help="Number of runs. Stops at the first invalid one.",
 )
 @click.option(
     "--recovery-time",
     type=SECONDS,
     default=10,
     show_default=True,
-    help="Time without operations and faults before the final polls, in seconds.",
+    help="Idle time before the final polls, in seconds.",
 )
 @click.option("--seed", type=int, help="Repeat the workload and the faults of an earlier run.")
 @click.option(
     "--store",
     type=FilePath(file_okay=False),
-    help="The folder for history, results and logs. Default: a new one in store/, which "
-    "store/latest points to.",
+    help="The folder for history, results and logs. Default: a new folder in store/, linked as "
+    "store/latest.",
 )
 @click.option("--log-stderr", is_flag=True, help="Show the stderr of the nodes.")
 @click.option("--log-net-send", is_flag=True, help="Show each message when it is sent.")
@@ -315,11 +313,11 @@ def challenge(
     log_net_recv: bool,
     node_arguments: tuple[str, ...],
 ) -> None:
-    """Run nodes under the kafka workload, and judge them.
+    """Test nodes with the kafka workload of Gossip Glomers.
 
-    This is the workload of challenge 5b of Gossip Glomers. The command replaces Maelstrom's `test
-    -w kafka`, and takes its options. The exit status is 0 for a valid history, 1 for
-    an invalid one, 2 if the run failed and 130 if it was interrupted.
+    This replaces Maelstrom's `test -w kafka` for challenges 5a to 5c, and accepts its options. The
+    exit status is 0 for a valid history, 1 for an invalid one, 2 if the run failed, and 130 if it
+    was interrupted.
     """
     del workload
     try:
@@ -327,14 +325,14 @@ def challenge(
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     if node_arguments and binary is None:
-        raise click.UsageError("The arguments after -- are for the node of --bin. Add --bin.")
+        raise click.UsageError("Arguments after -- are passed to your own node. Add --bin.")
     if compared and binary is not None:
-        raise click.UsageError("--compare and --bin contradict each other. Remove one of them.")
+        raise click.UsageError("--compare and --bin are mutually exclusive.")
     for name in (compared or ([] if binary else [design])) if txn else ():
         if name in MODULES and name not in TRANSACTIONAL:
-            raise click.UsageError(f"The design {name} has no transactions. Remove --txn.")
+            raise click.UsageError(f"{name} does not support transactions. Remove --txn.")
     if compared and test_count > 1:
-        raise click.UsageError("--compare and --test-count contradict each other. Remove one.")
+        raise click.UsageError("--compare and --test-count are mutually exclusive.")
     node_names = name_nodes(node_count, node, nodes, nodes_file)
     settings = Settings(
         command=_own_node(design) if binary is None else (str(binary), *node_arguments),
@@ -362,10 +360,10 @@ def challenge(
         log_net_send=log_net_send,
         log_net_recv=log_net_recv,
     )
-    spectator = make_spectator(say_text, _echo_error)
+    display = make_display(say_text, _echo_error)
     if not compared:
         for run in _repeated(settings, store, test_count):
-            status = workbench.challenge(run, spectator)
+            status = workbench.challenge(run, display)
             if status:
                 sys.exit(status)
         return
@@ -373,11 +371,11 @@ def challenge(
         replace(settings, name=name, command=command, store=make_run_folder(settings.store / name))
         for name, command in compared.items()
     ]
-    sys.exit(workbench.compare(runs, settings.store, spectator))
+    sys.exit(workbench.compare(runs, settings.store, display))
 
 
 def _repeated(settings: Settings, store: Path | None, count: int) -> Iterator[Settings]:
-    """Yield the settings of `count` runs, each with another seed and folder."""
+    """Yield the settings of `count` runs, each with its own seed and folder."""
     if store is not None and count > 1:
         settings = replace(settings, store=make_run_folder(store / "1"))
     yield settings
@@ -392,7 +390,7 @@ def _echo_error(text: str) -> None:
 
 @click.command()
 @click.argument("history", type=FilePath(exists=True))
-@click.option("--report", type=FilePath(dir_okay=False), help="Also write a report, as HTML.")
+@click.option("--report", type=FilePath(dir_okay=False), help="Also write an HTML report.")
 @click.option(
     "--ww-deps", is_flag=True, help="Also report cycles of sends, which Kafka allows (G0)."
 )
@@ -406,11 +404,11 @@ def check(
     strict_commits: bool,
     promised: Promise | None,
 ) -> None:
-    """Judge a saved history: of the kafka workload, or of an application.
+    """Check a saved history of the kafka workload or of an application.
 
-    HISTORY is a file, this project's history.jsonl or Maelstrom's history.edn, or the folder of a
-    run. An application's history says itself what was promised, unless options do. The exit status
-    is 0 for a valid history, 1 for an invalid one, and 2 if there is nothing to judge.
+    HISTORY is a history.jsonl from Tidings, a history.edn from Maelstrom, or the folder of a run.
+    An application's history records its promises, which options can override. The exit status is 0
+    for a valid history, 1 for an invalid one, and 2 if the history cannot be checked.
     """
     try:
         path = find_history(history)

@@ -1,7 +1,7 @@
-"""Options that `tidings challenge` takes because people copy them from Maelstrom's documentation.
+"""Options that `tidings challenge` accepts because people copy them from Maelstrom's docs.
 
-Maelstrom shares its command line with Jepsen, and with workloads other than kafka. Most of these
-options mean nothing to the kafka workload there, either.
+Maelstrom shares its command line with Jepsen and with other workloads. Most of these options have
+no effect on the kafka workload there either.
 """
 
 import re
@@ -30,14 +30,14 @@ _WITH_A_VALUE: Final = (
 )
 
 DEFAULT_NODES: Final = ("n1", "n2", "n3", "n4", "n5")
-"""The names of the nodes if neither their names nor their number are given, as in Maelstrom."""
+"""Maelstrom's default node names, used if neither names nor a count are given."""
 
 _NODE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _CLIENT_NAME: Final = re.compile(r"c[0-9]+")
 
 
 def without_effect(command: _Command) -> _Command:
-    """Let `command` take, and ignore, the options that mean nothing to the kafka workload."""
+    """Make `command` accept and ignore the options that do not affect the kafka workload."""
     for name in _FLAGS:
         command = click.option(name, is_flag=True, expose_value=False, hidden=True)(command)
     for name in _WITH_A_VALUE:
@@ -53,24 +53,24 @@ def name_nodes(
     Args:
         node_count: `--node-count`, which overrides the others: n0, n1 and so on.
         node: Each `--node`.
-        nodes: `--nodes`, with commas.
-        nodes_file: `--nodes-file`, with a name on each line.
+        nodes: `--nodes`, comma-separated.
+        nodes_file: `--nodes-file`, with one name per line.
 
     Raises:
-        click.UsageError: A name cannot be used.
+        click.UsageError: A name is invalid.
     """
     if node_count is not None:
         return tuple(f"n{index}" for index in range(node_count))
-    found = _read_names(nodes_file) if nodes_file is not None else []
-    found += nodes.split(",") if nodes is not None else []
-    names = [name.strip() for name in (*found, *node)]
-    for place, name in enumerate(names):
+    listed = _read_names(nodes_file) if nodes_file is not None else []
+    listed += nodes.split(",") if nodes is not None else []
+    names = [name.strip() for name in (*listed, *node)]
+    for index, name in enumerate(names):
         if not _NODE_NAME.fullmatch(name):
-            raise click.UsageError(f"{name!r} cannot be the name of a node. Use names such as n1.")
+            raise click.UsageError(f"{name!r} is not a valid node name. Use names such as n1.")
         if _CLIENT_NAME.fullmatch(name) or name in default_services(0):
-            raise click.UsageError(f"{name} is the name of a client or service, not of a node.")
-        if name in names[:place]:
-            raise click.UsageError(f"Two nodes are called {name}.")
+            raise click.UsageError(f"{name} is reserved for a client or service. Rename the node.")
+        if name in names[:index]:
+            raise click.UsageError(f"The node name {name} is used twice.")
     return tuple(names) or DEFAULT_NODES
 
 
@@ -78,4 +78,4 @@ def _read_names(file: Path) -> list[str]:
     try:
         return file.read_text(encoding="utf-8").split()
     except (OSError, UnicodeDecodeError) as error:
-        raise click.UsageError(f"{file} is no list of nodes: {error}") from error
+        raise click.UsageError(f"Cannot read node names from {file}: {error}") from error

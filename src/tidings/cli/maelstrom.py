@@ -1,4 +1,4 @@
-"""One node of challenge 5b."""
+"""`tidings maelstrom`: one node for the kafka workload."""
 
 import click
 
@@ -13,8 +13,8 @@ from tidings.errors import InvalidRequest
     "--gossip/--no-gossip",
     default=True,
     show_default=True,
-    help="Let nodes of the journal design send each other new entries. Without it they use the "
-    "services alone.",
+    help="Let nodes of the journal design send each other new entries. Without gossip, they learn "
+    "everything from the services.",
 )
 def maelstrom(design: str, *, gossip: bool) -> None:
     """Run one node for Maelstrom, on stdin and stdout."""

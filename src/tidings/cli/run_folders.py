@@ -9,10 +9,10 @@ import click
 
 
 def make_run_folder(path: Path | None) -> Path:
-    """Make the folder `path` if it is missing; without a path, a new one named after the time.
+    """Create the folder `path` if it is missing. Without a path, create a timestamped one.
 
     Raises:
-        click.UsageError: It cannot be made.
+        click.UsageError: The folder cannot be created.
     """
     if path is None:
         store = _make_in(Path("store"), time.strftime("%Y%m%dT%H%M%S"))
@@ -38,12 +38,12 @@ def _make_in(folder: Path, name: str) -> Path:
 
 def _cannot_make(store: Path, error: OSError) -> click.UsageError:
     return click.UsageError(
-        f"{store} cannot be made: {error.strerror}. Name another folder with --store."
+        f"Cannot create {store}: {error.strerror}. Choose another folder with --store."
     )
 
 
 def _point_to(store: Path) -> None:
-    """Link `latest` to the run beside it, as Maelstrom does, if the system has links."""
+    """Point the `latest` symlink at `store`, as Maelstrom does, if symlinks are supported."""
     new = store.with_name(f"latest-{os.getpid()}")
     with contextlib.suppress(OSError):
         new.symlink_to(store.name)

@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from recorded import Recorded, names_of, proof, sent
 
-from tidings.challenge.checker.cycles import judge_cycles
+from tidings.challenge.checker.cycles import check_cycles
 from tidings.challenge.checker.evidence import Evidence, gather
 from tidings.challenge.checker.history import Event
 from tidings.challenge.checker.kafka import check
@@ -185,7 +185,7 @@ def histories(draw: st.DrawFn) -> list[Event]:
 def test_cycles_are_those_that_a_naive_search_finds(events: list[Event]) -> None:
     evidence = gather(read_operations(events))
     findings = Findings()
-    judge_cycles(evidence, findings, ww_deps=False)
+    check_cycles(evidence, findings, ww_deps=False)
     assert sorted(findings.counts) == sorted(naive_names(evidence))
 
 

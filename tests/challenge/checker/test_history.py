@@ -99,7 +99,7 @@ def test_history_is_found_in_the_folder_of_a_run(tmp_path: Path) -> None:
 
 def test_text_for_people_is_no_history(tmp_path: Path) -> None:
     (tmp_path / "history.txt").write_text('0\t:invoke\t:send\t[[:send "0" 1]]\n')
-    with pytest.raises(InvalidRequest, match=r"Check the history\.edn beside it"):
+    with pytest.raises(InvalidRequest, match=r"Check the history\.edn in the same folder"):
         load_history(tmp_path / "history.txt")
 
 

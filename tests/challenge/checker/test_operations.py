@@ -46,7 +46,7 @@ def test_poll_of_a_shape_that_cannot_be_judged_is_refused(polled: Json, complain
     history = completed("poll", [["poll"]], polled)
     with pytest.raises(InvalidRequest, match=complaint) as refused:
         check(history.events)
-    assert str(refused.value).startswith("event 1 (process 3, ok poll) cannot be judged: ")
+    assert str(refused.value).startswith("event 1 (process 3, ok poll) cannot be checked: ")
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,7 @@ def test_event_index_that_does_not_ascend_is_refused(index: int) -> None:
 
 def test_completion_without_invocation_is_refused() -> None:
     history = completed("poll", [["poll"]], [["poll", {}]])
-    with pytest.raises(InvalidRequest, match=r"event 1 .* has invoked nothing"):
+    with pytest.raises(InvalidRequest, match=r"event 1 .* has no pending operation"):
         check(history.events[1:])
 
 

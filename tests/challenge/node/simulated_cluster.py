@@ -211,7 +211,7 @@ async def _simulate(
     outcome = Outcome(traffic=network.traffic)
     async with SimulatedCluster(settings, design, network, intercept) as cluster:
         run = Run(settings, network, cast("Cluster", cluster), outcome, _ignore)
-        await run.carry_out()
+        await run.execute()
     return outcome
 
 

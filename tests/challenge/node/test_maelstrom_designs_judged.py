@@ -179,11 +179,11 @@ def plant_settle_without_asking(monkeypatch: pytest.MonkeyPatch) -> None:
         return dict.fromkeys(holes, TOMBSTONE)
 
     monkeypatch.setattr(gossip.Gossip, "_settle", settle)
-    monkeypatch.setattr("tidings.challenge.node.offset_index.HOLE_PATIENCE_S", 0.0)
+    monkeypatch.setattr("tidings.challenge.node.offset_index.HOLE_TIMEOUT_S", 0.0)
 
 
 def plant_never_settle(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("tidings.challenge.node.offset_index.HOLE_PATIENCE_S", 1e9)
+    monkeypatch.setattr("tidings.challenge.node.offset_index.HOLE_TIMEOUT_S", 1e9)
 
 
 PLANTED: dict[str, tuple[str, Callable[[pytest.MonkeyPatch], None]]] = {

@@ -16,8 +16,8 @@ from tidings.challenge.node.designs.gossip import (
     Gossip,
     create,
 )
-from tidings.challenge.node.offset_index import HOLE_PATIENCE_S
-from tidings.challenge.node.polling import POLL_RECORDS_MAX
+from tidings.challenge.node.offset_index import HOLE_TIMEOUT_S
+from tidings.challenge.node.polls import POLL_RECORDS_MAX
 from virtual_time import on_virtual_time
 
 TOMBSTONE = {"tombstone": True}
@@ -55,7 +55,7 @@ async def patiently_polled(design: Gossip, start_offset: int = 0) -> Any:
     await design.poll({"k": start_offset})
     await asyncio.sleep(PROBE_INTERVAL_S)
     await design.poll({"k": start_offset})
-    await asyncio.sleep(HOLE_PATIENCE_S)
+    await asyncio.sleep(HOLE_TIMEOUT_S)
     return (await design.poll({"k": start_offset})).get("k", [])
 
 
@@ -74,7 +74,7 @@ async def test_gossip_hole_stops_a_poll_until_it_is_settled_with_a_tombstone() -
         services.put("lin-kv", "next_k", 2)  # somebody took 0 and 1 and died
         assert await sent(design, "c") == [2]
         assert await design.poll({"k": 0}) == {}
-        await asyncio.sleep(HOLE_PATIENCE_S - 0.3)
+        await asyncio.sleep(HOLE_TIMEOUT_S - 0.3)
         assert await design.poll({"k": 0}) == {}
         assert services.value("seq-kv", "k_0") is None
         await asyncio.sleep(0.6)

@@ -125,7 +125,7 @@ async def test_node_each_request_gets_its_reply() -> None:
         commit = {"type": "commit_offsets", "msg_id": 5, "offsets": {"k": 1}}
         assert (await node.ask(commit))["code"] == 14
         txn = {"type": "txn", "msg_id": 6, "txn": [["send", "k", 1], ["poll"]], "offsets": {}}
-        assert (await node.ask(txn))["code"] == 10, "this design has no transactions"
+        assert (await node.ask(txn))["code"] == 10, "this design does not support transactions"
         assert (await node.ask({**txn, "txn": [["poll"]] * 1001}))["code"] == 12
 
 

@@ -9,13 +9,13 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from scripted_services import Loss, ScriptedNetwork, Services, is_first
 
-from tidings.challenge.node import layout, news, offset_index
-from tidings.challenge.node.bounded import LruCache
+from tidings.challenge.node import gossip_buffer, layout, offset_index
 from tidings.challenge.node.committed_offsets import CommittedOffsets
 from tidings.challenge.node.design import Body
-from tidings.challenge.node.news import News
+from tidings.challenge.node.gossip_buffer import GossipBuffer
+from tidings.challenge.node.lru_cache import LruCache
 from tidings.challenge.node.offset_counter import OffsetCounter
-from tidings.challenge.node.offset_index import HOLE_PATIENCE_S, OffsetIndex
+from tidings.challenge.node.offset_index import HOLE_TIMEOUT_S, OffsetIndex
 from tidings.errors import Indeterminate
 from virtual_time import on_virtual_time
 
@@ -117,8 +117,8 @@ def test_index_missing_offset_is_overdue_only_after_patience() -> None:
     index = OffsetIndex()
     index.add(2)
     assert index.overdue([0, 1], now=100) == []
-    assert index.overdue([0, 1], now=100 + HOLE_PATIENCE_S - 0.1) == []
-    assert index.overdue([0, 1], now=100 + HOLE_PATIENCE_S) == [0, 1]
+    assert index.overdue([0, 1], now=100 + HOLE_TIMEOUT_S - 0.1) == []
+    assert index.overdue([0, 1], now=100 + HOLE_TIMEOUT_S) == [0, 1]
 
 
 def test_index_offset_given_out_later_has_its_own_patience() -> None:
@@ -161,9 +161,11 @@ def test_index_without_commits_is_bounded(monkeypatch: pytest.MonkeyPatch) -> No
     assert index.pruned_offset == 90
 
 
-def test_news_beyond_its_bound_tells_only_how_far_keys_go(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(news, "NEWS_RECORDS_MAX", 1)
-    gathered = News()
+def test_gossip_buffer_beyond_its_bound_tells_only_how_far_keys_go(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(gossip_buffer, "BUFFERED_RECORDS_MAX", 1)
+    gathered = GossipBuffer()
     gathered.add_record("k", 4, {"msg": 1})
     gathered.add_record("k", 5, {"msg": 2})
     gathered.add_committed("k", 3)

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from scripted_services import Loss, ScriptedNetwork, Services
 
-from tidings.challenge.node.concurrently import for_each
+from tidings.challenge.node.concurrency import for_each
 from tidings.challenge.node.records import Record, Records
 from tidings.errors import Indeterminate
 from virtual_time import on_virtual_time

@@ -90,7 +90,7 @@ class Log:
 
 
 class FakeCluster(Cluster):
-    """A cluster whose nodes are functions; one that is down hears nothing, and none pauses."""
+    """A cluster whose nodes are functions; one that is down cannot hearthing, and none pauses."""
 
     def __init__(
         self, settings: Settings, network: Network, make_handler: Callable[[str], Handler]

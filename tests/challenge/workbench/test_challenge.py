@@ -14,7 +14,7 @@ from in_process import make_settings
 import tidings
 from tidings import cli
 from tidings.challenge.workbench.challenge import challenge, check_file
-from tidings.challenge.workbench.spectators import PlainSpectator
+from tidings.challenge.workbench.displays import PlainDisplay
 from tidings.cli import challenge as options
 from tidings.cli.run_folders import make_run_folder
 
@@ -40,7 +40,7 @@ def run_log(store: Path, *arguments: str) -> tuple[int, str]:
         final_polls_s=1.0,
         seed=1,
     )
-    return challenge(settings, PlainSpectator(said.append, ignore)), "\n".join(said)
+    return challenge(settings, PlainDisplay(said.append, ignore)), "\n".join(said)
 
 
 def invoke(*arguments: str) -> Result:
@@ -177,7 +177,7 @@ def test_cli_challenge_store_that_cannot_be_made_exits_2(tmp_path: Path) -> None
     blocked.write_text("")
     result = invoke("challenge", "--store", str(blocked / "store"))
     assert result.exit_code == 2
-    assert "Name another folder" in result.output
+    assert "Choose another folder" in result.output
 
 
 @pytest.mark.parametrize(
@@ -217,9 +217,9 @@ LIST_APPEND = """\
 @pytest.mark.parametrize(
     ("events", "reason"),
     [
-        ("", "no operations of clients"),
-        (OTHER_WORKLOAD.splitlines()[2], "no operations of clients"),
-        (OTHER_WORKLOAD, "not one of the kafka workload: its operations are broadcast, read"),
+        ("", "no client operations"),
+        (OTHER_WORKLOAD.splitlines()[2], "no client operations"),
+        (OTHER_WORKLOAD, "not from the kafka workload: its operations are broadcast, read"),
         (LIST_APPEND, "does not belong in a txn"),
     ],
 )
@@ -257,7 +257,7 @@ def test_cli_node_starts_without_the_workbench() -> None:
 def test_challenge_with_transactions_refuses_designs_without(option: tuple[str, str]) -> None:
     refused = invoke("challenge", "--txn", *option)
     assert refused.exit_code == 2
-    assert "has no transactions. Remove --txn." in refused.output
+    assert "does not support transactions. Remove --txn." in refused.output
 
 
 def test_check_finds_cycles_of_sends_on_request(tmp_path: Path) -> None:

@@ -95,4 +95,4 @@ def test_availability_below_the_wanted_one_is_a_reason() -> None:
     verdict = check(events)
     found = reasons(verdict)
     assert reasons(verdict, 0.5) == found
-    assert reasons(verdict, 0.51) == [*found, "50.00% of all operations ended ok, not 51.00%"]
+    assert reasons(verdict, 0.51) == [*found, "50.00% of all operations succeeded, below 51.00%"]

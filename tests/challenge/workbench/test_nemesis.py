@@ -4,13 +4,17 @@ import pytest
 from in_process import FakeCluster, Log, make_network, make_settings
 
 from tidings.challenge.workbench.cluster import NodeState
-from tidings.challenge.workbench.nemesis import haunt, make_nemesis
-from tidings.challenge.workbench.schedule import Spell
+from tidings.challenge.workbench.nemesis import make_nemesis, run_nemesis
+from tidings.challenge.workbench.schedule import PlannedFault
 from tidings.challenge.workbench.settings import Fault
 from tidings.testing.loop import run
 from tidings.types import Json
 
-SPELLS = [Spell(1.0, 3.0, "first"), Spell(4.0, 9.0, "second"), Spell(20.0, 30.0, "third")]
+SPELLS = [
+    PlannedFault(1.0, 3.0, "first"),
+    PlannedFault(4.0, 9.0, "second"),
+    PlannedFault(20.0, 30.0, "third"),
+]
 
 
 class Steps:
@@ -31,7 +35,7 @@ def haunted(duration_s: float) -> list[tuple[float, Json]]:
         steps, over = Steps(), asyncio.Event()
         started_s = asyncio.get_running_loop().time()
         async with asyncio.TaskGroup() as group:
-            group.create_task(haunt(steps, SPELLS, started_s, over))
+            group.create_task(run_nemesis(steps, SPELLS, started_s, over))
             await asyncio.sleep(duration_s)
             over.set()
         return steps

@@ -14,9 +14,9 @@ from tidings.challenge.node.posix import signal_group
 from tidings.challenge.workbench import cluster as cluster_module
 from tidings.challenge.workbench import processes, runner
 from tidings.challenge.workbench.cluster import Cluster
+from tidings.challenge.workbench.displays import PlainDisplay
 from tidings.challenge.workbench.runner import Outcome, run
 from tidings.challenge.workbench.settings import Fault
-from tidings.challenge.workbench.spectators import PlainSpectator
 from tidings.challenge.workbench.summary import muted_lines
 
 pytestmark = pytest.mark.real
@@ -49,7 +49,7 @@ def run_command(store: Path, command: tuple[str, ...], **changes: object) -> Out
     settings = make_settings(command=command, store=store, **values)
 
     async def main() -> Outcome:
-        return await run(settings, spectator=NOBODY, interrupt=asyncio.Event())
+        return await run(settings, display=NOBODY, interrupt=asyncio.Event())
 
     return asyncio.run(main())
 
@@ -58,7 +58,7 @@ def _ignore(_: str) -> None:
     """Nobody watches."""
 
 
-NOBODY = PlainSpectator(_ignore, _ignore)
+NOBODY = PlainDisplay(_ignore, _ignore)
 
 
 def failure_of(store: Path, command: tuple[str, ...]) -> str:
@@ -191,7 +191,7 @@ def test_interrupted_run_ends_its_nodes_and_keeps_the_history(tmp_path: Path) ->
             if "operations" in line:
                 asyncio.get_running_loop().call_later(0.3, interrupt.set)
 
-        return await run(settings, spectator=PlainSpectator(say, _ignore), interrupt=interrupt)
+        return await run(settings, display=PlainDisplay(say, _ignore), interrupt=interrupt)
 
     outcome = asyncio.run(main())
     assert outcome.is_interrupted
@@ -218,7 +218,10 @@ def test_node_that_answers_a_closed_client_is_heard_no_more(
     assert (muted.f, muted.value) == ("start-mute", ["n0"])
     assert [event.f for event in outcome.history if event.type == "ok"] == []
     [said] = muted_lines(outcome.history)
-    assert "n0 answered c" in said
+    assert "n0 replied to c" in said
+    [error] = outcome.protocol_errors
+    assert "closed client" in error.problem
+    assert '"in_reply_to": 1' in error.line
 
 
 def test_muted_node_that_starts_again_is_heard(tmp_path: Path) -> None:
@@ -284,7 +287,7 @@ def test_stderr_is_echoed_under_the_name_of_its_node(tmp_path: Path) -> None:
     async def main() -> Outcome:
         return await run(
             settings,
-            spectator=PlainSpectator(_ignore, heard.append),
+            display=PlainDisplay(_ignore, heard.append),
             interrupt=asyncio.Event(),
         )
 

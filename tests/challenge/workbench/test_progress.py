@@ -7,14 +7,14 @@ from rich.console import Console
 from test_summary import history, polled, sent
 
 from tidings.challenge.checker.history import Event
-from tidings.challenge.workbench.network import Traffic
-from tidings.challenge.workbench.progress import Progress, status_line
-from tidings.challenge.workbench.spectators import (
-    LiveSpectator,
-    PlainSpectator,
-    make_spectator,
+from tidings.challenge.workbench.displays import (
+    LiveDisplay,
+    PlainDisplay,
+    make_display,
     render,
 )
+from tidings.challenge.workbench.network import Traffic
+from tidings.challenge.workbench.progress import Progress, status_line
 from tidings.testing.loop import run
 
 FAULT: Any = ("nemesis", "info", "start-partition", {"n0": ["n1"], "n1": []})
@@ -59,7 +59,7 @@ def test_progress_rate_is_that_of_the_last_seconds() -> None:
 
 def test_progress_knows_the_faults_that_are_on() -> None:
     progress = progress_of(history(FAULT, KILLED))
-    assert progress.at(2.0).faults == {"partition": "n0 hears no n1", "kill": "n1 n2"}
+    assert progress.at(2.0).faults == {"partition": "n0 cannot hear n1", "kill": "n1 n2"}
     for event in history(HEALED, ("nemesis", "info", "start", ["n1"])):  # type: ignore[arg-type]
         progress.observe(event)
     assert progress.at(3.0).faults == {}
@@ -74,31 +74,31 @@ def test_progress_names_anomalies_in_words_for_each_kind_of_watcher() -> None:
     assert "none so far" in shown(history(*SKIP[:2]))
 
 
-def test_plain_spectator_says_now_and_then_how_it_goes() -> None:
+def test_plain_display_says_now_and_then_how_it_goes() -> None:
     said: list[str] = []
-    spectator = PlainSpectator(said.append, said.append)
-    spectator.begin(make_settings(), Traffic())
+    display = PlainDisplay(said.append, said.append)
+    display.begin(make_settings(), Traffic())
     for event in history(*SKIP * 3):
-        spectator.observe(event)
-    spectator.end()
+        display.observe(event)
+    display.end()
     assert [line.split()[0] for line in said] == ["5.0", "10.0", "15.0", "20.0"]
 
 
 def test_progress_without_a_terminal_is_plain_text() -> None:
-    assert isinstance(make_spectator(print, print), PlainSpectator)
+    assert isinstance(make_display(print, print), PlainDisplay)
 
 
-def test_live_spectator_draws_and_leaves_only_what_was_said() -> None:
+def test_live_display_draws_and_leaves_only_what_was_said() -> None:
     out = io.StringIO()
-    spectator = LiveSpectator(Console(file=out, force_terminal=True, width=100))
+    display = LiveDisplay(Console(file=out, force_terminal=True, width=100))
 
     async def main() -> None:
-        spectator.begin(make_settings(), Traffic())
+        display.begin(make_settings(), Traffic())
         for event in history(*SKIP):
-            spectator.observe(event)
-        spectator.say("something happened")
+            display.observe(event)
+        display.say("something happened")
         await asyncio.sleep(1)
-        spectator.end()
+        display.end()
         await asyncio.sleep(1)
 
     run(main())

@@ -64,7 +64,7 @@ def test_report_fits_a_narrow_screen(browser: Browser, report: Path) -> None:
     assert page.run("document.documentElement.scrollWidth") <= 360
 
 
-def test_report_follows_the_dark_colour_scheme(browser: Browser, report: Path) -> None:
+def test_report_follows_the_dark_color_scheme(browser: Browser, report: Path) -> None:
     brightness = "getComputedStyle(document.body).backgroundColor.match(/\\d+/g).map(Number)"
     light = opened(browser, report, dark=False).run(brightness)
     dark = opened(browser, report, dark=True).run(brightness)

@@ -11,6 +11,7 @@ from tidings.challenge.workbench.report.charts import (
     lines_chart,
     round_step,
 )
+from tidings.challenge.workbench.report.fault_periods import FaultPeriod, find_fault_periods
 from tidings.challenge.workbench.report.offsets import (
     KEYS_MAX,
     POINTS_MAX,
@@ -28,7 +29,6 @@ from tidings.challenge.workbench.report.series import (
     rates,
     worst_lags,
 )
-from tidings.challenge.workbench.report.spells import Trouble, find_troubles
 from tidings.web.markup import Markup, join, tag
 
 
@@ -43,8 +43,8 @@ def test_bins_cover_any_duration_in_a_bounded_number(duration_s: float) -> None:
     bins = cut(duration_s)
     assert bins.count <= BINS_MAX + 1
     assert bins.end_s > duration_s
-    assert bins.place(duration_s * 1e9) == bins.count - 1
-    assert bins.place(-1) == 0
+    assert bins.index_of(duration_s * 1e9) == bins.count - 1
+    assert bins.index_of(-1) == 0
 
 
 def test_rates_count_what_ended_ok_by_kind_and_all_else_together() -> None:
@@ -75,7 +75,7 @@ def test_lags_are_the_worst_of_each_bin() -> None:
     assert max(lags) == run.verdict.worst_realtime_lag.lag_s == 1.0  # type: ignore[union-attr]
 
 
-def test_troubles_are_read_off_the_history_by_fault() -> None:
+def test_fault_periods_are_read_off_the_history_by_fault() -> None:
     steps: Any = [
         ("nemesis", "info", "kill", ["n1"]),
         ("nemesis", "info", "start-loss", 0.5),
@@ -83,17 +83,19 @@ def test_troubles_are_read_off_the_history_by_fault() -> None:
         ("nemesis", "info", "stop-loss", None),
         ("nemesis", "info", "pause", ["n0", "n2"]),
     ]
-    assert find_troubles(history(*steps), 9.0) == [
-        Trouble("kill", 0.0, 2.0, "n1"),
-        Trouble("loss", 1.0, 3.0, "0.5"),
-        Trouble("pause", 4.0, 9.0, "n0 n2"),
+    assert find_fault_periods(history(*steps), 9.0) == [
+        FaultPeriod("kill", 0.0, 2.0, "n1"),
+        FaultPeriod("loss", 1.0, 3.0, "0.5"),
+        FaultPeriod("pause", 4.0, 9.0, "n0 n2"),
     ]
 
 
-def test_troubles_of_maelstrom_which_notes_each_step_twice() -> None:
+def test_fault_periods_of_maelstrom_which_notes_each_step_twice() -> None:
     steps: Any = [("nemesis", "info", f"{end}-partition", None) for end in ("start", "stop")]
     doubled = [step for step in steps for _ in range(2)]
-    assert [(t.begin_s, t.end_s) for t in find_troubles(history(*doubled), 9.0)] == [(0.0, 2.0)]
+    assert [(t.begin_s, t.end_s) for t in find_fault_periods(history(*doubled), 9.0)] == [
+        (0.0, 2.0)
+    ]
 
 
 def test_scale_puts_values_between_its_edges() -> None:
@@ -110,18 +112,18 @@ def test_ticks_are_round(rough: float, step: float) -> None:
     assert round_step(rough) == pytest.approx(step)
 
 
-def test_charts_shade_every_time_of_trouble_and_break_where_nothing_is() -> None:
+def test_charts_shade_every_fault_period_and_break_where_nothing_is() -> None:
     run = record(SKIPPING)
     bins = cut(run.duration_s)
-    troubles = find_troubles(run.history, run.duration_s)
+    faults = find_fault_periods(run.history, run.duration_s)
     values = [1.0 if place % 10 < 5 else None for place in range(bins.count)]
-    drawn = lines_chart("a label", "/s", bins, {"send": values}, troubles)
+    drawn = lines_chart("a label", "/s", bins, {"send": values}, faults)
     assert drawn.count('class="band f-partition"') == 1
     assert drawn.count("<polyline") == bins.count // 10
     assert drawn.count("<circle") == 1  # of the last bin, which stands alone
     assert 'aria-label="a label"' in drawn
     assert drawn.count('class="tip"') == bins.count
-    heat = latency_chart(latencies(run.operations, bins), bins, troubles)
+    heat = latency_chart(latencies(run.operations, bins), bins, faults)
     assert heat.count('class="heat"') == 4
 
 

@@ -10,6 +10,7 @@ from test_summary import history, polled, sent
 
 from tidings import cli
 from tidings.challenge.workbench.challenge import compare
+from tidings.challenge.workbench.displays import PlainDisplay
 from tidings.challenge.workbench.report.compare import (
     COMPARISON,
     render_comparison,
@@ -17,7 +18,6 @@ from tidings.challenge.workbench.report.compare import (
     table_lines,
 )
 from tidings.challenge.workbench.report.load import load_record
-from tidings.challenge.workbench.spectators import PlainSpectator
 from tidings.cli import challenge as options
 
 MEMORY_LOG = str(Path(__file__).parent / "nodes" / "memory_log.py")
@@ -64,7 +64,7 @@ def test_compare_runs_all_on_the_same_seed_and_returns_the_worst_status(tmp_path
                 seed=3,
             )
         )
-    assert compare(runs, tmp_path, PlainSpectator(said.append, said.append)) == 1
+    assert compare(runs, tmp_path, PlainDisplay(said.append, said.append)) == 1
     assert (tmp_path / COMPARISON).exists()
     assert (tmp_path / "careful" / "report.html").exists()
     assert "forgetful is INVALID" in said[-1]
@@ -74,7 +74,7 @@ def test_compare_runs_all_on_the_same_seed_and_returns_the_worst_status(tmp_path
     ("options", "advice"),
     [
         ("--compare journal,none-such", "neither a design nor a file"),
-        ("--compare journal --bin /bin/true", "Remove one of them"),
+        ("--compare journal --bin /bin/true", "mutually exclusive"),
     ],
 )
 def test_cli_compare_bad_option_exits_2_with_advice(options: str, advice: str) -> None:

@@ -34,7 +34,7 @@ def test_report_of_a_valid_run_has_no_anomalies() -> None:
 
 
 def test_report_says_since_when_and_why_a_node_was_not_heard() -> None:
-    why = "n0 answered c3 after that client was closed"
+    why = "n0 replied to c3 after that client was closed"
     muted = Event(
         index=4, time=7 * 10**9, type="info", process="nemesis", f="start-mute", value=["n0"]
     )

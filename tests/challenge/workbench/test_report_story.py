@@ -7,12 +7,12 @@ from tidings.challenge.checker.operations import read_operations
 from tidings.challenge.workbench.report.load import load_record
 from tidings.challenge.workbench.report.picture import COLUMNS_MAX, choose_columns, picture
 from tidings.challenge.workbench.report.story import (
-    CIRCLE,
+    CYCLE_MEANING,
     LATER_POLLS_MAX,
     STEPS_MAX,
     STORIES_MAX,
     Story,
-    Teller,
+    StoryBuilder,
     meaning,
     narrate,
     ranges,
@@ -28,7 +28,7 @@ LOST = history(
 
 def only_story(events: list, name: str) -> Story:  # type: ignore[type-arg]
     run = record(events)
-    [story] = Teller(run).stories(run.verdict.anomalies[name][:1])
+    [story] = StoryBuilder(run).stories(run.verdict.anomalies[name][:1])
     return story
 
 
@@ -44,7 +44,7 @@ def test_story_of_a_skip_tells_who_sent_what_was_skipped_and_who_polled_over_it(
 
 def test_story_names_the_nodes_if_settings_have_them(tmp_path: object) -> None:
     run = load_record(store_run(tmp_path))  # type: ignore[arg-type]
-    [story] = Teller(run).stories(run.verdict.anomalies["int-poll-skip"])
+    [story] = StoryBuilder(run).stories(run.verdict.anomalies["int-poll-skip"])
     assert story.steps[0].who == "process 1, on n1"
 
 
@@ -72,13 +72,13 @@ def test_story_steps_are_in_order_of_time_and_bounded() -> None:
 def test_teller_tells_the_first_of_many() -> None:
     many = history(*(op for offset in range(50) for op in sent(0, "k", offset, offset)))
     run = record(many)
-    assert len(list(Teller(run).stories(run.verdict.anomalies["unseen"]))) == STORIES_MAX
+    assert len(list(StoryBuilder(run).stories(run.verdict.anomalies["unseen"]))) == STORIES_MAX
 
 
 def test_every_anomaly_has_a_meaning() -> None:
-    assert meaning("G1c") == CIRCLE
+    assert meaning("G1c") == CYCLE_MEANING
     for name in ("unseen", "poll-skip", "duplicate"):
-        assert meaning(name) != CIRCLE
+        assert meaning(name) != CYCLE_MEANING
 
 
 @pytest.mark.parametrize(
@@ -90,7 +90,7 @@ def test_every_anomaly_has_a_meaning() -> None:
             [["send", "k", 7]],
             "sent message 7 to key k, and got an error, so it did",
         ),
-        ("info", [["send", "k", 7]], "sent message 7 to key k, and got no clear response"),
+        ("info", [["send", "k", 7]], "sent message 7 to key k, with an unknown outcome"),
     ],
 )
 def test_narrate_says_what_the_client_knew(kind: str, value: object, told: str) -> None:

@@ -35,7 +35,7 @@ def run_fakes(make_handler: Callable[[str], Handler], **changes: Any) -> Outcome
         network = make_network()
         cluster = FakeCluster(settings, network, make_handler)
         outcome = Outcome(traffic=network.traffic)
-        await Run(settings, network, cluster, outcome, lambda _: None).carry_out()
+        await Run(settings, network, cluster, outcome, lambda _: None).execute()
         return outcome
 
     return run(main())
@@ -177,7 +177,7 @@ def test_run_notes_each_muted_node_once_with_its_reason() -> None:
         loop.call_later(1, cluster.mute, "n2", "c7")
         loop.call_later(2, cluster.unmute, "n0")
         loop.call_later(3, cluster.unmute, "n2")
-        await Run(settings, network, cluster, outcome, lambda _: None).carry_out()
+        await Run(settings, network, cluster, outcome, lambda _: None).execute()
         return outcome
 
     history = run(main()).history
@@ -193,8 +193,8 @@ def test_run_notes_each_muted_node_once_with_its_reason() -> None:
     ]
     said = list(muted_lines(history))
     assert [line.split(": ")[1].split(" after")[0] for line in said] == [
-        "n0 answered c0",
-        "n2 answered c7",
+        "n0 replied to c0",
+        "n2 replied to c7",
     ]
 
 

@@ -27,10 +27,10 @@ def test_schedule_follows_from_the_seed_alone(fault: Fault) -> None:
 
 @pytest.mark.parametrize("fault", Fault)
 def test_schedule_spells_do_not_overlap_and_begin_in_time(fault: Fault) -> None:
-    spells = plan_fault(fault, make_settings(time_limit_s=200.0, nemesis_interval_s=2.0))
-    times_s = [time_s for spell in spells for time_s in (spell.begin_s, spell.end_s)]
+    periods = plan_fault(fault, make_settings(time_limit_s=200.0, nemesis_interval_s=2.0))
+    times_s = [time_s for period in periods for time_s in (period.begin_s, period.end_s)]
     assert all(before <= after for before, after in pairwise(times_s))
-    assert spells[-1].begin_s < 200.0
+    assert periods[-1].begin_s < 200.0
 
 
 def test_schedule_steps_at_the_asked_interval_on_average() -> None:
@@ -42,13 +42,15 @@ def test_schedule_draws_only_the_asked_kinds_of_partitions() -> None:
     settings = make_settings(
         time_limit_s=1000.0, partition_kinds=(PartitionKind.ONE,), node_count=5
     )
-    for spell in plan_fault(Fault.PARTITION, settings):
-        assert sorted(len(senders) for senders in spell.target.values()) == [1, 1, 1, 1, 4]
+    for period in plan_fault(Fault.PARTITION, settings):
+        assert sorted(len(senders) for senders in period.target.values()) == [1, 1, 1, 1, 4]
 
 
 def test_schedule_mixes_all_kinds_of_partitions_by_default() -> None:
-    spells = plan_fault(Fault.PARTITION, make_settings(time_limit_s=2000.0, node_count=5))
-    shapes = {tuple(sorted(len(senders) for senders in spell.target.values())) for spell in spells}
+    periods = plan_fault(Fault.PARTITION, make_settings(time_limit_s=2000.0, node_count=5))
+    shapes = {
+        tuple(sorted(len(senders) for senders in period.target.values())) for period in periods
+    }
     assert {(1, 1, 1, 1, 4), (2, 2, 2, 3, 3), (0, 2, 2, 2, 2), (2, 2, 2, 2, 2)} <= shapes
 
 

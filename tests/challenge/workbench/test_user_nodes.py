@@ -9,7 +9,7 @@ from in_process import make_settings
 
 from tidings.challenge.workbench import cluster, processes, runner
 from tidings.challenge.workbench.challenge import challenge, check_file
-from tidings.challenge.workbench.spectators import PlainSpectator
+from tidings.challenge.workbench.displays import PlainDisplay
 from tidings.errors import InvalidRequest
 
 pytestmark = pytest.mark.real
@@ -40,7 +40,7 @@ def run_starter(store, *edits, **changes):
     command = (sys.executable, "-IS", str(store / "node.py"))
     settings = make_settings(command=command, store=store, **values | changes)
     lines = []
-    return challenge(settings, PlainSpectator(lines.append, lines.append)), "\n".join(lines)
+    return challenge(settings, PlainDisplay(lines.append, lines.append)), "\n".join(lines)
 
 
 def before_reply(statement):

@@ -8,12 +8,12 @@ Successors = Callable[[int], Sequence[int]]
 
 
 def components(nodes: Iterable[int], successors: Successors) -> list[list[int]]:
-    """Return the components of two or more nodes among those that `nodes` lead to.
+    """Return the components with at least two nodes that are reachable from `nodes`.
 
-    Tarjan's algorithm, linear in nodes and edges. Order follows that of `nodes` and successors. A
-    self-edge makes no component.
+    This is Tarjan's algorithm, linear in nodes and edges. The order follows that of `nodes` and
+    their successors. A self-edge does not form a component.
     """
-    found: list[list[int]] = []
+    result: list[list[int]] = []
     order: dict[int, int] = {}
     low: dict[int, int] = {}
     path: list[int] = []
@@ -42,14 +42,14 @@ def components(nodes: Iterable[int], successors: Successors) -> list[list[int]]:
                     parent = work[-1][0]
                     low[parent] = min(low[parent], low[node])
                 if low[node] == order[node]:
-                    component = _cut(path, on_path, node)
+                    component = _pop_component(path, on_path, node)
                     if len(component) > 1:
-                        found.append(component)
-    return found
+                        result.append(component)
+    return result
 
 
-def _cut(path: list[int], on_path: dict[int, None], root: int) -> list[int]:
-    """Take the component that begins with `root` off the path."""
+def _pop_component(path: list[int], on_path: dict[int, None], root: int) -> list[int]:
+    """Pop the component that starts at `root` off the path."""
     start = len(path) - 1
     while path[start] != root:
         start -= 1
@@ -61,20 +61,20 @@ def _cut(path: list[int], on_path: dict[int, None], root: int) -> list[int]:
 
 
 def shortest_cycle(start: int, component: Sequence[int], successors: Successors) -> list[int]:
-    """Return the nodes of a shortest cycle through `start`, which comes first.
+    """Return the nodes of a shortest cycle through `start`, beginning with it.
 
-    `component` is a strongly connected component that holds `start`; the cycle stays within it. No
-    node may have an edge to itself.
+    The cycle stays within `component`, a strongly connected component that contains `start`. The
+    graph must have no self-edges.
     """
-    inside = dict.fromkeys(component)
+    members = dict.fromkeys(component)
     came_from: dict[int, int] = {}
-    waiting = deque([start])
+    queue = deque([start])
     while start not in came_from:
-        node = waiting.popleft()
+        node = queue.popleft()
         for target in successors(node):
-            if target in inside and target not in came_from:
+            if target in members and target not in came_from:
                 came_from[target] = node
-                waiting.append(target)
+                queue.append(target)
     cycle = [start]
     while (node := came_from[cycle[-1]]) != start:
         cycle.append(node)

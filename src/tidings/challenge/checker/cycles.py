@@ -1,20 +1,20 @@
-"""Judges cycles: operations that each precede the next, and so themselves.
+"""Finds dependency cycles: operations that each precede the next, and therefore themselves.
 
 An operation precedes another for one of three reasons:
 
     wr          it sent a message that the other polled
-    ww          it sent the message just before the other's in the version order (only on request)
-    realtime    it ended ok before the other began
+    ww          it sent the message just before the other's in the version order (optional)
+    realtime    it completed successfully before the other began
 
-A cycle is named as in Elle, by the reasons in it: G0 has only ww, G1c has ww and wr; G0-realtime
-and G1c-realtime also have realtime. Each comes with the consistency level that it rules out (PL-1,
-PL-2, strong-PL-1, strong-PL-2), as `…-cycle-exists`. Of a strongly connected component only the
-strongest findings are reported. Order within a process is part of real time, so there are no
-`-process` variants; polls not having seen a later record (rw) are no dependency in this workload.
+As in Elle, a cycle is named after its edges: G0 has only ww, and G1c has ww and wr. G0-realtime and
+G1c-realtime also have realtime edges. Each is reported with the consistency level that it violates
+(PL-1, PL-2, strong-PL-1, strong-PL-2), as `…-cycle-exists`. Only the strongest anomalies of each
+strongly connected component are reported. Real-time order implies process order, so there are no
+`-process` variants. Anti-dependencies (rw) do not apply to this workload.
 
-Real time would be a quadratic number of edges. Here time itself is a chain of nodes, one for each
-event: an operation leads to the moment at which it ended ok, each moment to the next, and the
-moment at which an operation was invoked to the operation.
+Real-time order would need a quadratic number of edges. Instead, time is a chain of nodes, one per
+event. An operation has an edge to the moment of its successful completion, each moment to the next
+one, and the moment of an invocation to its operation.
 """
 
 from collections.abc import Sequence
@@ -29,26 +29,26 @@ _EVENTS_SHOWN_MAX = 64
 """How many events of a strongly connected component an anomaly lists."""
 
 
-def judge_cycles(evidence: Evidence, findings: Findings, *, ww_deps: bool) -> None:
+def check_cycles(evidence: Evidence, findings: Findings, *, ww_deps: bool) -> None:
     """Report the cycles of each strongly connected component."""
     if not ww_deps and not _has_transactions(evidence) and not _contradicts_time(evidence):
         return
     graph = _build_graph(evidence, ww_deps=ww_deps)
     for component in components(graph.time_nodes(), graph.successors):
-        _Entangled(graph, component).judge(findings)
+        _Component(graph, component).check(findings)
 
 
 def _has_transactions(evidence: Evidence) -> bool:
-    """Whether an operation both sends and polls: without, wr alone makes no cycle."""
+    """Whether any operation both sends and polls. Otherwise wr edges alone form no cycle."""
     return any(operation.sends and operation.polls for operation in evidence.operations)
 
 
 def _contradicts_time(evidence: Evidence) -> bool:
     """Whether a cycle exists, given that no operation both sends and polls.
 
-    It does just if a poll ended ok before the send began whose message it returned. (Otherwise each
-    send can be placed in time after its invocation and before the first poll that saw it, and every
-    dependency leads forward.)
+    One exists if and only if a poll succeeded before the send of one of its messages began.
+    Otherwise each send can be placed between its invocation and the first poll that saw it, and
+    every dependency points forward in time.
     """
     return any(
         sender is not None and operation.completed_at < sender.invoked_at
@@ -61,18 +61,19 @@ def _contradicts_time(evidence: Evidence) -> bool:
 
 @dataclass(slots=True)
 class _Graph:
-    """Operations and moments as nodes, and what precedes what as edges.
+    """The dependency graph, whose nodes are operations and moments.
 
-    Nodes are numbers: 2p is the moment of the event at place p in the history, 2p + 1 the operation
-    that ended there (for one that never ended, a place beyond the history).
+    Nodes are integers. 2p is the moment of the event at position p in the history, and 2p + 1 is
+    the operation that completed there. An operation that never completed has a position past the
+    end.
     """
 
     evidence: Evidence
     events_end: int
-    """The place after the last invocation; nothing began after it."""
+    """The position after the last invocation."""
     operation_of: dict[int, Operation] = field(default_factory=dict)
     invoked: dict[int, list[int]] = field(default_factory=dict)
-    """By moment, the operation that was invoked then."""
+    """The operation that was invoked at each moment."""
     wr: dict[int, list[int]] = field(default_factory=dict)
     ww: dict[int, list[int]] = field(default_factory=dict)
 
@@ -81,7 +82,7 @@ class _Graph:
         return range(0, 2 * self.events_end, 2)
 
     def successors(self, node: int) -> list[int]:
-        """Follow everything."""
+        """Follow all edges."""
         if node & 1:
             return self.data_successors(node) + self._end_of(node)
         return self._moments_after(node)
@@ -128,7 +129,7 @@ def _build_graph(evidence: Evidence, *, ww_deps: bool) -> _Graph:
 
 
 def _senders_to(evidence: Evidence, reader: Operation) -> list[Operation]:
-    """Return the other operations that sent what this one polled, each once."""
+    """Return the distinct other operations that sent the messages this one polled."""
     senders: dict[Operation, None] = {}
     for key, batch in reader.polls.items():
         for sender in map(evidence.sender_of.get(key, {}).get, batch.messages):
@@ -148,14 +149,14 @@ def _link_versions(graph: _Graph) -> None:
 
 
 @dataclass(slots=True)
-class _Entangled:
+class _Component:
     """A strongly connected component: operations, and moments between them."""
 
     graph: _Graph
     nodes: list[int]
 
-    def judge(self, findings: Findings) -> None:
-        """Report the strongest names that hold here."""
+    def check(self, findings: Findings) -> None:
+        """Report the strongest anomalies in this component."""
         graph = self.graph
         if self._report(graph.ww_successors, "G0", "PL-1", findings):
             return
@@ -167,9 +168,9 @@ class _Entangled:
             self._report(graph.successors, "G1c-realtime", "strong-PL-2", findings)
 
     def _report(self, follow: Successors, cycle_name: str, level: str, findings: Findings) -> bool:
-        """Report the level that is ruled out if `follow` makes a cycle here, and such a cycle."""
-        inside = dict.fromkeys(self.nodes)
-        narrowed = components(inside, lambda node: [to for to in follow(node) if to in inside])
+        """If the `follow` edges form a cycle, report it and the level that it violates."""
+        members = dict.fromkeys(self.nodes)
+        narrowed = components(members, lambda node: [to for to in follow(node) if to in members])
         if not narrowed:
             return False
         smallest = min(narrowed, key=len)
@@ -184,7 +185,7 @@ class _Entangled:
                 Anomaly(
                     name=name,
                     sentence=f"{len(operations)} operations depend on each other in a cycle, "
-                    f"which {level} rules out",
+                    f"which {level} forbids",
                     event_indexes=indexes[:_EVENTS_SHOWN_MAX],
                 )
             )
@@ -224,4 +225,4 @@ def _describe_dependency(graph: _Graph, before: Operation, after: Operation) -> 
             if sender_of.get(key, {}).get(message) is before:
                 sent = f"message {describe(message)} to key {describe(key)}"
                 return f"event {first} sent {sent}, which event {second} polled"
-    raise AssertionError("operations are linked because of a message or an order")
+    raise AssertionError("every dependency comes from a message or the version order")

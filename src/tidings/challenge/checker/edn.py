@@ -1,11 +1,10 @@
-"""Reads EDN, the notation of Clojure, as far as Clojure prints it into a Jepsen history.
+"""Parses the subset of EDN, Clojure's data notation, that appears in a Jepsen history.
 
-The result is what JSON can express: a keyword, symbol or character becomes a plain string (a
-keyword without its colon), a list, vector or set becomes a list in its written order, and a tagged
-value becomes the value alone. Numbers that JSON lacks stay as written, in a string: ratios, `##NaN`
-and `##Inf`, integers of more than 64 bits.
+The result uses only JSON types. A keyword, symbol or character becomes a string (a keyword without
+its colon). A list, vector or set becomes a list in written order, and a tagged value loses its tag.
+Numbers that JSON lacks become strings: ratios, `##NaN`, `##Inf` and integers over 64 bits.
 
-The reader uses its own stack instead of recursion.
+The parser uses an explicit stack instead of recursion.
 """
 
 import contextlib
@@ -20,7 +19,7 @@ from tidings.errors import InvalidRequest
 from tidings.types import Json
 
 NESTING_MAX = 256
-"""How many brackets may be open at once; more is an error."""
+"""Maximum nesting depth."""
 
 _TOKEN = re.compile(
     r"""
@@ -49,7 +48,7 @@ _HEXADECIMAL = re.compile(r"[+-]?0[xX][0-9A-Fa-f]+N?")
 _RATIO = re.compile(r"[+-]?[0-9]+/[0-9]+")
 _FLOAT = re.compile(r"[+-]?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?M?")
 _INTEGERS = range(-(2**63), 2**64)
-"""Those that JSON libraries exchange."""
+"""The range that JSON libraries support."""
 _INTEGER_CHARS_MAX = 21
 _ESCAPE = re.compile(r"\\(u[0-9A-Fa-f]{4}|.)", re.DOTALL)
 
@@ -68,167 +67,169 @@ _CONSTANTS = {"nil": None, "true": True, "false": False}
 
 
 class Unfinished(InvalidRequest):
-    """The text ends within a collection or a string."""
+    """The input ends inside a collection or string."""
 
 
 class _Form(NamedTuple):
-    """A collection whose closing bracket has not come yet, or a prefix that awaits its value."""
+    """An unclosed collection, or a prefix that awaits its value."""
 
     opener: str
     position: int
     items: list[Json]
     namespace: str = ""
-    """What stands before the keys of a map: `a/` in `#:a{:b 1}`, which is `{:a/b 1}`."""
+    """The prefix of a map's keys: `a/` in `#:a{:b 1}`, which means `{:a/b 1}`."""
 
 
 def read_edn(text: str) -> Json:
-    """Return the one value that `text` holds.
+    """Parse a string that contains exactly one value.
 
     Raises:
-        Unfinished: The text ends too early.
-        InvalidRequest: Not EDN, no value, or more than one; says at which column of which line.
+        Unfinished: The input is truncated.
+        InvalidRequest: It is not EDN, or not exactly one value. The message has the position.
     """
     values = read_edn_values(text)
     if len(values) != 1:
-        raise _refuse(text, 0, f"expected one value, found {len(values)}")
+        raise _syntax_error(text, 0, f"expected one value, found {len(values)}")
     return values[0]
 
 
 def read_edn_values(text: str) -> list[Json]:
-    """Return the values that `text` holds: none if there are only comments.
+    """Parse all values in a string. It may contain only comments.
 
     Raises:
-        Unfinished: The text ends too early.
-        InvalidRequest: Not EDN; says at which column of which line.
+        Unfinished: The input is truncated.
+        InvalidRequest: It is not EDN. The message has the line and column.
     """
     form = _Form("", 0, [])
-    around: list[_Form] = []
+    enclosing: list[_Form] = []
     position = 0
     value: Json
     for token in _TOKEN.finditer(text):
         if token.start() != position:
             position = len(text) - len(text[position:].lstrip(" ,\t\r\n"))
-            is_cut = text[position : position + 1] == '"' or text.startswith('#"', position)
-            raise _refuse(text, position, "this is not EDN", Unfinished if is_cut else None)
+            is_truncated = text[position : position + 1] == '"' or text.startswith('#"', position)
+            raise _syntax_error(
+                text, position, "this is not EDN", Unfinished if is_truncated else None
+            )
         kind = token.lastgroup
         assert kind is not None, "every alternative of the token is a named group"
-        written = token[kind]
+        lexeme = token[kind]
         position = token.end()
-        start = position - len(written)
+        start = position - len(lexeme)
         if kind == "keyword":
-            value = written[1:]
+            value = lexeme[1:]
             if form.namespace and not len(form.items) % 2:
                 value = _qualify(form.namespace, value)
         elif kind == "pair":
             # Most of a history is records, so one pattern reads all of [offset message].
-            value = [_read_number(text, start, number) for number in written[1:-1].split(" ")]
+            value = [_read_number(text, start, number) for number in lexeme[1:-1].split(" ")]
         elif kind in _OPENERS:
-            if len(around) == NESTING_MAX:
-                raise _refuse(text, start, f"more than {NESTING_MAX} brackets are open")
-            around.append(form)
+            if len(enclosing) == NESTING_MAX:
+                raise _syntax_error(text, start, f"more than {NESTING_MAX} brackets are open")
+            enclosing.append(form)
             if kind == "spaced":
-                form = _Form("{", start, [], f"{written[2:-1].strip(' ,')}/")
+                form = _Form("{", start, [], f"{lexeme[2:-1].strip(' ,')}/")
             else:
-                form = _Form(kind if kind != "open" else written, start, [])
+                form = _Form(kind if kind != "open" else lexeme, start, [])
             continue
         elif kind == "close":
-            value = _close(text, form, written, start)
-            form = around.pop()
+            value = _close(text, form, lexeme, start)
+            form = enclosing.pop()
         elif kind == "end":
             break
         else:
-            value = _READ[kind](text, start, written)
+            value = _READ[kind](text, start, lexeme)
         while form.opener == "tag":
-            form = around.pop()
+            form = enclosing.pop()
         if form.opener == "discard":
-            form = around.pop()
+            form = enclosing.pop()
         else:
             form.items.append(value)
-    if around:
-        raise _refuse(text, form.position, "what begins here is never finished", Unfinished)
+    if enclosing:
+        raise _syntax_error(text, form.position, "what begins here is never finished", Unfinished)
     return form.items
 
 
 def _close(text: str, form: _Form, closer: str, position: int) -> Json:
     if _CLOSER.get(form.opener) != closer:
-        raise _refuse(text, position, f"{closer!r} closes nothing that is open here")
+        raise _syntax_error(text, position, f"{closer!r} closes nothing that is open here")
     return _read_map(text, form) if form.opener == "{" else form.items
 
 
 def _qualify(namespace: str, name: str) -> str:
-    """Return a key of a map whose keys share a namespace; `_/` takes one out of it."""
+    """Qualify a key of a namespaced map. The prefix `_/` means no namespace."""
     return name.removeprefix("_/") if "/" in name else namespace + name
 
 
 def _read_map(text: str, form: _Form) -> dict[Json, Json]:
     items = form.items
     if len(items) % 2:
-        raise _refuse(text, form.position, "a map has a key without a value")
+        raise _syntax_error(text, form.position, "a map has a key without a value")
     entries = dict(zip(map(_read_key, items[::2]), items[1::2], strict=True))
     if 2 * len(entries) != len(items):
-        raise _refuse(text, form.position, "a map has the same key twice")
+        raise _syntax_error(text, form.position, "a map has the same key twice")
     return entries
 
 
 def _read_key(key: Json) -> Json:
-    """Return a key that JSON allows: others become their text."""
+    """Return a valid JSON key. Other values are encoded as strings."""
     if isinstance(key, str) or type(key) is int:
         return key
     return msgspec.json.encode(key).decode()
 
 
-def _read_symbol(_text: str, _position: int, written: str) -> Json:
-    return _CONSTANTS.get(written, written)
+def _read_symbol(_text: str, _position: int, lexeme: str) -> Json:
+    return _CONSTANTS.get(lexeme, lexeme)
 
 
-def _read_character(_text: str, _position: int, written: str) -> str:
-    name = written[1:]
+def _read_character(_text: str, _position: int, lexeme: str) -> str:
+    name = lexeme[1:]
     if len(name) == 5 and name[0] == "u":
         with contextlib.suppress(ValueError):
-            # Half of a pair of surrogates is no character, and no text can carry it.
+            # A lone surrogate is not a valid character.
             return name if name[1] in "dD" and name[2] > "7" else chr(int(name[1:], 16))
     return _CHARACTERS.get(name, name)
 
 
-def _read_number(text: str, position: int, written: str) -> int | float | str:
-    if len(written) < 19 and written.isdecimal() and written.isascii() and written[0] != "0":
-        return int(written)  # nearly all of them
-    if _INTEGER.fullmatch(written) or _HEXADECIMAL.fullmatch(written):
-        digits = written.removesuffix("N")
+def _read_number(text: str, position: int, lexeme: str) -> int | float | str:
+    if len(lexeme) < 19 and lexeme.isdecimal() and lexeme.isascii() and lexeme[0] != "0":
+        return int(lexeme)  # The common case.
+    if _INTEGER.fullmatch(lexeme) or _HEXADECIMAL.fullmatch(lexeme):
+        digits = lexeme.removesuffix("N")
         if len(digits) > _INTEGER_CHARS_MAX:
             return digits
         number = int(digits, 16 if "x" in digits.lower() else 10)
         return number if number in _INTEGERS else digits
-    if _FLOAT.fullmatch(written):
-        real = float(written.removesuffix("M"))
-        return real if math.isfinite(real) else written
-    if _RATIO.fullmatch(written):
-        return written
-    raise _refuse(text, position, f"{written[:40]!r} is not a number")
+    if _FLOAT.fullmatch(lexeme):
+        real = float(lexeme.removesuffix("M"))
+        return real if math.isfinite(real) else lexeme
+    if _RATIO.fullmatch(lexeme):
+        return lexeme
+    raise _syntax_error(text, position, f"{lexeme[:40]!r} is not a number")
 
 
-def _read_as_written(_text: str, _position: int, written: str) -> str:
-    return written
+def _read_as_written(_text: str, _position: int, lexeme: str) -> str:
+    return lexeme
 
 
-def _read_string(text: str, position: int, written: str) -> str:
-    if "\\" not in written:
-        return written[1:-1]
+def _read_string(text: str, position: int, lexeme: str) -> str:
+    if "\\" not in lexeme:
+        return lexeme[1:-1]
 
     def unescape(escape: re.Match[str]) -> str:
         name = escape[1]
         if len(name) > 1:
             return chr(int(name[1:], 16))
         if name not in _ESCAPED:
-            raise _refuse(text, position, f"a string has the unknown escape \\{name}")
+            raise _syntax_error(text, position, f"a string has the unknown escape \\{name}")
         return _ESCAPED[name]
 
-    unescaped = _ESCAPE.sub(unescape, written[1:-1])
+    unescaped = _ESCAPE.sub(unescape, lexeme[1:-1])
     try:
-        # Java writes a character beyond 16 bits as two escapes.
+        # Java escapes a character beyond 16 bits as a surrogate pair.
         return unescaped.encode("utf-16", "surrogatepass").decode("utf-16")
     except UnicodeDecodeError:
-        raise _refuse(text, position, "a string has half a character") from None
+        raise _syntax_error(text, position, "a string has half a character") from None
 
 
 _READ: dict[str, Callable[[str, int, str], Json]] = {
@@ -239,12 +240,12 @@ _READ: dict[str, Callable[[str, int, str], Json]] = {
     "pattern": _read_as_written,
     "special": _read_as_written,
 }
-"""What reads each kind of token that is a value by itself: text, position, token → value."""
+"""The parser for each scalar token type: (text, position, token) → value."""
 
 
-def _refuse(
-    text: str, position: int, what: str, kind: type[InvalidRequest] | None = None
+def _syntax_error(
+    text: str, position: int, problem: str, error_type: type[InvalidRequest] | None = None
 ) -> InvalidRequest:
     line = text.count("\n", 0, position) + 1
     column = position - (text.rfind("\n", 0, position) + 1) + 1
-    return (kind or InvalidRequest)(f"line {line}, column {column}: {what}")
+    return (error_type or InvalidRequest)(f"line {line}, column {column}: {problem}")

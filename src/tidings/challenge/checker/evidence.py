@@ -1,4 +1,4 @@
-"""An index of a history that all judges use: senders, polled messages and version orders."""
+"""The index of a history that all checks share: senders, polled messages and version orders."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -9,19 +9,19 @@ from tidings.challenge.checker.version_order import Log, VersionOrder, order_log
 
 @dataclass(slots=True)
 class Evidence:
-    """A history, indexed."""
+    """An indexed history."""
 
     operations: Sequence[Operation]
-    """In the order in which they completed."""
+    """In order of completion."""
     sender_of: dict[str, dict[Message, Operation]]
     """By key and message, the last operation that tried to send it."""
     polled: dict[str, dict[Message, None]]
-    """By key, the messages that polls which ended ok returned."""
+    """By key, the messages that successful polls returned."""
     orders: dict[str, VersionOrder]
-    """By key; a key of which no offset was seen has none."""
+    """By key. A key without any observed offset has no entry."""
 
     def took_effect(self, operation: Operation) -> bool:
-        """Whether its sends are certainly in the log: it was acknowledged, or polled from."""
+        """Whether its sends are certainly in the log: they were acknowledged, or one was polled."""
         return operation.type == "ok" or (
             operation.type == "info"
             and any(
@@ -32,7 +32,7 @@ class Evidence:
         )
 
     def first_poll_of(self, key: str, message: Message) -> Operation | None:
-        """Return the first operation that ended ok and polled the message; scans them all."""
+        """Return the first successful operation that polled the message. Takes linear time."""
         for operation in self.operations:
             batch = operation.polls.get(key)
             if batch is not None and operation.type == "ok" and message in batch.messages:

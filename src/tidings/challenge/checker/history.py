@@ -1,6 +1,6 @@
-"""A history: the requests of clients and their results, in the order in which they were observed.
+"""A history: client requests and their outcomes, in the order in which they were observed.
 
-The shape is that of Jepsen's kafka workload, so that either checker can read either history:
+The format is that of Jepsen's kafka workload, so that either checker can read either history:
 
     f        value when invoked, or unknown       value when ok
     send     [["send", key, message]]             [["send", key, [offset, message]]]
@@ -12,9 +12,9 @@ The shape is that of Jepsen's kafka workload, so that either checker can read ei
 An operation is two events of one process: its `invoke`, then its `ok`, `fail` (certainly did not
 happen) or `info` (may have happened, or may still happen).
 
-On disk a history is JSON lines, one event a line, as `save_history` writes it, or the `history.edn`
-of Jepsen and Maelstrom, where an event may go on in indented lines, as Clojure prints exceptions.
-Either may be compressed with gzip.
+On disk, a history is either JSON lines with one event per line, as `save_history` writes it, or the
+`history.edn` of Jepsen and Maelstrom. There an event may continue on indented lines, because
+Clojure prints exceptions that way. Either format may be compressed with gzip.
 """
 
 import contextlib
@@ -46,18 +46,18 @@ class Event(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     process: int | str
     """A client's number (never reused after a crash), or "nemesis"."""
     f: str
-    """The operation's kind: send, poll, txn, assign, crash, or a nemesis' own."""
+    """The operation's name: send, poll, txn, assign, crash, or a nemesis action."""
     value: Any = None
     error: Any = None
-    """Why it failed or is unknown; not judged."""
+    """Why the operation failed or has an unknown outcome. The checker ignores it."""
     seek_to_beginning: bool = False
     """On an assign: every assigned key is read from its start."""
     rebalanced: list[str] = []
-    """The keys that the group gave the client, or took from it, during the operation."""
+    """The keys that the group assigned to or revoked from the client during the operation."""
 
 
 LINE_BYTES_MAX = 64 * 1024 * 1024
-"""The longest line that is read. A final poll of everything is one line."""
+"""Maximum line length. A final poll of every record is a single line."""
 
 
 _NAMES = ("history.jsonl", "history.edn", "history.jsonl.gz", "history.edn.gz")
@@ -67,14 +67,14 @@ def find_history(path: Path) -> Path:
     """Return the path of the history: `path` itself, or the file in the folder of a run.
 
     Raises:
-        InvalidRequest: The folder has none; the text says where one may be.
+        InvalidRequest: The folder has no history. The message suggests where to look.
     """
     if not path.is_dir():
         return path
     for name in _NAMES:
         if (path / name).is_file():
             return path / name
-    runs = sorted(found.parent for name in _NAMES for found in path.glob(f"*/{name}"))
+    runs = sorted(file.parent for name in _NAMES for file in path.glob(f"*/{name}"))
     if (path / "latest").is_dir():
         runs.append(path / "latest")
     advice = f"Name one of its runs, such as {runs[-1]}." if runs else "Name a history file."
@@ -84,47 +84,47 @@ def find_history(path: Path) -> Path:
 def load_history(path: str | Path) -> list[Event]:
     """Return the events in a file named .jsonl, .jsonl.gz, .edn or .edn.gz.
 
-    Blank lines and comments are skipped. It does not check the events' order and pairing.
+    Blank lines and comments are skipped. The order and pairing of events are not checked.
 
     Raises:
-        InvalidRequest: The file cannot be read, or a line is not an event; names file and line.
+        InvalidRequest: The file cannot be read, or a line is not an event.
     """
     path = Path(path)
     read_events = _reader_of(path)
-    with _reading(path), _open(path, "rb") as file:
+    with _io_errors(path), _open(path, "rb") as file:
         return list(_events(path, _lines(path, as_utf8(file)), read_events))
 
 
 def _events(
     path: Path, lines: Iterable[tuple[int, bytes]], read_events: Callable[[bytes], list[Event]]
 ) -> Iterator[Event]:
-    """Yield the events in numbered lines."""
-    begun = b""
-    begun_at = 0
+    """Parse numbered lines into events."""
+    unfinished = b""
+    start_line = 0
     for number, line in itertools.chain(lines, [(0, b"")]):
-        if begun and line[:1] in {b" ", b"\t"}:
-            begun += line
-            if len(begun) > LINE_BYTES_MAX:
-                raise _too_long(path, begun_at)
+        if unfinished and line[:1] in {b" ", b"\t"}:
+            unfinished += line
+            if len(unfinished) > LINE_BYTES_MAX:
+                raise _too_long(path, start_line)
             continue
         try:
-            if begun:
-                yield from read_events(begun)
-            begun, begun_at = b"", number
+            if unfinished:
+                yield from read_events(unfinished)
+            unfinished, start_line = b"", number
             if line:
                 yield from read_events(line)
-        except Unfinished as no:
-            if begun or not line:
-                raise _no_event(path, begun_at, no) from no
-            begun = line
-        except (InvalidRequest, msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as no:
-            raise _no_event(path, begun_at, no) from no
+        except Unfinished as error:
+            if unfinished or not line:
+                raise _invalid_event(path, start_line, error) from error
+            unfinished = line
+        except (InvalidRequest, msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+            raise _invalid_event(path, start_line, error) from error
 
 
-def _no_event(path: Path, number: int, reason: Exception) -> InvalidRequest:
+def _invalid_event(path: Path, number: int, reason: Exception) -> InvalidRequest:
     return InvalidRequest(
         f"{path}, line {number}: not an event of a history: {reason}. Correct the line; "
-        f"if it is the last and the run was cut short, remove it."
+        f"if it is the last line of an interrupted run, remove it."
     )
 
 
@@ -139,13 +139,13 @@ def save_history(path: str | Path, events: Iterable[Event]) -> None:
     """Write the events to a file named .jsonl or .jsonl.gz, replacing it.
 
     Raises:
-        InvalidRequest: The name ends otherwise, or the file cannot be written.
+        InvalidRequest: The name has another suffix, or the file cannot be written.
     """
     path = Path(path)
     if _format_of(path) != ".jsonl":
         raise InvalidRequest(f"{path}: a history is saved as .jsonl or .jsonl.gz; rename it")
     encoder = msgspec.json.Encoder()
-    with _reading(path), _open(path, "wb") as file:
+    with _io_errors(path), _open(path, "wb") as file:
         for event in events:
             file.write(encoder.encode(event) + b"\n")
 
@@ -163,23 +163,23 @@ def _reader_of(path: Path) -> Callable[[bytes], list[Event]]:
             return _read_edn_events
         case ".txt":
             raise InvalidRequest(
-                f"{path} is a log for people, which lacks a part of each event. "
-                "Check the history.edn beside it."
+                f"{path} is a human-readable log, which omits parts of each event. "
+                "Check the history.edn in the same folder."
             )
         case _:
             raise InvalidRequest(
-                f"{path}: the format of a history is known by its name; "
+                f"{path}: the file name must show the format of the history; "
                 "rename it to end in .jsonl, .jsonl.gz, .edn or .edn.gz"
             )
 
 
 def _read_edn_events(text: bytes) -> list[Event]:
-    """Return the events in a line, which may be in a vector; none if it is a comment."""
-    found = []
+    """Return the events on a line, which may be in a vector. A comment has none."""
+    events = []
     for value in read_edn_values(text.decode()):
-        is_vector = isinstance(value, list) and all(isinstance(each, dict) for each in value)
-        found += [_edn_event(each) for each in (value if is_vector else [value])]
-    return found
+        is_vector = isinstance(value, list) and all(isinstance(item, dict) for item in value)
+        events += [_edn_event(item) for item in (value if is_vector else [value])]
+    return events
 
 
 class _Rebalance(msgspec.Struct):
@@ -199,16 +199,16 @@ def _edn_event(fields: Json) -> Event:
 def _open(path: Path, mode: Literal["rb", "wb"]) -> BinaryIO:
     if path.suffix.lower() != ".gz":
         return path.open(mode)
-    # Without a time in its header the same history gives the same bytes.
+    # Without a timestamp in the header, the same history produces the same bytes.
     return cast("BinaryIO", gzip.GzipFile(path, mode, mtime=0))
 
 
 @contextlib.contextmanager
-def _reading(path: Path) -> Iterator[None]:
+def _io_errors(path: Path) -> Iterator[None]:
     try:
         yield
-    except (OSError, EOFError, zlib.error) as failed:
-        raise InvalidRequest(f"{path}: cannot be read or written: {failed}") from failed
+    except (OSError, EOFError, zlib.error) as error:
+        raise InvalidRequest(f"{path}: cannot be read or written: {error}") from error
 
 
 def _lines(path: Path, file: BinaryIO) -> Iterator[tuple[int, bytes]]:

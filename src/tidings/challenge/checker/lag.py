@@ -1,7 +1,7 @@
-"""Measures how far behind polls were in real time, at least.
+"""Computes a lower bound on how far polls were behind in real time.
 
-An offset is no longer the last one of its key once some operation has returned a higher one. A poll
-that BEGAN later and still leaves its process at that offset is behind by at least the time between
+An offset stops being the last one of its key once any operation returns a higher one. If a poll
+begins after that and still leaves its process at that offset, it lags by at least the time between
 the two.
 """
 
@@ -16,7 +16,7 @@ from tidings.challenge.checker.verdict import Lag
 
 @dataclass(slots=True)
 class _Growth:
-    """When one key's highest known offset rose: two parallel lists, both ascending."""
+    """When a key's highest known offset increased: two parallel, ascending lists."""
 
     offsets: list[int] = field(default_factory=list)
     times_ns: list[int] = field(default_factory=list)
@@ -28,8 +28,8 @@ class _Growth:
 
     def known_from(self, offset: int) -> float:
         """Return when this offset, or a higher one, was first known to exist."""
-        at = bisect_left(self.offsets, offset)
-        return self.times_ns[at] if at < len(self.times_ns) else inf
+        index = bisect_left(self.offsets, offset)
+        return self.times_ns[index] if index < len(self.times_ns) else inf
 
 
 def worst_realtime_lag(operations: Sequence[Operation]) -> Lag | None:
@@ -73,7 +73,7 @@ class _Consumer:
 
     growths: dict[str, _Growth]
     positions: dict[str, int] = field(default_factory=dict)
-    """The highest offset it has seen; of a key that it has only been assigned, -1."""
+    """The highest offset seen in each key, or -1 if the key is only assigned."""
     expiries: dict[str, float] = field(default_factory=dict)
     """For each position, when it was first known not to be the last offset of its key."""
 
@@ -98,7 +98,7 @@ class _Consumer:
 
 
 def _learned_offsets(operation: Operation) -> dict[str, int]:
-    """Return the highest offset that an operation learned of in each key."""
+    """Return the highest offset that an operation observed in each key."""
     highest: dict[str, int] = {}
     if operation.type == "fail":
         return highest

@@ -1,7 +1,7 @@
-"""Turns a history's events into operations: request, outcome, and messages sent and polled.
+"""Pairs a history's events into operations, with their outcomes and the messages they moved.
 
-It refuses every malformed history, so that the judges need no checks. A message may be any JSON
-value; one that cannot be hashed is represented by its JSON text.
+Malformed histories are rejected here, so the checks need no validation. A message may be any JSON
+value. One that is not hashable is represented by its JSON encoding.
 """
 
 from collections.abc import Sequence
@@ -16,7 +16,7 @@ from tidings.types import Json
 
 
 class Composite(NamedTuple):
-    """A message that is neither an integer nor a string, by its JSON text: equal if that is."""
+    """A message that is neither an integer nor a string, compared by its JSON encoding."""
 
     text: str
 
@@ -30,18 +30,18 @@ UNKNOWN_OFFSET = -1
 
 @dataclass(slots=True)
 class Batch:
-    """What one operation sent to, or polled from, one key, in order; the two lists are parallel."""
+    """The records that one operation sent to or polled from one key, as parallel lists."""
 
     offsets: list[int] = field(default_factory=list)
-    """`UNKNOWN_OFFSET` where the client got none, or a negative one."""
+    """`UNKNOWN_OFFSET` where the offset is missing or negative."""
     messages: list[Message] = field(default_factory=list)
 
     def highest_offset(self) -> int:
-        """Return the highest offset that is known, `UNKNOWN_OFFSET` if none is."""
+        """Return the highest known offset, or `UNKNOWN_OFFSET`."""
         return max(self.offsets, default=UNKNOWN_OFFSET)
 
     def offset_of(self, message: Message) -> list[int]:
-        """Return the offset of a message that is in here, or nothing if it is unknown."""
+        """Return a list with the offset of a message in this batch, or an empty list if unknown."""
         offset = self.offsets[self.messages.index(message)]
         return [] if offset == UNKNOWN_OFFSET else [offset]
 
@@ -52,19 +52,19 @@ class Operation:
 
     invocation: Event
     completion: Event
-    """Its last event; the invocation itself if it never ended."""
+    """The invocation itself if the operation never completed."""
     invoked_at: int
-    """The invocation's place in the history."""
+    """The invocation's position in the history."""
     completed_at: int
-    """The completion's place; beyond the history's end if it never ended."""
+    """The completion's position, or one past the end if the operation never completed."""
     type: EventType
-    """How it ended: ok, fail, or info, also if it never ended."""
+    """The outcome: ok, fail or info. An operation that never completed is info."""
     process: int
     f: str
     sends: dict[str, Batch] = field(default_factory=dict)
-    """What it sent, by key, whether or not that took effect."""
+    """The sent messages by key, whether or not they took effect."""
     polls: dict[str, Batch] = field(default_factory=dict)
-    """What it polled, by key; a key may come with nothing."""
+    """The polled records by key. A batch may be empty."""
     assigned: dict[str, None] = field(default_factory=dict)
     """The keys of an assign or subscribe."""
 
@@ -77,13 +77,13 @@ _SUBSCRIPTIONS = ("assign", "subscribe")
 
 
 def read_operations(history: Sequence[Event]) -> list[Operation]:
-    """Return the clients' operations in the order in which they completed, the unfinished last.
+    """Return the client operations in order of completion, then the unfinished ones.
 
-    Events of a process that is not a number (the nemesis) are passed over.
+    Events whose process is not an integer (the nemesis) are skipped.
 
     Raises:
-        InvalidRequest: Events out of order or without their other half, or values of a shape that
-            cannot be judged; names the event.
+        InvalidRequest: An event is out of order, unpaired, or has a malformed value. The message
+            names it.
     """
     operations = []
     open_at: dict[int, int] = {}
@@ -99,12 +99,12 @@ def read_operations(history: Sequence[Event]) -> list[Operation]:
             continue
         if event.type == "invoke":
             if event.process in open_at:
-                raise _refuse(event, "its process has not completed its last operation")
+                raise _invalid_event(event, "its process has not completed its last operation")
             open_at[event.process] = position
         else:
             invoked_at = open_at.pop(event.process, None)
             if invoked_at is None:
-                raise _refuse(event, "its process has invoked nothing that this could complete")
+                raise _invalid_event(event, "its process has no pending operation to complete")
             operations.append(_complete(history, invoked_at, position))
     for unfinished, invoked_at in enumerate(open_at.values()):
         operations.append(_leave_open(history[invoked_at], invoked_at, len(history) + unfinished))
@@ -112,7 +112,7 @@ def read_operations(history: Sequence[Event]) -> list[Operation]:
 
 
 def describe(message: Message) -> str:
-    """Return a message as JSON text, for a sentence."""
+    """Return a message as truncated JSON, for use in a sentence."""
     text = message.text if isinstance(message, Composite) else msgspec.json.encode(message).decode()
     return text if len(text) <= 40 else text[:37] + "…"
 
@@ -125,14 +125,14 @@ def hashable_message(value: Json) -> Message:
 
 
 def plain(message: Message) -> Json:
-    """Return a message as the JSON value it was."""
+    """Return a message as its original JSON value."""
     return msgspec.json.decode(message.text) if isinstance(message, Composite) else message
 
 
 def _complete(history: Sequence[Event], invoked_at: int, completed_at: int) -> Operation:
     invocation, completion = history[invoked_at], history[completed_at]
     if invocation.f != completion.f:
-        raise _refuse(completion, f"its process invoked {invocation.f!r} before")
+        raise _invalid_event(completion, f"its process invoked {invocation.f!r} before")
     assert isinstance(completion.process, int), "operations are those of clients"
     operation = Operation(
         invocation=invocation,
@@ -163,7 +163,7 @@ def _leave_open(invocation: Event, invoked_at: int, completed_at: int) -> Operat
 
 
 def _read_value(operation: Operation, event: Event) -> None:
-    """Fill in what was sent, polled or assigned, as `event` has it."""
+    """Fill in the operation's sends, polls or assigned keys from `event`."""
     if operation.f in TRANSFERS:
         for micro_operation in _read_list(event, event.value, "micro-operations"):
             _read_micro_operation(operation, event, micro_operation)
@@ -187,7 +187,7 @@ def _read_micro_operation(operation: Operation, event: Event, micro_operation: J
         case ["poll"] | ["poll", None] if f != "send":
             pass
         case _:
-            raise _refuse(
+            raise _invalid_event(
                 event,
                 f"{_abridge(micro_operation)} does not belong in a {f}; expected "
                 '["send", key, message], ["send", key, [offset, message]], ["poll"] or '
@@ -196,13 +196,13 @@ def _read_micro_operation(operation: Operation, event: Event, micro_operation: J
 
 
 def _read_payload(event: Event, payload: Json) -> tuple[int, Message]:
-    """Read the third part of a send: [offset, message], or before it is known the message alone."""
+    """Parse the third element of a send: [offset, message], or just the message."""
     if isinstance(payload, _SEQUENCES) and len(payload) == 2:
         offset, message = payload
         if event.type == "ok" or (event.type != "invoke" and _may_be_offset(offset)):
             return _read_offset(event, offset), _read_message(event, message)
     if event.type == "ok":
-        raise _refuse(event, f"{_abridge(payload)} is not [offset, message]")
+        raise _invalid_event(event, f"{_abridge(payload)} is not [offset, message]")
     return UNKNOWN_OFFSET, _read_message(event, payload)
 
 
@@ -210,11 +210,11 @@ def _read_records(event: Event, key: Json, records: Json, batch: Batch) -> None:
     # Go encodes an empty slice as null, which Maelstrom accepts and saves as nil.
     for record in () if records is None else _read_list(event, records, "records"):
         if not isinstance(record, _SEQUENCES) or len(record) != 2:
-            raise _refuse(
+            raise _invalid_event(
                 event, f"{_abridge(record)} in key {_abridge(key)} is not [offset, message]"
             )
         offset, message = record
-        # The common case is spelled out: a history holds many more records than events.
+        # The common case is inlined, because a history has many more records than events.
         if type(offset) is not int or offset < 0:
             offset = _read_offset(event, offset)
         if type(message) is not int:
@@ -229,15 +229,15 @@ def _may_be_offset(value: Json) -> bool:
 
 def _read_offset(event: Event, offset: Json) -> int:
     if not _may_be_offset(offset):
-        raise _refuse(event, f"the offset {_abridge(offset)} is not an integer")
+        raise _invalid_event(event, f"the offset {_abridge(offset)} is not an integer")
     return offset if offset is not None and offset >= 0 else UNKNOWN_OFFSET
 
 
 def _read_message(event: Event, message: Json) -> Message:
     try:
         return hashable_message(message)
-    except (TypeError, ValueError, OverflowError, RecursionError) as no:
-        raise _refuse(event, f"a message cannot be expressed in JSON: {no}") from no
+    except (TypeError, ValueError, OverflowError, RecursionError) as error:
+        raise _invalid_event(event, f"a message cannot be expressed in JSON: {error}") from error
 
 
 def _read_key(event: Event, key: Json) -> str:
@@ -245,13 +245,13 @@ def _read_key(event: Event, key: Json) -> str:
     if type(key) is int:
         return str(key)
     if type(key) is not str:
-        raise _refuse(event, f"the key {_abridge(key)} is neither a string nor an integer")
+        raise _invalid_event(event, f"the key {_abridge(key)} is neither a string nor an integer")
     return key
 
 
-def _read_list(event: Event, value: Json, of_what: str) -> Sequence[Json]:
+def _read_list(event: Event, value: Json, items: str) -> Sequence[Json]:
     if not isinstance(value, _SEQUENCES):
-        raise _refuse(event, f"expected a list of {of_what}, not {_abridge(value)}")
+        raise _invalid_event(event, f"expected a list of {items}, not {_abridge(value)}")
     return value
 
 
@@ -263,8 +263,8 @@ def _abridge(value: Json) -> str:
     return text if len(text) <= 80 else text[:79] + "…"
 
 
-def _refuse(event: Event, what: str) -> InvalidRequest:
+def _invalid_event(event: Event, problem: str) -> InvalidRequest:
     return InvalidRequest(
-        f"event {event.index} (process {event.process}, {event.type} {event.f}) cannot be judged: "
-        f"{what}; correct the recorded event or what records it"
+        f"event {event.index} (process {event.process}, {event.type} {event.f}) cannot be checked: "
+        f"{problem}; correct the event or the program that recorded it"
     )

@@ -1,45 +1,45 @@
-"""Judges what consumers got: it must be in order, without gaps, and have been sent.
+"""Checks polls: their records must be in order, have no gaps, and have been sent.
 
     int-poll-skip, int-nonmonotonic-poll    within one operation
-    poll-skip, nonmonotonic-poll            from one operation of a process to its next
-    G1a                                     a poll that ended ok returned what a failed send sent
-    precommitted-read                       an operation polled what it sent itself
-    phantom                                 a poll returned what no client sent
+    poll-skip, nonmonotonic-poll            between consecutive operations of a process
+    G1a                                     a successful poll returned a message of a failed send
+    precommitted-read                       an operation polled a message that it sent itself
+    phantom                                 a poll returned a message that no client sent
 
-Between operations a process's position counts only while the key stays assigned to it. Nor does it
-count within an operation during which the key was rebalanced.
+A process's position carries over between operations only while the key stays assigned to it. It is
+not checked within an operation during which the key was rebalanced.
 """
 
 from tidings.challenge.checker.evidence import Evidence
 from tidings.challenge.checker.operations import Message, Operation, describe, plain
-from tidings.challenge.checker.steps import judge_within, skip, step_back
+from tidings.challenge.checker.steps import check_within, skip, step_back
 from tidings.challenge.checker.verdict import Anomaly, Findings
 
 _WITHIN = ("int-poll-skip", "int-nonmonotonic-poll")
 
 
-def judge_polls(evidence: Evidence, findings: Findings) -> None:
+def check_polls(evidence: Evidence, findings: Findings) -> None:
     """Report every anomaly of this module."""
-    _judge_within_operations(evidence, findings)
-    _judge_between_operations(evidence, findings)
-    _judge_phantoms(evidence, findings)
-    _judge_aborted_reads(evidence, findings)
-    _judge_precommitted_reads(evidence, findings)
+    _check_within_operations(evidence, findings)
+    _check_between_operations(evidence, findings)
+    _check_phantoms(evidence, findings)
+    _check_aborted_reads(evidence, findings)
+    _check_precommitted_reads(evidence, findings)
 
 
-def _judge_within_operations(evidence: Evidence, findings: Findings) -> None:
+def _check_within_operations(evidence: Evidence, findings: Findings) -> None:
     for operation in evidence.operations:
         for key, batch in operation.polls.items():
             order = evidence.orders.get(key)
             if order is not None and key not in operation.completion.rebalanced:
-                judge_within(findings, _WITHIN, key, order, operation, messages=batch.messages)
+                check_within(findings, _WITHIN, key, order, operation, messages=batch.messages)
 
 
-def _judge_between_operations(evidence: Evidence, findings: Findings) -> None:
-    """Follow each process's position in each key.
+def _check_between_operations(evidence: Evidence, findings: Findings) -> None:
+    """Track each process's position in each key.
 
-    Only a poll that ended ok moves it; an assignment that ended ok or unknown forgets the keys it
-    leaves out. A poll that names a key but returns nothing forgets the key, too.
+    Only a successful poll moves it. An assignment that did not definitely fail resets the keys that
+    it omits. A poll that returns a key without records also resets that key.
     """
     last_polls: dict[int, dict[str, Operation]] = {}
     for operation in evidence.operations:
@@ -52,28 +52,28 @@ def _judge_between_operations(evidence: Evidence, findings: Findings) -> None:
             continue
         for key in operation.polls:
             if key in last_poll:
-                _judge_next_poll(evidence, findings, key, last_poll[key], operation)
+                _check_next_poll(evidence, findings, key, last_poll[key], operation)
         if operation.type == "ok":
             last_poll.update(dict.fromkeys(operation.polls, operation))
 
 
-def _judge_next_poll(
-    evidence: Evidence, findings: Findings, key: str, last: Operation, this: Operation
+def _check_next_poll(
+    evidence: Evidence, findings: Findings, key: str, last: Operation, current: Operation
 ) -> None:
     order = evidence.orders.get(key)
-    before, after = last.polls[key].messages, this.polls[key].messages
+    before, after = last.polls[key].messages, current.polls[key].messages
     if order is None or not before or not after:
         return
     step = (before[-1], after[0])
     delta = order.delta(*step)
     if delta == 1:
         return
-    name, tell = ("poll-skip", skip) if delta > 1 else ("nonmonotonic-poll", step_back)
+    name, describe_step = ("poll-skip", skip) if delta > 1 else ("nonmonotonic-poll", step_back)
     if findings.admit(name):
-        findings.keep(tell(name, key, order, step, [last, this]))
+        findings.keep(describe_step(name, key, order, step, [last, current]))
 
 
-def _judge_phantoms(evidence: Evidence, findings: Findings) -> None:
+def _check_phantoms(evidence: Evidence, findings: Findings) -> None:
     for operation in evidence.operations:
         for key, batch in operation.polls.items():
             senders = evidence.sender_of.get(key, {})
@@ -85,7 +85,7 @@ def _judge_phantoms(evidence: Evidence, findings: Findings) -> None:
                         f"{describe(key)}, which nobody sent there"
                     )
                     findings.keep(
-                        _of_record(
+                        _record_anomaly(
                             "phantom",
                             sentence,
                             poll=operation,
@@ -96,7 +96,7 @@ def _judge_phantoms(evidence: Evidence, findings: Findings) -> None:
                     )
 
 
-def _judge_aborted_reads(evidence: Evidence, findings: Findings) -> None:
+def _check_aborted_reads(evidence: Evidence, findings: Findings) -> None:
     failed: dict[str, dict[Message, Operation]] = {}
     for operation in evidence.operations:
         if operation.type == "fail":
@@ -110,10 +110,10 @@ def _judge_aborted_reads(evidence: Evidence, findings: Findings) -> None:
                 if sender is not None and findings.admit("G1a"):
                     sentence = (
                         f"process {operation.process} polled message {describe(message)} from key "
-                        f"{describe(key)}, though process {sender.process}'s send of it failed"
+                        f"{describe(key)}, though its send by process {sender.process} failed"
                     )
                     findings.keep(
-                        _of_record(
+                        _record_anomaly(
                             "G1a",
                             sentence,
                             poll=operation,
@@ -124,7 +124,7 @@ def _judge_aborted_reads(evidence: Evidence, findings: Findings) -> None:
                     )
 
 
-def _judge_precommitted_reads(evidence: Evidence, findings: Findings) -> None:
+def _check_precommitted_reads(evidence: Evidence, findings: Findings) -> None:
     for operation in evidence.operations:
         for key, sent in operation.sends.items() if operation.polls else ():
             polled = operation.polls.get(key)
@@ -136,7 +136,7 @@ def _judge_precommitted_reads(evidence: Evidence, findings: Findings) -> None:
                         f"{describe(key)} in the transaction that sent it"
                     )
                     findings.keep(
-                        _of_record(
+                        _record_anomaly(
                             "precommitted-read",
                             sentence,
                             poll=operation,
@@ -147,7 +147,7 @@ def _judge_precommitted_reads(evidence: Evidence, findings: Findings) -> None:
                     )
 
 
-def _of_record(
+def _record_anomaly(
     name: str,
     sentence: str,
     *,

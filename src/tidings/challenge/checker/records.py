@@ -1,9 +1,9 @@
-"""Judges records: each must have one offset, each offset one record, and none may be lost.
+"""Checks records: each must have one offset, each offset one record, and none may be lost.
 
-    inconsistent-offsets    one offset was seen to hold different messages
+    inconsistent-offsets    one offset held different messages
     duplicate               one message was seen at several offsets
     lost-write              a later record was polled, but never this one
-    unseen                  an acknowledged record that no client polled before the end
+    unseen                  no client polled an acknowledged record before the end
 
 A send counts if it certainly took effect: it was acknowledged, or one of its messages was polled.
 """
@@ -14,17 +14,17 @@ from tidings.challenge.checker.verdict import Anomaly, Findings
 from tidings.challenge.checker.version_order import VersionOrder
 
 
-def judge_records(evidence: Evidence, findings: Findings) -> None:
+def check_records(evidence: Evidence, findings: Findings) -> None:
     """Report every anomaly of this module."""
     for key, order in evidence.orders.items():
-        _judge_offsets(key, order, findings)
-        _judge_duplicates(key, order, findings)
-        _judge_lost_writes(evidence, key, order, findings)
-    _judge_unseen(evidence, findings)
-    _judge_last_polls(evidence, findings)
+        _check_offsets(key, order, findings)
+        _check_duplicates(key, order, findings)
+        _check_lost_writes(evidence, key, order, findings)
+    _check_unseen(evidence, findings)
+    _check_last_polls(evidence, findings)
 
 
-def _judge_offsets(key: str, order: VersionOrder, findings: Findings) -> None:
+def _check_offsets(key: str, order: VersionOrder, findings: Findings) -> None:
     for offset in order.log.rivals_at:
         if findings.admit("inconsistent-offsets"):
             held = order.log.messages_at(offset)
@@ -41,7 +41,7 @@ def _judge_offsets(key: str, order: VersionOrder, findings: Findings) -> None:
             )
 
 
-def _judge_duplicates(key: str, order: VersionOrder, findings: Findings) -> None:
+def _check_duplicates(key: str, order: VersionOrder, findings: Findings) -> None:
     if not order.log.rivals_at and len(order.rank_of) == len(order.messages):
         return
     ranks_of: dict[Message, list[int]] = {}
@@ -65,13 +65,13 @@ def _judge_duplicates(key: str, order: VersionOrder, findings: Findings) -> None
             )
 
 
-def _judge_lost_writes(
+def _check_lost_writes(
     evidence: Evidence, key: str, order: VersionOrder, findings: Findings
 ) -> None:
     """Report messages that took effect below the highest polled record, but were never polled.
 
-    A message at several offsets counts as polled at its first, and as missing from its last only,
-    so that a duplicate alone makes no lost write.
+    A message at several offsets counts as polled at the first and as missing only at the last, so
+    that a duplicate alone is not a lost write.
     """
     polled = evidence.polled.get(key, {})
     first_rank: dict[Message, int] = {}
@@ -92,7 +92,7 @@ def _judge_lost_writes(
             continue
         if findings.admit("lost-write"):
             reader = reader or evidence.first_poll_of(key, reached)
-            assert reader is not None, "a polled message was polled by an operation that ended ok"
+            assert reader is not None, "every polled message has a successful poll"
             offsets = [order.offsets[rank], order.offsets[first_rank[reached]]]
             findings.keep(
                 Anomaly(
@@ -108,7 +108,7 @@ def _judge_lost_writes(
             )
 
 
-def _judge_unseen(evidence: Evidence, findings: Findings) -> None:
+def _check_unseen(evidence: Evidence, findings: Findings) -> None:
     for operation in evidence.operations:
         for key, batch in operation.sends.items() if operation.type == "ok" else ():
             polled = evidence.polled.get(key, {})
@@ -120,7 +120,7 @@ def _judge_unseen(evidence: Evidence, findings: Findings) -> None:
                             key=key,
                             sentence=f"message {describe(message)}, which process "
                             f"{operation.process} sent to key {describe(key)}, was acknowledged "
-                            "but never polled by anybody",
+                            "but never polled",
                             offsets=batch.offset_of(message),
                             messages=[plain(message)],
                             event_indexes=[operation.completion.index],
@@ -128,12 +128,12 @@ def _judge_unseen(evidence: Evidence, findings: Findings) -> None:
                     )
 
 
-def _judge_last_polls(evidence: Evidence, findings: Findings) -> None:
-    """Report what Jepsen also counts as unseen, so that verdicts agree.
+def _check_last_polls(evidence: Evidence, findings: Findings) -> None:
+    """Reproduce a quirk of Jepsen's `unseen`, so that the verdicts agree.
 
-    It subtracts polled from sent messages key by key, one operation after the other, and leaves the
-    polled ones in place where the key is new. Only after the last operation does that show: for a
-    key to which no send was acknowledged, and which no operation that ended ok had polled before.
+    After each operation, Jepsen subtracts the polled messages from the sent ones, but keeps the
+    polled ones of a new key. This is visible only after the last operation, for a key that had no
+    acknowledged send and no earlier successful poll.
     """
     acknowledged = [op for op in evidence.operations if op.type == "ok" and op.f in TRANSFERS]
     if not acknowledged:

@@ -1,6 +1,6 @@
-"""Judges a step from one record of a key to the next: it may skip records, or go back.
+"""Checks a step from one record of a key to the next, which may skip records or go back.
 
-Polls and sends, within one operation and between two of a process, are all such steps.
+Polls and sends both consist of such steps, within one operation and between consecutive ones.
 """
 
 import itertools
@@ -19,7 +19,7 @@ _RECORDS_NAMED_MAX = 3
 def unusual_steps(
     order: VersionOrder, messages: list[Message]
 ) -> Iterator[tuple[Message, Message, int]]:
-    """Yield (from, to, delta) for neighbours in `messages` that are not neighbours in the log."""
+    """Yield (from, to, delta) for adjacent `messages` that are not adjacent in the log."""
     ranks = [order.rank_of.get(message) for message in messages]
     first = ranks[0] if ranks else None
     if first is not None and ranks == list(range(first, first + len(ranks))):
@@ -30,7 +30,7 @@ def unusual_steps(
             yield earlier, later, delta
 
 
-def judge_within(
+def check_within(
     findings: Findings,
     names: tuple[str, str],
     key: str,
@@ -39,11 +39,11 @@ def judge_within(
     *,
     messages: list[Message],
 ) -> None:
-    """Report the unusual steps of one operation; `names` are those of a skip and a step back."""
+    """Report the unusual steps of one operation. `names` name a skip and a step back."""
     for earlier, later, delta in unusual_steps(order, messages):
-        name, tell = (names[0], skip) if delta > 1 else (names[1], step_back)
+        name, describe_step = (names[0], skip) if delta > 1 else (names[1], step_back)
         if findings.admit(name):
-            findings.keep(tell(name, key, order, (earlier, later), [operation]))
+            findings.keep(describe_step(name, key, order, (earlier, later), [operation]))
 
 
 def skip(
@@ -105,6 +105,6 @@ def _name_record(order: VersionOrder, rank: int) -> str:
 
 
 def _indexes(operations: list[Operation], order: VersionOrder, ranks: list[int]) -> list[int]:
-    """Return the events of a step, and those that show where its records stand."""
-    of_step = [operation.completion.index for operation in operations]
-    return list(dict.fromkeys(of_step + [order.witness(rank) for rank in ranks]))
+    """Return the events of a step, and those that reveal the offsets of its records."""
+    step_indexes = [operation.completion.index for operation in operations]
+    return list(dict.fromkeys(step_indexes + [order.witness(rank) for rank in ranks]))

@@ -30,28 +30,28 @@ _ALLOWED_WITH_WW_DEPS = (
     "PL-2-cycle-exists",
     "strong-PL-2-cycle-exists",
 )
-"""Where sends are not isolated, a cycle through the order of sends is normal."""
+"""Without isolation between sends, cycles through their order are normal."""
 
 
 class Anomaly(msgspec.Struct, frozen=True, kw_only=True):
     """One instance of an anomaly, with the events that prove it."""
 
     name: str
-    """As Jepsen's kafka workload names it, or `phantom`."""
+    """The name in Jepsen's kafka workload, or one of ours, such as `phantom`."""
     sentence: str
     """What happened, in one line."""
     event_indexes: list[int]
-    """`Event.index` of the events that prove it, each once, in the order of the argument."""
+    """The distinct `Event.index` values that prove it, in the order of the argument."""
     key: str | None = None
-    """The key concerned; none for a cycle, which may pass through several."""
+    """The affected key. None for a cycle, which may involve several."""
     offsets: list[int] = []
-    """The offsets concerned, where they are known."""
+    """The affected offsets, if known."""
     messages: list[Json] = []
-    """The messages concerned."""
+    """The affected messages."""
 
 
 class Tally(msgspec.Struct, kw_only=True):
-    """How the operations of one kind ended. One that never ended counts as info."""
+    """The outcomes of one kind of operation. One that never completed counts as info."""
 
     ok: int = 0
     fail: int = 0
@@ -59,10 +59,10 @@ class Tally(msgspec.Struct, kw_only=True):
 
 
 class Lag(msgspec.Struct, frozen=True, kw_only=True):
-    """How far a poll was behind: it could have seen a record that was known for this long."""
+    """How long a record had been known when a poll began that missed it."""
 
     lag_s: float
-    """Seconds since the highest record the process had seen ceased to be its key's last one."""
+    """Seconds since the process's highest record stopped being the last one of its key."""
     key: str
     process: int
     time_s: float
@@ -72,26 +72,28 @@ class Lag(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
-    """The judgement of one history."""
+    """The result of checking one history."""
 
     valid: bool
-    """Whether nothing bad was found."""
+    """Whether all anomalies, if any, are allowed."""
     bad: list[str]
     """Names of the anomalies that make the history invalid, sorted."""
     anomalies: dict[str, list[Anomaly]]
-    """All that was found, allowed or not, by name, sorted: the first `INSTANCES_MAX` of each."""
+    """The first `INSTANCES_MAX` instances of each anomaly, allowed or not, sorted by name."""
     anomaly_counts: dict[str, int]
     """How many instances of each there are."""
     tallies: dict[str, Tally]
-    """How the clients' operations ended, by `f`."""
+    """The outcomes of client operations, by `f`."""
     worst_realtime_lag: Lag | None
-    """The poll that was furthest behind; none if all were up to date. Never a fault by itself."""
+    """The poll that was furthest behind, or None. Lag is not an anomaly."""
     unplaced_event_indexes: list[int]
-    """Operations that ended ok with a record that has no offset, or a negative one, the first
-    `INSTANCES_MAX`: odd, but no anomaly. Such a record has no place in the log, so that neither its
-    order nor a gap before it can be judged."""
+    """The first `INSTANCES_MAX` successful operations with a missing or negative offset.
+
+    This is not an anomaly. Such a record has no position in the log, so neither its order nor a gap
+    before it can be checked.
+    """
     event_count: int
-    """Length of the history."""
+    """The length of the history."""
 
 
 @dataclass(slots=True)
@@ -102,7 +104,7 @@ class Findings:
     counts: dict[str, int] = field(default_factory=dict)
 
     def admit(self, name: str) -> bool:
-        """Count one instance; return whether it is to be described with `keep`."""
+        """Count one instance. Return whether the caller should describe it and call `keep`."""
         self.counts[name] = self.counts.get(name, 0) + 1
         return self.counts[name] <= INSTANCES_MAX
 
@@ -127,7 +129,7 @@ def tally(outcomes: Iterable[tuple[str, str]]) -> dict[str, Tally]:
 
 
 def bad_names(names: Collection[str], *, sub_via: Collection[str], ww_deps: bool) -> list[str]:
-    """Return those of the anomalies that are not allowed, sorted."""
+    """Return the sorted names of the anomalies that are not allowed."""
     allowed = _ALWAYS_ALLOWED
     if "subscribe" in sub_via:
         allowed += _ALLOWED_WITH_SUBSCRIBE

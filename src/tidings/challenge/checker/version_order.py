@@ -1,14 +1,13 @@
-"""The version order: which message is at which offset of each key, as far as clients saw.
+"""The version order: the message at each offset of each key, as far as clients observed.
 
-It is inferred from the offsets in acknowledged sends, in sends of unknown outcome whose message was
-polled, and in ALL polls: a consumer must only ever get committed records, whatever the outcome of
-the operation that polled them. An offset where no client saw a message is no gap in the order:
-brokers use offsets for records of their own. So distances are measured in *ranks*, an offset's
-place among those known.
+It is inferred from acknowledged sends, from sends with an unknown outcome whose message was polled,
+and from all polls: a consumer must only ever get committed records, whatever the outcome of its
+operation. An offset where no client saw a message is not a gap, because brokers use offsets for
+control records. Distances are therefore measured in *ranks*: positions among the known offsets.
 
-An offset may turn out to hold several messages (`inconsistent-offsets`). Then one of them
-represents the offset in the order. It is the one that Jepsen takes, by the iteration order of
-Clojure's hash sets: otherwise later verdicts could differ.
+If an offset held several messages (`inconsistent-offsets`), one of them represents it in the order.
+We choose the same one as Jepsen, by the iteration order of Clojure's hash sets, so that the other
+anomalies agree too.
 """
 
 from collections.abc import Iterator
@@ -21,14 +20,14 @@ _WORD = 0xFFFFFFFF
 
 @dataclass(slots=True)
 class Log:
-    """What clients saw of one key's log, unordered."""
+    """The observed records of one key, unordered."""
 
     message_at: dict[int, Message] = field(default_factory=dict)
     """The first message seen at each offset."""
     witness_at: dict[int, int] = field(default_factory=dict)
     """`Event.index` of the event that first showed it."""
     rivals_at: dict[int, dict[Message, int]] = field(default_factory=dict)
-    """Further messages seen at an offset, with the event that showed each first."""
+    """Conflicting messages at an offset, each with the event that first showed it."""
 
     def learn(self, batch: Batch, event_index: int) -> None:
         """Add the records of one event; those without an offset are ignored."""
@@ -59,7 +58,7 @@ class VersionOrder:
     messages: list[Message]
     """The message that represents each rank."""
     rank_of: dict[Message, int]
-    """The rank of each message in the order: the last, where it stands at several."""
+    """The rank of each message. For a duplicate, its last rank."""
 
     def records(self) -> Iterator[tuple[int, Message]]:
         """Yield (rank, message) for everything seen, ranks ascending."""
@@ -77,7 +76,7 @@ class VersionOrder:
         return self.log.messages_at(offset)[self.messages[rank]]
 
     def delta(self, earlier: Message | None, later: Message | None) -> int:
-        """Return how many ranks `later` comes after `earlier`; 1 if either's place is unknown."""
+        """Return how many ranks `later` comes after `earlier`, or 1 if either rank is unknown."""
         if earlier is None or later is None:
             return 1
         from_rank = self.rank_of.get(earlier)
@@ -86,7 +85,7 @@ class VersionOrder:
 
 
 def order_log(log: Log) -> VersionOrder:
-    """Put what was seen of a log in order."""
+    """Sort the observed records of a key."""
     offsets = sorted(log.message_at)
     messages = [log.message_at[offset] for offset in offsets]
     for rank, offset in enumerate(offsets):
@@ -99,8 +98,8 @@ def order_log(log: Log) -> VersionOrder:
 def _clojure_set_position(message: Message) -> tuple[int, ...]:
     """Return a sort key that orders integers as a Clojure set iterates over them.
 
-    Clojure keeps a set as a trie over five bits of the hash at a time, lowest first. Only integers
-    are known to need it (a Maelstrom message is one); all others count as equal and come last.
+    Clojure keeps a set as a trie over five bits of the hash at a time, lowest first. Maelstrom's
+    messages are integers, so other values are treated as equal and sorted last.
     """
     if not isinstance(message, int):
         return (1 << 5,)

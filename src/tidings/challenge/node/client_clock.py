@@ -1,4 +1,4 @@
-"""The time by which clients wait for this node, also while it does not run."""
+"""A clock for client timeouts, which keeps running while this process does not."""
 
 from collections.abc import Callable
 
@@ -6,25 +6,25 @@ from tidings.ports import Clock
 
 
 class ClientClock:
-    """Counts seconds, also those in which this process was stopped or the machine slept.
+    """Counts seconds, including those in which the process is paused or the machine sleeps.
 
-    The event loop's time stands still while the machine sleeps, and the wall clock can be set back.
-    This clock is never slower than either. When the wall clock is set forward, requests in progress
-    seem older than they are, and get no answer.
+    The event loop's time stops while the machine sleeps, and the wall clock can be set back. This
+    clock is never slower than either. If the wall clock is set forward, pending requests appear
+    older than they are and get no reply.
 
     Args:
-        loop_time_s: The event loop's time.
+        loop_time_s: Returns the event loop's time.
         wall_clock: The machine's wall clock.
     """
 
     def __init__(self, loop_time_s: Callable[[], float], wall_clock: Clock) -> None:
         self._loop_time_s = loop_time_s
         self._wall_clock = wall_clock
-        # How far the wall clock has been ahead of the event loop's time, at most.
+        # The wall clock's largest lead over the event loop's time so far.
         self._ahead_s = 0.0
 
     def now_s(self) -> float:
-        """Return the time; only differences have a meaning."""
+        """Return the time. Only differences are meaningful."""
         loop_time_s = self._loop_time_s()
         self._ahead_s = max(self._ahead_s, self._wall_clock.now_ms() / 1000 - loop_time_s)
         return loop_time_s + self._ahead_s

@@ -1,20 +1,20 @@
-"""Committed offsets in lin-kv, as `co_<key>`: all designs but `journal` share this."""
+"""Committed offsets in lin-kv, stored as `co_<key>`. All designs but `journal` use this."""
 
 import random
 from collections.abc import Mapping, Sequence
 
-from tidings.challenge.node.bounded import LruCache
-from tidings.challenge.node.concurrently import Backoff, for_each
+from tidings.challenge.node.concurrency import Backoff, for_each
 from tidings.challenge.node.design import Network
 from tidings.challenge.node.layout import committed_name
+from tidings.challenge.node.lru_cache import LruCache
 from tidings.errors import Indeterminate, TidingsError
 from tidings.stores.maelstrom_kv import KeyValue
 
 CALL_TIMEOUT_S = 2.0
-"""How long one call to lin-kv may take."""
+"""The timeout of one call to a service."""
 
 KNOWN_KEYS_MAX = 65_536
-"""Keys whose committed offset is remembered, to spare a read."""
+"""Maximum number of keys whose committed offset is cached to save a read."""
 
 
 class CommittedOffsets:
@@ -26,11 +26,11 @@ class CommittedOffsets:
     def __init__(self, network: Network, rng: random.Random) -> None:
         self._kv = KeyValue(network, "lin-kv", timeout_s=CALL_TIMEOUT_S)
         self._rng = rng
-        # What lin-kv held when this node last looked. It only grows, so each is a lower bound.
+        # The last values seen in lin-kv. They only grow, so each is a lower bound.
         self._known: LruCache[str, int] = LruCache(KNOWN_KEYS_MAX)
 
     async def commit(self, offsets: Mapping[str, int]) -> None:
-        """Raise each key's committed offset to the given one; a higher one stays.
+        """Raise each key's committed offset to the given one, unless it is already higher.
 
         Raises:
             Indeterminate: Some keys may not have been committed.
@@ -64,16 +64,16 @@ class CommittedOffsets:
                 committed_name(key), known, offset, create=known is None
             )
         except Indeterminate:
-            return False  # the read that follows tells
+            return False  # The next read reveals whether it succeeded.
 
     async def list(self, keys: Sequence[str]) -> dict[str, int]:
         """Return the committed offset of each key that has one, read from lin-kv.
 
         Raises:
-            Indeterminate: No answer for some key in time; nothing was changed.
-            Unavailable: lin-kv refused.
+            Indeterminate: A read timed out. Nothing was changed.
+            Unavailable: lin-kv returned an error.
         """
-        found: dict[str, int] = {}
+        offsets: dict[str, int] = {}
         failures: list[TidingsError] = []
 
         async def read_one(key: str) -> None:
@@ -83,9 +83,9 @@ class CommittedOffsets:
                 failures.append(failure)
                 return
             if offset is not None:
-                found[key] = offset
+                offsets[key] = offset
 
         await for_each(dict.fromkeys(keys), read_one)
         if failures:
             raise failures[0]
-        return found
+        return offsets

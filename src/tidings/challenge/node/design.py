@@ -1,6 +1,6 @@
-"""What a design of challenge 5b is, and what it may use.
+"""The interface of a design, and of the network that it uses.
 
-A key of the kafka workload is a partition here, and its `msg` is a record's value. Only this
+A key of the kafka workload is a partition in Tidings, and a `msg` is a record's value. Only this
 interface knows both vocabularies.
 """
 
@@ -13,11 +13,11 @@ Body = dict[str, Json]
 """The `body` of a Maelstrom message."""
 
 Polled = dict[str, list[tuple[int, Json]]]
-"""What a poll returns: for each key its (offset, message) pairs, ascending, without a gap."""
+"""The result of a poll: each key's (offset, message) pairs, ascending and without gaps."""
 
 
 class Network(Protocol):
-    """How a design reaches the other nodes and the services."""
+    """A design's connection to the other nodes and the services."""
 
     node_id: str
     node_ids: Sequence[str]
@@ -28,7 +28,7 @@ class Network(Protocol):
 
         Raises:
             CallFailed: The reply was an error; carries Maelstrom's code and text.
-            Indeterminate: No reply came within `timeout_s` seconds.
+            Indeterminate: No reply arrived within `timeout_s` seconds.
         """
 
     def send(self, destination: str, body: Body) -> None:
@@ -38,12 +38,12 @@ class Network(Protocol):
 class Design(Protocol):
     """One way to build the log on lin-kv and seq-kv.
 
-    The four requests may run concurrently and may raise any `TidingsError`; the node turns it into
-    the protocol's error, which is definite only if that kind of error is.
+    The four requests may run concurrently and may raise any `TidingsError`. The node converts it to
+    an error reply, which is definite only if the exception is.
     """
 
     async def run(self) -> None:
-        """Do the design's background work until cancelled. Started once, after `init`."""
+        """Run the design's background work until cancelled. Started once, after `init`."""
 
     async def send(self, key: str, message: Json) -> int:
         """Append `message` to `key`; return its offset once it is durable in the services."""
@@ -52,25 +52,25 @@ class Design(Protocol):
         """Return records of each key from the given offset on; keys without any may be left out."""
 
     async def commit_offsets(self, offsets: Mapping[str, int]) -> None:
-        """Store the highest processed offset of each key. A committed offset never moves back."""
+        """Store the highest processed offset of each key. A committed offset never decreases."""
 
     async def list_committed_offsets(self, keys: Sequence[str]) -> dict[str, int]:
         """Return the committed offset of each key that has one."""
 
     def handle_message(self, source: str, body: Body) -> None:
-        """Handle a message from another node that is no reply (gossip)."""
+        """Handle a message from another node that is not a reply, such as gossip."""
 
 
 @runtime_checkable
 class Transactional(Protocol):
-    """A design that also has transactions."""
+    """A design that also supports transactions."""
 
     async def transact(
         self, sends: Sequence[tuple[str, Json]], poll_count: int, offsets: Mapping[str, int]
     ) -> tuple[list[int], list[Polled]]:
-        """Poll from the offsets on, then append each (key, message) and commit what was polled.
+        """Poll from `offsets`, then append each (key, message) and commit the polled offsets.
 
-        Appends and commits take effect together or not at all. Each poll continues where the one
-        before it ended; none returns what this transaction sends. Return the offset of each send,
-        and what each poll returned.
+        Appends and commits are atomic. Each poll continues where the previous one ended, and never
+        returns this transaction's own sends. Return the offset of each send, and the result of each
+        poll.
         """

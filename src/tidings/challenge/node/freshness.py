@@ -1,8 +1,8 @@
-"""Makes seq-kv show its newest state.
+"""Forces seq-kv to show its latest state.
 
-seq-kv may answer a read from an old state. Before Maelstrom 0.2.3 it never showed the newest one to
-a client that only reads. After a write by this node its reads see the newest state, so the node
-writes a new value to a key that only it uses.
+seq-kv may serve a read from a stale state. Before Maelstrom 0.2.3, a client that only read never
+saw the latest one. A write moves the client to the latest state, so the node writes a new value to
+a key that only it uses.
 """
 
 import asyncio
@@ -15,32 +15,32 @@ from tidings.errors import TidingsError
 from tidings.stores.maelstrom_kv import KeyValue
 
 RENEWAL_INTERVAL_S = 0.4
-"""Time between two renewals in the background, while clients poll."""
+"""The interval between background renewals while clients poll."""
 
 
 class Freshness:
-    """Renews this node's view of seq-kv, at once or soon."""
+    """Renews this node's view of seq-kv, immediately or in the background."""
 
     def __init__(self, network: Network, kv: KeyValue, rng: random.Random) -> None:
         self._kv = kv
         self._key = nonce_name(network.node_id)
-        # Tells this process from the one that had the same node id before it.
+        # Distinguishes this process from earlier ones with the same node id.
         self._incarnation = f"{rng.getrandbits(64):016x}"
         self._count = 0
         self._wanted = asyncio.Event()
 
     async def try_renew(self) -> None:
-        """Let later reads see at least the present state of seq-kv, unless it does not answer."""
+        """Make later reads see at least the current state of seq-kv. Errors are ignored."""
         self._count += 1
         with contextlib.suppress(TidingsError):
             await self._kv.write(self._key, f"{self._incarnation}-{self._count}")
 
     def want(self) -> None:
-        """Ask for a renewal in the background, soon."""
+        """Request a renewal in the background."""
         self._wanted.set()
 
     async def run(self) -> None:
-        """Renew when wanted, every `RENEWAL_INTERVAL_S` at most, until cancelled."""
+        """Renew on request, at most once per `RENEWAL_INTERVAL_S`, until cancelled."""
         while True:
             await self._wanted.wait()
             self._wanted.clear()

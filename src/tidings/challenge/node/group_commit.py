@@ -1,4 +1,4 @@
-"""Group commit: while one batch of a key is being published, the next one gathers."""
+"""Group commit: while one batch of a key is being published, the next one accumulates."""
 
 import asyncio
 import logging
@@ -10,11 +10,11 @@ from tidings.errors import Indeterminate, TidingsError, Unavailable
 from tidings.types import Json
 
 PUBLISH_TIMEOUT_S = 4.2
-"""How long one batch may take: a little less than the node gives a request."""
+"""The timeout of one batch, slightly shorter than that of a request."""
 
 BATCH_MESSAGES_MAX = 256
 PENDING_MESSAGES_MAX = 8_192
-"""Messages of all keys that wait for their batch."""
+"""Maximum number of queued messages, across all keys."""
 
 Publish = Callable[[str, Sequence[Json]], Awaitable[Sequence[int]]]
 """Appends messages to a key and returns their offsets; may raise any `TidingsError`."""
@@ -29,16 +29,15 @@ class _Pending:
 
 
 class GroupCommit:
-    """Publishes the messages of each key one batch after another, and several keys at a time.
+    """Publishes each key's batches sequentially, and different keys concurrently.
 
-    `run` publishes a batch, not one of the requests in it: cancelling one request does not cancel
-    the others.
+    Batches are published by `run`, not by their requests, so cancelling one request does not
+    affect the others.
     """
 
     def __init__(self, publish: Publish) -> None:
         self._publish = publish
-        # The waiting messages of each key that is being published; a key without a batch has no
-        # entry.
+        # The queued messages of each key that has a batch in progress.
         self._pending: dict[str, deque[_Pending]] = {}
         self._pending_count = 0
         # Keys whose batch is not being published yet.
@@ -55,7 +54,7 @@ class GroupCommit:
         """Return the message's offset once its batch is published.
 
         Raises:
-            Unavailable: Too many messages are waiting; this one was not taken.
+            Unavailable: The queue is full, and the message was rejected.
             Indeterminate: Its batch may or may not have been published.
         """
         if self._pending_count >= PENDING_MESSAGES_MAX:
@@ -86,11 +85,11 @@ class GroupCommit:
             async with asyncio.timeout(PUBLISH_TIMEOUT_S):
                 offsets = await self._publish(key, [pending.message for pending in batch])
         except TimeoutError:
-            text = f"not published within {PUBLISH_TIMEOUT_S} s; it may still be"
+            text = f"not published within {PUBLISH_TIMEOUT_S} s; the outcome is unknown"
             _fail(batch, Indeterminate(text))
         except TidingsError as failure:
             # Even if its last step certainly failed, an earlier one may have taken effect.
-            _fail(batch, Indeterminate(f"not known to be published: {failure}"))
+            _fail(batch, Indeterminate(f"publishing failed with an unknown outcome: {failure}"))
         except Exception as error:
             logger.exception("a batch of %r failed", key)
             _fail(batch, error)

@@ -1,7 +1,7 @@
-"""Lists in seq-kv that only grow, by compare-and-swap.
+"""Append-only lists in seq-kv, updated by compare-and-swap.
 
-No list ever returns to an earlier value. So a delayed swap from an old value cannot succeed, and
-the longer of two values is the newer.
+A list never returns to an earlier value. A delayed swap from an old value therefore cannot succeed,
+and the longer of two values is the newer one.
 """
 
 import asyncio
@@ -16,38 +16,38 @@ from tidings.types import Json
 
 
 class GrowingLists:
-    """Reads and extends such lists. Every method raises Indeterminate or Unavailable."""
+    """Reads and extends such lists. Every method can raise Indeterminate or Unavailable."""
 
     def __init__(self, network: Network, rng: random.Random) -> None:
         self._kv = KeyValue(network, "seq-kv", timeout_s=CALL_TIMEOUT_S)
         self._freshness = Freshness(network, self._kv, rng)
 
     async def run(self) -> None:
-        """Keep reads of seq-kv recent while clients poll."""
+        """Keep the view of seq-kv fresh while clients poll."""
         await self._freshness.run()
 
     async def poll(self, name: str) -> list[Json]:
-        """Return the list in some recent state; repeated polls eventually see every change."""
+        """Return a possibly stale list. Repeated polls eventually see every change."""
         self._freshness.want()
         return await self.read(name)
 
     async def read(self, name: str) -> list[Json]:
-        """Return the list in some recent state; empty if it does not exist there."""
-        found: list[Json] = await self._kv.read(name, default=[])
-        return found
+        """Return a possibly stale list, which is empty if the key is not found."""
+        items: list[Json] = await self._kv.read(name, default=[])
+        return items
 
     async def read_newest(self, name: str) -> list[Json]:
-        """Return the list, usually in its newest state.
+        """Return the list, usually in its latest state.
 
-        The renewal and the read travel together. When the read comes first, it may still be
-        answered from an old state; waiting for the renewal would make the answer older as well.
+        The renewal and the read are sent concurrently, so the read may still be stale if it arrives
+        first. Waiting for the renewal would also make the result older.
         """
-        found: list[list[Json]] = []
+        results: list[list[Json]] = []
         failures: list[TidingsError] = []
 
         async def read() -> None:
             try:
-                found.append(await self.read(name))
+                results.append(await self.read(name))
             except TidingsError as failure:
                 failures.append(failure)
 
@@ -56,11 +56,11 @@ class GrowingLists:
             tasks.create_task(read())
         if failures:
             raise failures[0]
-        return found[0]
+        return results[0]
 
     async def extend(self, name: str, old: list[Json], new: list[Json]) -> bool:
-        """Make the list `new` if it is still `old`; return whether that was done just now.
+        """Replace the list with `new` if it is still `old`. Return whether this call did so.
 
-        After an attempt without an answer, False may mean that it was done before.
+        After an attempt that timed out, False may mean that the earlier attempt succeeded.
         """
         return await self._kv.compare_and_swap(name, old, new, create=not old)

@@ -1,4 +1,4 @@
-"""Starts a node of one design on stdin and stdout: what Maelstrom's `--bin` is given."""
+"""Starts a node on stdin and stdout. This is the program for Maelstrom's `--bin`."""
 
 import asyncio
 import logging
@@ -18,19 +18,19 @@ _USAGE_ERROR = 2
 
 
 def run(design: str, *, gossip: bool = True) -> None:
-    """Serve with the design of that name until stdin ends or a signal comes, then return.
+    """Run a node of the named design until stdin ends or a signal arrives.
 
-    `gossip` is for `load`.
+    `gossip` is passed to `load`.
 
     Raises:
-        InvalidRequest: `load` refused, or this is Windows.
-        SystemExit: The design's background work failed; status 1, the reason on stderr.
+        InvalidRequest: `load` rejected the arguments, or the platform is Windows.
+        SystemExit: The design's background work failed. The status is 1, and the cause is logged.
     """
-    require_posix("A node of the challenge")
+    require_posix("A Maelstrom node")
     logging.basicConfig(stream=sys.stderr, format="%(levelname)s %(name)s: %(message)s")
     with asyncio.Runner() as runner:
         now_s = ClientClock(runner.get_loop().time, SystemClock()).now_s
-        # Before the import: init may be waiting since now.
+        # Read the time before the slow import, because init may already be waiting.
         started_s = now_s()
         make_design = load(design, gossip=gossip)
 
@@ -40,31 +40,31 @@ def run(design: str, *, gossip: bool = True) -> None:
         try:
             runner.run(serve(make_node, now_s, started_s))
         except Exception:
-            logging.getLogger(__name__).exception("the node's background work failed; it ends")
+            logging.getLogger(__name__).exception("the node's background work failed; exiting")
             sys.exit(1)
 
 
 _HELP = """\
 usage: tidings-maelstrom [DESIGN]
 
-Runs one node of the kafka workload: it reads Maelstrom's messages from standard input, and answers
-on standard output. Maelstrom starts it:
+Run one node for Maelstrom's kafka workload. It reads messages from standard input and replies on
+standard output. Let Maelstrom start it:
 
   maelstrom test -w kafka --bin tidings-maelstrom --node-count 2 --concurrency 2n --time-limit 20
 
-The designs are {designs}; the first is the default.
+DESIGN is one of {designs}. The first is the default.
 Without Maelstrom, `tidings challenge` runs the same workload. `tidings maelstrom` has more options.
 
 options:
-  -h, --help  show this text
+  -h, --help  show this help
   --version   show the version
 """
 
 
 def main(*chosen: str) -> None:
-    """Do what a launcher's arguments say: run a node, of the design `chosen` if there is one.
+    """Parse the command line and run a node, of the design `chosen` if one is given.
 
-    A node has to answer soon after its start, so this imports nothing to read them.
+    A node must start quickly, so this does not import an argument parser.
     """
     arguments = [*chosen, *sys.argv[1:]]
     if {"-h", "--help"} & set(arguments):
@@ -73,25 +73,25 @@ def main(*chosen: str) -> None:
     if "--version" in arguments:
         sys.stdout.write(f"tidings {tidings.__version__}\n")
         return
-    design, *others = arguments or ["journal"]
-    wrong = others[:1] if design in MODULES else [design]
-    if wrong:
-        sys.exit(_refuse(f"unknown argument {wrong[0]!r}; see --help"))
+    design, *extra = arguments or ["journal"]
+    unknown = extra[:1] if design in MODULES else [design]
+    if unknown:
+        sys.exit(_usage_error(f"unknown argument {unknown[0]!r}; see --help"))
     if sys.stdin is not None and sys.stdin.isatty():
-        sys.stderr.write("This node waits for Maelstrom's messages on standard input; see --help\n")
+        sys.stderr.write("Waiting for Maelstrom's messages on standard input; see --help\n")
     try:
         run(design)
     except InvalidRequest as error:
-        sys.exit(_refuse(str(error)))
+        sys.exit(_usage_error(str(error)))
 
 
-def _refuse(text: str) -> int:
+def _usage_error(text: str) -> int:
     sys.stderr.write(f"tidings-maelstrom: {text}\n")
     return _USAGE_ERROR
 
 
 def journal() -> None:
-    """Run a node of the `journal` design, or of the one that an argument names."""
+    """Run a node of the `journal` design, or of the design named on the command line."""
     main()
 
 

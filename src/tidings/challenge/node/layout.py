@@ -5,14 +5,14 @@
     seq-kv   <key>            (naive) the key's whole log
              ol_<key>         (offset-list) the key's list of offsets
              <key>_<offset>   one record, set once
-             nonce_<node>     a value that is new at each write
+             nonce_<node>     a value that changes on every write
 
-A client may choose any key, even one that looks like a name above. So a client's key that begins
-like one gets a `~` in front, and no two things share a name.
+A client may choose any key, even one that looks like a name above. To prevent collisions, such a
+key is prefixed with `~`.
 """
 
 RESERVED_PREFIXES = ("~", "ol", "nonce")
-"""The beginnings of the names in seq-kv that do not begin with a client's key."""
+"""The prefixes of seq-kv names that do not start with a client's key."""
 
 
 def _escaped(key: str) -> str:
@@ -20,30 +20,30 @@ def _escaped(key: str) -> str:
 
 
 def committed_name(key: str) -> str:
-    """Return where the committed offset of `key` is kept (lin-kv)."""
+    """Return the lin-kv key for the committed offset of `key`."""
     return f"co_{key}"
 
 
 def next_offset_name(key: str) -> str:
-    """Return where the next offset of `key` is kept (lin-kv)."""
+    """Return the lin-kv key for the next offset of `key`."""
     return f"next_{key}"
 
 
 def log_name(key: str) -> str:
-    """Return where the whole log of `key` is kept (seq-kv)."""
+    """Return the seq-kv key for the whole log of `key`."""
     return _escaped(key)
 
 
 def offset_list_name(key: str) -> str:
-    """Return where the list of offsets of `key` is kept (seq-kv)."""
+    """Return the seq-kv key for the offset list of `key`."""
     return f"ol_{key}"
 
 
 def record_name(key: str, offset: int) -> str:
-    """Return where one record is kept (seq-kv)."""
+    """Return the seq-kv key for one record."""
     return f"{_escaped(key)}_{offset}"
 
 
 def nonce_name(node_id: str) -> str:
-    """Return the key that a node writes so that its reads see the newest state (seq-kv)."""
+    """Return the seq-kv key that a node writes to refresh its view."""
     return f"nonce_{node_id}"

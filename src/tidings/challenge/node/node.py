@@ -1,13 +1,13 @@
-"""The Maelstrom node: passes each message to its receiver and answers each request.
+"""The Maelstrom node: dispatches messages and replies to requests.
 
-It does no I/O (see `tidings.challenge.node.stdio`): `receive` takes lines, and the function that it
-is created with writes them. It calls the design through `tidings.challenge.node.design.Design`.
+It does no I/O (see `tidings.challenge.node.stdio`): `receive` takes lines, and a callback writes
+them. It calls the design through `tidings.challenge.node.design.Design`.
 
-- N1  A request gets exactly one reply or error, or none once its client may have stopped waiting;
-      nothing else gets any. Maelstrom reads no more of a node that answers a client it has closed.
+- N1  A request gets exactly one reply or error, or none if its client may have timed out. Other
+      messages get none. Maelstrom stops reading from a node that replies to a closed client.
 - N2  An error is definite only if the design's failure is.
-- N3  No message ends the node. Failed background work does: without it the node would look alive
-      but make no progress.
+- N3  No message can stop the node. A failure of background work does, because otherwise the node
+      would look alive but make no progress.
 """
 
 import asyncio
@@ -44,21 +44,22 @@ from tidings.stores.maelstrom_kv import CallFailed
 from tidings.types import Json
 
 REQUEST_TIMEOUT_S = 4.4
-"""How long after it was sent a request is given up; its client is told that the outcome is unknown.
-"""
+"""The age at which a request is abandoned and its outcome reported as unknown."""
 
-ANSWER_TIMEOUT_S = 4.5
-"""How long after it was sent a request may be answered. Its client waits for 5 s, and Maelstrom
-needs a moment to read the answer."""
+REPLY_TIMEOUT_S = 4.5
+"""The age after which a request must not get a reply.
+
+Its client waits for 5 s, and Maelstrom needs a moment to read the reply.
+"""
 
 INIT_TIMEOUT_S = 9.5
 """The same for `init`, whose sender waits for 10 s."""
 
 REQUESTS_IN_FLIGHT_MAX = 4_096
-"""Client requests in progress; one more is refused with a definite error."""
+"""Maximum number of concurrent client requests. Further ones get a definite error."""
 
 FINISH_TIMEOUT_S = 1.0
-"""How long a node that is asked to end waits for the requests in flight."""
+"""How long a stopping node waits for requests in flight."""
 
 LOGGED_LINE_BYTES_MAX = 200
 """How much of a malformed line is logged."""
@@ -66,13 +67,13 @@ LOGGED_LINE_BYTES_MAX = 200
 MakeDesign = Callable[[Network, random.Random], Design]
 
 WriteLine = Callable[[bytes, float], None]
-"""Takes a line, and the time after which it must not be written any more."""
+"""Takes a line, and the deadline after which it must be dropped."""
 
 logger = logging.getLogger(__name__)
 
 
 class Peers:
-    """The `Network` of a design: calls and sends through the node's own lines."""
+    """Implements a design's `Network` on the node's input and output."""
 
     def __init__(self, node_id: str, node_ids: Sequence[str], write_line: WriteLine) -> None:
         self.node_id = node_id
@@ -85,23 +86,23 @@ class Peers:
 
         Raises:
             CallFailed: The reply was an error.
-            Indeterminate: No reply came within `timeout_s` seconds.
+            Indeterminate: No reply arrived within `timeout_s` seconds.
             Unavailable: Too many calls are outstanding; this one was not sent.
         """
         loop = asyncio.get_running_loop()
         reply: asyncio.Future[Body] = loop.create_future()
         msg_id = self._calls.open(destination, reply)
-        # Cheaper than `asyncio.timeout`, and there is a call for nearly each operation.
-        patience = loop.call_later(timeout_s, _give_up, reply)
+        # Cheaper than `asyncio.timeout`, and nearly every operation makes a call.
+        timer = loop.call_later(timeout_s, _time_out, reply)
         try:
             self.send(destination, {**body, "msg_id": msg_id})
-            return _checked(await reply)
+            return _raise_if_error(await reply)
         except _NoReply:
             raise Indeterminate(
                 f"{destination} did not answer {body.get('type')} within {timeout_s:g} s"
             ) from None
         finally:
-            patience.cancel()
+            timer.cancel()
             self._calls.close(msg_id)
 
     def send(self, destination: str, body: Body) -> None:
@@ -109,22 +110,22 @@ class Peers:
         self._write_line(encode(self.node_id, destination, body), math.inf)
 
     def take_reply(self, source: str, in_reply_to: int, body: Body) -> None:
-        """Pass a reply to the call that waits for it. A reply that comes too late is ignored."""
+        """Pass a reply to the call that awaits it. Late replies are ignored."""
         reply = self._calls.match(source, in_reply_to)
         if reply is not None and not reply.done():
             reply.set_result(body)
 
 
 class _NoReply(Exception):
-    """No reply came in time."""
+    """A call timed out."""
 
 
-def _give_up(reply: asyncio.Future[Body]) -> None:
+def _time_out(reply: asyncio.Future[Body]) -> None:
     if not reply.done():
         reply.set_exception(_NoReply())
 
 
-def _checked(reply: Body) -> Body:
+def _raise_if_error(reply: Body) -> Body:
     if reply.get("type") != "error":
         return reply
     code = reply.get("code")
@@ -135,20 +136,20 @@ def _checked(reply: Body) -> Body:
 
 @dataclass(frozen=True, slots=True)
 class _Caller:
-    """A client that waits for an answer, and until when."""
+    """A client that awaits a reply, and the deadline for it."""
 
     request: Header
-    answer_by_s: float
+    reply_by_s: float
 
 
 class Node:
-    """One node. Enter `run`, give it lines with `receive`, end it with `finish`.
+    """One node. Start `run`, feed it lines with `receive`, and stop it with `finish`.
 
     Args:
-        make_design: Creates the design when `init` comes.
-        rng: For the design.
+        make_design: Creates the design when `init` arrives.
+        rng: The design's source of randomness.
         write_line: Writes the node's messages.
-        now_s: The time by which clients wait; the event loop's if there is none.
+        now_s: The clock for client timeouts. Defaults to the event loop's time.
     """
 
     def __init__(
@@ -168,7 +169,7 @@ class Node:
         # Where requests and background work run; None before `run` and after it.
         self._tasks: asyncio.TaskGroup | None = None
         self._background: asyncio.Task[None] | None = None
-        # Client requests without a reply, each under its own number.
+        # Client requests without a reply yet, by sequence number.
         self._in_flight: dict[int, asyncio.Task[None]] = {}
         self._request_count = 0
         self._idle = asyncio.Event()
@@ -198,18 +199,18 @@ class Node:
             async with asyncio.timeout(FINISH_TIMEOUT_S):
                 await self._idle.wait()
         except TimeoutError:
-            logger.warning("gave up %d requests in flight", len(self._in_flight))
+            logger.warning("abandoned %d requests in flight", len(self._in_flight))
 
     def finish(self) -> None:
         """Make `run` return soon."""
         self._finishing.set()
 
     def receive(self, line: bytes, sent_s: float | None = None) -> None:
-        """Take one line. Never raises.
+        """Handle one line. Never raises.
 
         Args:
             line: A message.
-            sent_s: The earliest time at which it can have been sent; now if it did not wait.
+            sent_s: The earliest time at which it could have been sent. Defaults to now.
         """
         if sent_s is None:
             sent_s = self._now_s()
@@ -218,8 +219,8 @@ class Node:
         except Malformed as malformed:
             logger.warning("%s: %r", malformed, line[:LOGGED_LINE_BYTES_MAX])
             if malformed.request is not None:
-                self._answer(
-                    _Caller(malformed.request, sent_s + ANSWER_TIMEOUT_S),
+                self._reply(
+                    _Caller(malformed.request, sent_s + REPLY_TIMEOUT_S),
                     error_body(ErrorCode.MALFORMED_REQUEST, str(malformed)),
                 )
             return
@@ -231,10 +232,10 @@ class Node:
             if self._peers is not None:
                 self._peers.take_reply(message.src, message.in_reply_to, message.body)
         elif self._is_from_peer(message):
-            self._hand_to_design(message)
+            self._pass_to_design(message)
         elif request is None:
             logger.warning(
-                "nothing to answer in %s from %s", message.type or "a message", message.src
+                "ignoring %s from %s: it has no msg_id", message.type or "a message", message.src
             )
         else:
             self._handle_request(request, message, sent_s)
@@ -247,7 +248,7 @@ class Node:
             and message.type != "init"
         )
 
-    def _hand_to_design(self, message: Message) -> None:
+    def _pass_to_design(self, message: Message) -> None:
         assert self._design is not None, "a node that knows its peers has a design"
         try:
             self._design.handle_message(message.src, message.body)
@@ -256,27 +257,27 @@ class Node:
 
     def _handle_request(self, request: Header, message: Message, sent_s: float) -> None:
         is_init = message.type == "init"
-        caller = _Caller(request, sent_s + (INIT_TIMEOUT_S if is_init else ANSWER_TIMEOUT_S))
+        caller = _Caller(request, sent_s + (INIT_TIMEOUT_S if is_init else REPLY_TIMEOUT_S))
         try:
             if is_init:
                 self._init(parse(message.body, Init))
-                self._answer(caller, {"type": "init_ok"})
+                self._reply(caller, {"type": "init_ok"})
             elif message.type in KAFKA_REQUESTS:
                 self._start(caller, parse(message.body, KAFKA_REQUESTS[message.type]), sent_s)
             else:
-                self._answer(caller, _not_supported(message.body.get("type")))
+                self._reply(caller, _not_supported(message.body.get("type")))
         except TidingsError as failure:
-            self._answer(caller, error_of(failure))
+            self._reply(caller, error_of(failure))
         except Exception as error:
-            logger.exception("could not begin a request of type %s", message.type)
-            self._answer(caller, _crash(error))
+            logger.exception("could not start a request of type %s", message.type)
+            self._reply(caller, _crash(error))
 
     def _init(self, init: Init) -> None:
         """Create the design, and start its background work."""
         if self._peers is not None:
-            raise InvalidRequest(f"this node is {self._peers.node_id} already; init comes once")
+            raise InvalidRequest(f"this node is already initialized as {self._peers.node_id}")
         if self._tasks is None:
-            raise Unavailable("this node is ending")
+            raise Unavailable("this node is shutting down")
         peers = Peers(init.node_id, tuple(init.node_ids), self._write_line)
         self._design = self._make_design(peers, self._rng)
         self._peers = peers
@@ -284,15 +285,15 @@ class Node:
 
     def _start(self, caller: _Caller, request: KafkaRequest, sent_s: float) -> None:
         if self._design is None:
-            raise Unavailable("this node does not know who it is yet; send init first")
+            raise Unavailable("this node is not initialized; send init first")
         if self._tasks is None:
-            raise Unavailable("this node is ending; ask another one")
+            raise Unavailable("this node is shutting down; try another one")
         if len(self._in_flight) >= REQUESTS_IN_FLIGHT_MAX:
             raise Unavailable(f"{REQUESTS_IN_FLIGHT_MAX} requests are in flight; try again later")
         waited_s = self._now_s() - sent_s
         if waited_s >= REQUEST_TIMEOUT_S:
             logger.warning(
-                "%s gets no answer: its request may have waited for %.1f s before this node ran",
+                "not replying to %s: its request may have waited %.1f s while this node was paused",
                 caller.request.source,
                 waited_s,
             )
@@ -313,10 +314,10 @@ class Node:
     ) -> None:
         try:
             async with asyncio.timeout(timeout_s):
-                reply = await _ask(design, request)
+                reply = await _execute(design, request)
         except TimeoutError:
             reply = error_body(
-                ErrorCode.TIMEOUT, f"not settled within {REQUEST_TIMEOUT_S} s; it may still happen"
+                ErrorCode.TIMEOUT, f"timed out after {REQUEST_TIMEOUT_S} s; the outcome is unknown"
             )
         except TidingsError as failure:
             reply = error_of(failure)
@@ -327,9 +328,9 @@ class Node:
             del self._in_flight[number]
             if not self._in_flight:
                 self._idle.set()
-        self._answer(caller, reply)
+        self._reply(caller, reply)
 
-    def _answer(self, caller: _Caller, body: Body) -> None:
+    def _reply(self, caller: _Caller, body: Body) -> None:
         request = caller.request
         source = self._peers.node_id if self._peers is not None else request.destination
         try:
@@ -338,14 +339,14 @@ class Node:
             logger.exception("could not write a reply to %s", request.source)
             crash = error_body(ErrorCode.CRASH, f"the reply could not be written: {error!r}")
             line = encode(source, request.source, {**crash, "in_reply_to": request.msg_id})
-        self._write_line(line, caller.answer_by_s)
+        self._write_line(line, caller.reply_by_s)
 
 
 def _crash(error: Exception) -> Body:
     return error_body(ErrorCode.CRASH, f"unexpected failure: {error!r}")
 
 
-async def _ask(design: Design, request: KafkaRequest) -> Body:
+async def _execute(design: Design, request: KafkaRequest) -> Body:
     match request:
         case Send(key, msg):
             return {"type": "send_ok", "offset": await design.send(key, msg)}
@@ -355,23 +356,23 @@ async def _ask(design: Design, request: KafkaRequest) -> Body:
             await design.commit_offsets(offsets)
             return {"type": "commit_offsets_ok"}
         case ListCommittedOffsets(keys):
-            found = await design.list_committed_offsets(keys)
-            return {"type": "list_committed_offsets_ok", "offsets": found}
+            offsets = await design.list_committed_offsets(keys)
+            return {"type": "list_committed_offsets_ok", "offsets": offsets}
         case Transact():
             return await _transact(design, request)
 
 
 async def _transact(design: Design, request: Transact) -> Body:
     if not isinstance(design, Transactional):
-        return error_body(ErrorCode.NOT_SUPPORTED, "this design has no transactions")
+        return error_body(ErrorCode.NOT_SUPPORTED, "this design does not support transactions")
     sends = [(step.key, step.msg) for step in request.txn if isinstance(step, SendStep)]
     poll_count = len(request.txn) - len(sends)
     offsets, polled = await design.transact(sends, poll_count, request.offsets)
-    placed, read = iter(offsets), iter(polled)
+    next_offsets, next_results = iter(offsets), iter(polled)
     steps: list[Json] = [
-        ["send", step.key, [next(placed), step.msg]]
+        ["send", step.key, [next(next_offsets), step.msg]]
         if isinstance(step, SendStep)
-        else ["poll", next(read)]
+        else ["poll", next(next_results)]
         for step in request.txn
     ]
     return {"type": "txn_ok", "txn": steps}
@@ -380,5 +381,5 @@ async def _transact(design: Design, request: Transact) -> Body:
 def _not_supported(name: Json) -> Body:
     if not isinstance(name, str):
         return error_body(ErrorCode.MALFORMED_REQUEST, f"`type` must be a string, not {name!r:.80}")
-    known = ", ".join(["init", *KAFKA_REQUESTS])
-    return error_body(ErrorCode.NOT_SUPPORTED, f"no request type {name!r:.80}; known: {known}")
+    supported = ", ".join(["init", *KAFKA_REQUESTS])
+    return error_body(ErrorCode.NOT_SUPPORTED, f"unknown type {name!r:.80}; use one of {supported}")

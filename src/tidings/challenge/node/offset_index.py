@@ -1,38 +1,38 @@
-"""What a node of the design `gossip` knows of one key's offsets. It does no I/O and reads no clock.
+"""A `gossip` node's knowledge of one key's offsets. It does no I/O and reads no clock.
 
-A counter hands out the offsets without gaps, so each one below `end_offset` is one of
+A counter allocates consecutive offsets, so each offset below `end_offset` is one of:
 
-    known      its record or tombstone is stored; kept in memory above `pruned_offset`
-    pruned     below `pruned_offset`: consumers are past it; a poll reads it from seq-kv
-    missing    handed out, but not seen yet: a writer is slow or dead, or this view is old
+    known      its record or tombstone is stored; kept in memory from `pruned_offset` on
+    pruned     below `pruned_offset`: it has been committed, and a poll reads it from seq-kv
+    missing    allocated but not seen yet: its writer is slow or dead, or this view is stale
 
 - I1  It is always safe to forget a known offset: the next poll reads it again.
-- I2  A missing offset is overdue only if it was handed out at least `HOLE_PATIENCE_S` ago. Only
-      overdue offsets are settled; settling one too soon only costs its writer a new offset.
+- I2  A missing offset is overdue only if it was allocated at least `HOLE_TIMEOUT_S` ago. Only
+      overdue offsets get a tombstone. A premature one merely costs the writer a new offset.
 """
 
 from bisect import bisect_left, insort
 from collections.abc import Iterable
 
-HOLE_PATIENCE_S = 1.5
-"""How long a missing record is waited for before its offset is settled with a tombstone."""
+HOLE_TIMEOUT_S = 1.5
+"""How long to wait for a missing record before filling its offset with a tombstone."""
 
 KNOWN_OFFSETS_MAX = 16_384
-"""How many offsets of one key are kept while no consumer commits; the lowest are pruned first."""
+"""Maximum number of known offsets per key. The lowest are pruned first."""
 
 
 class OffsetIndex:
     """The offsets of one key."""
 
     def __init__(self) -> None:
-        # Every offset below it has been handed out. It grows as this node learns more.
+        # Every offset below it has been allocated. It grows as this node learns more.
         self.end_offset = 0
         # When `end_offset` was last known to be current, in loop time; None if never.
         self.checked_at: float | None = None
         self.pruned_offset = 0
-        # Offsets at or above `pruned_offset` where something is stored, ascending.
+        # Offsets at or above `pruned_offset` that hold a record or tombstone, ascending.
         self._known: list[int] = []
-        # The missing offsets below this offset had been handed out at that time.
+        # The missing offsets below this offset had been allocated at that time.
         self._suspected_offset = 0
         self._suspected_at = 0.0
 
@@ -40,7 +40,7 @@ class OffsetIndex:
         return len(self._known)
 
     def learn_end(self, end_offset: int) -> None:
-        """Note that every offset below `end_offset` has been handed out."""
+        """Note that every offset below `end_offset` has been allocated."""
         self.end_offset = max(self.end_offset, end_offset)
 
     def add(self, offset: int) -> None:
@@ -57,9 +57,9 @@ class OffsetIndex:
         del self._known[: bisect_left(self._known, self.pruned_offset)]
 
     def overdue(self, missing: Iterable[int], now: float) -> list[int]:
-        """Return those of the `missing` offsets, ascending, that have been waited for enough (I2).
+        """Return the offsets in the ascending `missing` that are overdue (I2).
 
-        Call it whenever a poll found some missing: the first call starts the time.
+        Call it whenever a poll finds missing offsets. The first call starts the timer.
         """
         holes = [offset for offset in missing if not self._is_known(offset)]
         if not holes:
@@ -67,7 +67,7 @@ class OffsetIndex:
         if holes[0] >= self._suspected_offset:
             self._suspected_offset = self.end_offset
             self._suspected_at = now
-        if now < self._suspected_at + HOLE_PATIENCE_S:
+        if now < self._suspected_at + HOLE_TIMEOUT_S:
             return []
         return [offset for offset in holes if offset < self._suspected_offset]
 

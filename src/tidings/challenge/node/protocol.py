@@ -1,12 +1,12 @@
-"""Maelstrom's protocol without I/O: lines of JSON to messages and back, error codes, bounds.
+"""Maelstrom's protocol without I/O: encoding and decoding, error codes and limits.
 
-It does not read, write or wait. A line is `{"src": …, "dest": …, "body": {…}}`; a body is a
+A line is `{"src": …, "dest": …, "body": {…}}`. There are three kinds of body:
 
-    request   has `msg_id`, and no `in_reply_to`: it is owed exactly one reply or error
-    reply     has `in_reply_to`
-    note      has neither, and gets no answer
+    request        has `msg_id` but no `in_reply_to`, and gets exactly one reply or error
+    reply          has `in_reply_to`
+    notification   has neither, and gets no reply
 
-See `tidings.challenge.node.node` for who acts on them.
+`tidings.challenge.node.node` acts on them.
 """
 
 from dataclasses import dataclass
@@ -33,13 +33,13 @@ from tidings.errors import (
 from tidings.types import Json
 
 LINE_BYTES_MAX = 16 * 1024 * 1024
-"""A longer line is skipped: nothing that the workload or a service sends comes near."""
+"""Longer lines are skipped. No message from the workload or a service comes close."""
 
 CALLS_OUTSTANDING_MAX = 65_536
-"""Requests of this node that have no reply yet."""
+"""Maximum number of this node's requests that await a reply."""
 
 STEPS_MAX = 1_000
-"""Sends and polls of one transaction."""
+"""Maximum number of sends and polls in one transaction."""
 
 OFFSET_MAX = 2**63 - 1
 
@@ -63,7 +63,7 @@ class ErrorCode(IntEnum):
 
     @property
     def definite(self) -> bool:
-        """Whether the request certainly did not happen and will not."""
+        """Whether the request certainly did not and will not take effect."""
         return self not in (ErrorCode.TIMEOUT, ErrorCode.CRASH)
 
 
@@ -81,14 +81,14 @@ CODE_OF_ERROR: dict[type[TidingsError], ErrorCode] = {
     Indeterminate: ErrorCode.TIMEOUT,
     Corrupt: ErrorCode.CRASH,
 }
-"""The code of each kind of failure. Any other kind is a `CRASH`, which is indefinite."""
+"""The error code for each exception type. Any other is a `CRASH`, which is indefinite."""
 
 
 class Malformed(Exception):
     """A line that is not a message, or a request whose body does not fit its type.
 
     Attributes:
-        request: The header of the request, if the line is one: it gets an error.
+        request: The header, if the line is a request and so must get an error reply.
     """
 
     def __init__(self, text: str, request: "Header | None" = None) -> None:
@@ -98,7 +98,7 @@ class Malformed(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """The sender of a request, and the number that a reply names."""
+    """The addresses and `msg_id` of a request, as needed to reply."""
 
     source: str
     destination: str
@@ -114,7 +114,7 @@ class Message(msgspec.Struct, frozen=True):
 
     @property
     def type(self) -> str:
-        """The body's type, or "" when it has none that is a string."""
+        """The body's type, or "" if it is missing or not a string."""
         name = self.body.get("type")
         return name if isinstance(name, str) else ""
 
@@ -133,7 +133,7 @@ class Message(msgspec.Struct, frozen=True):
 
 
 class _Outline(msgspec.Struct):
-    """As much of a message as is needed to refuse it."""
+    """The parts of a message that are needed to send an error reply."""
 
     class Body(msgspec.Struct):
         msg_id: int
@@ -145,7 +145,7 @@ class _Outline(msgspec.Struct):
 
 
 class Init(msgspec.Struct, frozen=True):
-    """The first request: who this node is and who the others are."""
+    """The first request, with the names of this node and all others."""
 
     node_id: str
     node_ids: list[str]
@@ -168,7 +168,7 @@ class Poll(msgspec.Struct, frozen=True):
 
 
 class CommitOffsets(msgspec.Struct, frozen=True):
-    """Remember the highest offset processed of each key."""
+    """Store the highest processed offset of each key."""
 
     offsets: dict[str, _Offset]
 
@@ -195,7 +195,7 @@ class Transact(msgspec.Struct, frozen=True):
 
     txn: Annotated[list[SendStep | PollStep], msgspec.Meta(max_length=STEPS_MAX)]
     offsets: dict[str, _Offset] = {}
-    """Where the first poll begins, for each key to read."""
+    """The keys to read, and the offsets at which the first poll starts."""
 
 
 KafkaRequest = Send | Poll | CommitOffsets | ListCommittedOffsets | Transact
@@ -220,7 +220,7 @@ def decode(line: bytes) -> Message:
     """Return the message on a line.
 
     Raises:
-        Malformed: It is no message; names the request to refuse if its header is readable.
+        Malformed: The line is not a message. The exception has the request's header, if readable.
     """
     try:
         return _decoder.decode(line)
@@ -239,10 +239,10 @@ def _outline(line: bytes) -> Header | None:
 
 
 def parse(body: Body, shape: type[Shape]) -> Shape:
-    """Return a request's body as `shape`; fields that it does not name are ignored.
+    """Convert a request's body to `shape`, ignoring unknown fields.
 
     Raises:
-        InvalidRequest: A field is missing or has a wrong type or value; the text says which.
+        InvalidRequest: A field is missing or has an invalid type or value.
     """
     try:
         return msgspec.convert(body, shape)
@@ -251,7 +251,7 @@ def parse(body: Body, shape: type[Shape]) -> Shape:
 
 
 def encode(source: str, destination: str, body: Body) -> bytes:
-    """Return the line, with its end, that carries `body`."""
+    """Return the line for `body`, including its newline."""
     return _encoder.encode({"src": source, "dest": destination, "body": body}) + b"\n"
 
 
@@ -262,16 +262,20 @@ def error_body(code: int, text: str) -> Body:
 
 def error_of(failure: TidingsError) -> Body:
     """Return the error body for `failure`; it is definite only if the failure is."""
-    # A store's own kind of error is one of these as well.
-    codes = [CODE_OF_ERROR[kind] for kind in type(failure).__mro__ if kind in CODE_OF_ERROR]
+    # Stores raise subclasses of these.
+    codes = [
+        CODE_OF_ERROR[error_type]
+        for error_type in type(failure).__mro__
+        if error_type in CODE_OF_ERROR
+    ]
     code = codes[0] if codes else ErrorCode.CRASH
     return error_body(code, str(failure))
 
 
 class LineSplitter:
-    """Cuts a stream of bytes into lines.
+    """Splits a stream of bytes into lines.
 
-    A line longer than `LINE_BYTES_MAX` is dropped; `overlong_count` tells how many were.
+    Lines longer than `LINE_BYTES_MAX` are dropped, and counted in `overlong_count`.
     """
 
     def __init__(self, line_bytes_max: int = LINE_BYTES_MAX) -> None:
@@ -282,7 +286,7 @@ class LineSplitter:
         self.overlong_count = 0
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Add bytes; return the lines that they complete, without line ends."""
+        """Add bytes, and return the completed lines without their newlines."""
         *ends, rest = data.split(b"\n")
         lines = []
         for end in ends:
@@ -333,7 +337,7 @@ class OutstandingCalls(Generic[Waiter]):
         return self._last_msg_id
 
     def match(self, source: str, in_reply_to: int) -> Waiter | None:
-        """Return the call that waits for this reply, once; None if there is none."""
+        """Remove and return the call that awaits this reply, or None."""
         destination, waiter = self._waiters.get(in_reply_to, ("", None))
         if waiter is None or destination != source:
             return None
@@ -341,7 +345,7 @@ class OutstandingCalls(Generic[Waiter]):
         return waiter
 
     def close(self, msg_id: int) -> None:
-        """Forget a call, answered or not."""
+        """Remove a call, whether or not it got a reply."""
         self._waiters.pop(msg_id, None)
 
 

@@ -1,12 +1,12 @@
-"""The node's stdin and stdout: reads and writes bytes without blocking the event loop.
+"""The node's stdin and stdout: reads and writes without blocking the event loop.
 
-Stdin may be a pipe, a socket, a terminal, a file or /dev/null. All lines of one turn of the loop
-are written in one system call. While the reader of stdout is behind by `OUTPUT_BYTES_MAX`, no more
-input is read.
+Stdin may be a pipe, a socket, a terminal, a file or /dev/null. All lines from one loop iteration
+are written in one system call. Input is paused while more than `OUTPUT_BYTES_MAX` of output is
+pending.
 
-A message does not say when it was sent, and it may have waited while this process was stopped or
-had no processor. So the node looks at stdin often, and remembers when there was nothing to read:
-what it reads next was sent later than that.
+A message has no timestamp, and may have waited while this process was paused or starved of CPU. So
+the node checks stdin regularly and records when it was last empty. Whatever it reads next was sent
+after that time.
 """
 
 import asyncio
@@ -25,19 +25,19 @@ from tidings.challenge.node.posix import enlarge_pipe, read_into, set_blocking
 from tidings.challenge.node.protocol import LineSplitter
 
 PIPE_BYTES = 1024 * 1024
-"""How much input may wait in the pipe, if the system allows it; Maelstrom keeps what is beyond."""
+"""The requested capacity of the input pipe. Maelstrom buffers anything beyond it."""
 
 WRITE_BYTES = 256 * 1024
-"""No more lines are added to one write when it has this size."""
+"""A write stops accumulating lines at this size."""
 
-LOOK_INTERVAL_S = 0.1
-"""How often a node without input looks whether there is any."""
+CHECK_INTERVAL_S = 0.1
+"""How often the node checks whether stdin is empty."""
 
 OUTPUT_BYTES_MAX = 64 * 1024 * 1024
-"""How much output may wait for the reader; above it, no input is read."""
+"""Input is paused while more output than this is pending."""
 
 FLUSH_TIMEOUT_S = 1.0
-"""How long a node that ends waits for the reader to take the last output."""
+"""How long a stopping node waits for its remaining output to be read."""
 
 logger = logging.getLogger(__name__)
 
@@ -46,9 +46,9 @@ class Output:
     """Collects lines and writes them to a file descriptor, in order.
 
     Args:
-        descriptor: Where to write.
-        on_broken: Called when the reader has gone.
-        now_s: The time by which clients wait.
+        descriptor: The file descriptor to write to.
+        on_broken: Called when the reader closes the pipe.
+        now_s: The clock for client timeouts.
     """
 
     def __init__(
@@ -58,10 +58,10 @@ class Output:
         self._on_broken = on_broken
         self._now_s = now_s
         self._loop = asyncio.get_running_loop()
-        # What is not written yet, each with the time after which it must not be; and its size.
+        # The pending lines, each with the deadline after which it is dropped, and their total size.
         self._lines: deque[tuple[bytes, float]] = deque()
         self._size_bytes = 0
-        # Whether a flush is due: at the end of this turn, or when the descriptor is writable.
+        # Whether a flush is scheduled, for this loop iteration or for when the pipe is writable.
         self._scheduled = False
         # Set when the reader has closed the pipe: later output is dropped.
         self._broken = False
@@ -72,9 +72,9 @@ class Output:
             set_blocking(descriptor, is_blocking=False)
 
     def write(self, line: bytes, until_s: float = math.inf) -> None:
-        """Take one line; it is written at the end of this turn of the loop, or when it can be.
+        """Queue a line, to be written at the end of this loop iteration or as soon as possible.
 
-        If that is after `until_s`, the line is dropped.
+        The line is dropped if it cannot be written by `until_s`.
         """
         if self._broken:
             return
@@ -87,7 +87,7 @@ class Output:
 
     @property
     def is_full(self) -> bool:
-        """Whether the other side is too far behind."""
+        """Whether the reader is too far behind."""
         return self._size_bytes > OUTPUT_BYTES_MAX
 
     def _flush(self) -> None:
@@ -108,7 +108,7 @@ class Output:
             self.empty.set()
 
     def _take_batch(self) -> tuple[list[tuple[bytes, float]], int]:
-        """Take the next lines that may still be written; return them and their size."""
+        """Dequeue the next lines, dropping expired ones. Return them and their total size."""
         now_s = self._now_s()
         batch: list[tuple[bytes, float]] = []
         size_bytes = 0
@@ -119,15 +119,15 @@ class Output:
                 size_bytes += len(line)
             else:
                 self._size_bytes -= len(line)
-                logger.warning("an answer was not sent: its client no longer waits for it")
+                logger.warning("dropped a reply because its client has timed out")
         return batch, size_bytes
 
     def _put_back(self, batch: list[tuple[bytes, float]], end: int, written: int) -> None:
-        """Keep what was not written of a batch that ends at the byte `end`."""
+        """Requeue the unwritten part of a batch of `end` bytes."""
         while written < end:
             line, until_s = batch.pop()
             end -= len(line)
-            if end < written:  # half a line is out, so the rest must follow whatever the time
+            if end < written:  # A partly written line must be completed, even after its deadline.
                 line, until_s = line[written - end :], math.inf
             self._lines.appendleft((line, until_s))
 
@@ -143,7 +143,7 @@ class Output:
         self._on_broken()
 
     async def close(self) -> None:
-        """Write what is pending, waiting at most `FLUSH_TIMEOUT_S`."""
+        """Write the pending lines, waiting at most `FLUSH_TIMEOUT_S`."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(FLUSH_TIMEOUT_S):
                 await self.empty.wait()
@@ -155,7 +155,7 @@ class Output:
 def _can_wait(descriptor: int) -> bool:
     try:
         mode = os.fstat(descriptor).st_mode
-    except OSError:  # closed; the first write will tell
+    except OSError:  # It is closed, which the first write will detect.
         return False
     return stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)
 
@@ -164,12 +164,12 @@ class Input:
     """Reads lines from a file descriptor.
 
     Args:
-        descriptor: Where to read.
-        take_line: Called with each line, and the earliest time at which it can have been sent.
+        descriptor: The file descriptor to read from.
+        take_line: Called with each line, and the earliest time at which it could have been sent.
         on_end: Called after the last line.
-        output: While it is full, nothing is read.
-        now_s: The time by which clients wait.
-        empty_at_s: When there was surely nothing to read yet.
+        output: Reading pauses while this is full.
+        now_s: The clock for client timeouts.
+        empty_at_s: A time at which the input was known to be empty.
     """
 
     def __init__(
@@ -184,14 +184,13 @@ class Input:
     ) -> None:
         enlarge_pipe(descriptor, PIPE_BYTES)
         self._descriptor = descriptor
-        # One byte more than fits into the pipe, so that a read which does not fill it has emptied
-        # the pipe.
+        # One byte larger than the pipe, so a read that does not fill it has emptied the pipe.
         self._buffer = memoryview(bytearray(PIPE_BYTES + 1))
         self._take_line = take_line
         self._on_end = on_end
         self._output = output
         self._now_s = now_s
-        # When there was last nothing to read. What is read next was sent later.
+        # When the input was last seen empty. The next line was sent after that.
         self._empty_at_s = empty_at_s
         self._splitter = LineSplitter()
         self._loop = asyncio.get_running_loop()
@@ -209,14 +208,14 @@ class Input:
             self._next_look.cancel()
 
     def look(self) -> None:
-        """Note whether there is nothing to read at this moment."""
+        """Record the current time if the input is empty."""
         now_s = self._now_s()
         if not select.select([self._descriptor], [], [], 0)[0]:
             self._empty_at_s = now_s
 
     def _look_again(self) -> None:
         self.look()
-        self._next_look = self._loop.call_later(LOOK_INTERVAL_S, self._look_again)
+        self._next_look = self._loop.call_later(CHECK_INTERVAL_S, self._look_again)
 
     async def _output_has_room(self) -> None:
         if self._output.is_full:
@@ -226,7 +225,7 @@ class Input:
         readable = self._loop.create_future()
         try:
             self._loop.add_reader(self._descriptor, _wake, readable)
-        except OSError:  # a file or /dev/null: no selector takes it, for it is always readable
+        except OSError:  # Selectors reject files and /dev/null, which are always readable.
             await asyncio.sleep(0)
             self._empty_at_s = self._now_s()
             return
@@ -241,7 +240,7 @@ class Input:
             size_bytes = read_into(self._descriptor, self._buffer)
         except BlockingIOError:
             return
-        except OSError:  # a terminal or socket that has gone is an end, too
+        except OSError:  # A disconnected terminal or socket also ends the input.
             size_bytes = 0
         if size_bytes:
             lines = self._splitter.feed(bytes(self._buffer[:size_bytes]))
@@ -264,12 +263,12 @@ def _wake(readable: "asyncio.Future[None]") -> None:
 async def serve(
     make_node: Callable[[WriteLine], Node], now_s: Callable[[], float], started_s: float
 ) -> None:
-    """Run a node on stdin and stdout until stdin ends, stdout breaks, or SIGTERM or SIGINT comes.
+    """Run a node on stdin and stdout until either closes, or until SIGTERM or SIGINT.
 
     Args:
         make_node: Creates the node from the function that writes its lines.
-        now_s: The time by which clients wait.
-        started_s: When this process began; nothing was sent to it before.
+        now_s: The clock for client timeouts.
+        started_s: When this process started. Nothing was sent to it earlier.
 
     Raises:
         ExceptionGroup: The design's background work failed.
@@ -278,13 +277,13 @@ async def serve(
     finished = asyncio.Event()
     output = Output(1, finished.set, now_s)
     node = make_node(output.write)
-    reading = Input(0, node.receive, finished.set, output, now_s=now_s, empty_at_s=started_s)
+    stdin = Input(0, node.receive, finished.set, output, now_s=now_s, empty_at_s=started_s)
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, finished.set)
     try:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(node.run())
-            reader = tasks.create_task(reading.run())
+            reader = tasks.create_task(stdin.run())
             await finished.wait()
             reader.cancel()
             node.finish()

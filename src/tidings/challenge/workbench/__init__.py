@@ -7,7 +7,7 @@ through the `network` to a node. `services` implements lin-kv and the other serv
 - `envelope` and `replies` are Maelstrom's message schemas. `diagnostics` collects violations.
 - `schedule` plans faults from the seed, `partitions` generates partitions, and `nemesis` injects
   the faults.
-- `operations` and `message_log` record the run. `progress`, `sentinel` and `spectators` show it
+- `operations` and `message_log` record the run. `progress`, `live_checker` and `displays` show it
   live.
 - `figures`, `summary` and `report` present the result.
 - `settings` has the options of a run.

@@ -34,7 +34,7 @@ from tidings.challenge.workbench.report.load import (
 )
 from tidings.challenge.workbench.report.page import REPORT, write_report
 from tidings.challenge.workbench.report.record import RunRecord
-from tidings.challenge.workbench.runner import Outcome, Say, Spectator, precise_loop
+from tidings.challenge.workbench.runner import Display, Outcome, Say, precise_loop
 from tidings.challenge.workbench.runner import run as execute_run
 from tidings.challenge.workbench.settings import Settings
 from tidings.challenge.workbench.summary import (
@@ -57,30 +57,30 @@ EXIT_COULD_NOT_RUN: Final = 2
 EXIT_INTERRUPTED: Final = 130
 
 
-def challenge(settings: Settings, spectator: Spectator) -> int:
+def challenge(settings: Settings, display: Display) -> int:
     """Execute one run, save and check it, and return the exit status.
 
     Args:
         settings: The options of the run. Everything is saved in `settings.store`.
-        spectator: Shows the progress and the summary.
+        display: Shows the progress and the summary.
     """
-    status, _ = _execute(settings, spectator)
+    status, _ = _execute(settings, display)
     return status
 
 
-def compare(all_settings: Sequence[Settings], store: Path, spectator: Spectator) -> int:
+def compare(all_settings: Sequence[Settings], store: Path, display: Display) -> int:
     """Execute several runs in turn, show them side by side, and return the worst exit status.
 
     Args:
         all_settings: The options of the runs, each with its own name and store.
         store: The folder for the comparison.
-        spectator: Shows the progress and the summaries.
+        display: Shows the progress and the summaries.
     """
     compared: list[Compared] = []
     worst = EXIT_VALID
     for settings in all_settings:
-        spectator.say(f"\n{settings.name}")
-        status, run = _execute(settings, spectator)
+        display.say(f"\n{settings.name}")
+        status, run = _execute(settings, display)
         worst = max(worst, status)
         if run is not None:
             compared.append(summarize(run))
@@ -89,7 +89,7 @@ def compare(all_settings: Sequence[Settings], store: Path, spectator: Spectator)
     if compared:
         write_comparison(store / COMPARISON, compared, all_settings[0].seed)
         lines = [*table_lines(compared), f"comparison {store / COMPARISON}"]
-        spectator.say("\n" + "\n".join(lines))
+        display.say("\n" + "\n".join(lines))
     return worst
 
 
@@ -128,27 +128,25 @@ def check_file(
     return _status(run)
 
 
-def _execute(settings: Settings, spectator: Spectator) -> tuple[int, RunRecord | None]:
+def _execute(settings: Settings, display: Display) -> tuple[int, RunRecord | None]:
     with asyncio.Runner(loop_factory=precise_loop) as runner:
-        outcome = runner.run(_run_until_signal(settings, spectator))
+        outcome = runner.run(_run_until_signal(settings, display))
     save_history(settings.store / HISTORY, outcome.history)
     save_history(settings.store / COMMITS, outcome.commit_history)
     if outcome.failure is not None:
         errors = outcome.protocol_errors
         _save_results(settings, {"failure": outcome.failure, "protocol_errors": errors})
-        spectator.say(
-            join([""], protocol_error_lines(errors), [f"could not run: {outcome.failure}"])
-        )
+        display.say(join([""], protocol_error_lines(errors), [f"could not run: {outcome.failure}"]))
         return EXIT_COULD_NOT_RUN, None
-    return _check_outcome(settings, outcome, spectator.say)
+    return _check_outcome(settings, outcome, display.say)
 
 
-async def _run_until_signal(settings: Settings, spectator: Spectator) -> Outcome:
+async def _run_until_signal(settings: Settings, display: Display) -> Outcome:
     interrupt = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, interrupt.set)
-    return await execute_run(settings, spectator=spectator, interrupt=interrupt)
+    return await execute_run(settings, display=display, interrupt=interrupt)
 
 
 def _check_outcome(settings: Settings, outcome: Outcome, say: Say) -> tuple[int, RunRecord]:

@@ -1,4 +1,4 @@
-"""Starts, initialises, kills, pauses, restarts and ends the nodes of a run."""
+"""Starts, initializes, kills, pauses, restarts and stops the nodes of a run."""
 
 import asyncio
 import itertools
@@ -21,7 +21,7 @@ from tidings.challenge.workbench.replies import InitOk
 from tidings.challenge.workbench.settings import INIT_TIMEOUT_S, Settings
 
 LOGS: Final = "node-logs"
-"""The directory inside the store that holds each node's stderr."""
+"""The folder in the store that holds each node's stderr."""
 
 
 class NodeState(Enum):
@@ -34,7 +34,7 @@ class NodeState(Enum):
 
 
 class Cluster:
-    """The nodes. Always call `stop` in the end."""
+    """The nodes of a run. Always call `stop` at the end."""
 
     def __init__(
         self, settings: Settings, network: Network, echo: Callable[[str], None] | None
@@ -48,19 +48,19 @@ class Cluster:
         self._failure: asyncio.Future[NodeFailed] = asyncio.get_running_loop().create_future()
         self.states = dict.fromkeys(settings.node_ids, NodeState.DOWN)
         self.muted: dict[str, str] = {}
-        """The nodes whose output is ignored, each with the closed client that it answered."""
+        """The nodes whose output is ignored, each with the closed client that it replied to."""
         self.on_muted: Callable[[], None] | None = None
         """Called when `muted` has changed."""
 
     def in_state(self, *states: NodeState) -> list[str]:
-        """Return the nodes that are in one of `states`, in their order."""
+        """Return the nodes that are in one of `states`, in order."""
         return [node_id for node_id, state in self.states.items() if state in states]
 
     async def start(self) -> None:
-        """Start every node that is down; return once each has answered its init.
+        """Start every node that is down, and wait for each one's `init_ok`.
 
         Raises:
-            NodeFailed: One did not start, or did not answer in time.
+            NodeFailed: A node did not start, or did not reply in time.
         """
         try:
             async with asyncio.TaskGroup() as group:
@@ -72,18 +72,18 @@ class Cluster:
             raise first_failure(failures) from None
 
     async def kill(self, node_id: str) -> None:
-        """Crash a node; messages on their way to it are lost."""
+        """Crash a node. Messages in flight to it are lost."""
         self.states[node_id] = NodeState.DOWN
         self._network.detach_node(node_id)
         await self._processes[node_id].kill()
 
     def pause(self, node_id: str) -> None:
-        """Stop a node's process; messages to it wait."""
+        """Suspend a node's process. Messages to it are queued."""
         self.states[node_id] = NodeState.PAUSED
         self._processes[node_id].signal(STOP)
 
     def resume(self, node_id: str) -> None:
-        """Let a paused node continue."""
+        """Resume a paused node."""
         self.states[node_id] = NodeState.RUNNING
         self._processes[node_id].signal(CONTINUE)
 
@@ -91,7 +91,7 @@ class Cluster:
         """Wait until a node fails.
 
         Raises:
-            NodeFailed: A node exited by itself or printed garbage.
+            NodeFailed: A node exited, or wrote an invalid line.
         """
         raise await asyncio.shield(self._failure)
 
@@ -103,7 +103,7 @@ class Cluster:
                     group.create_task(process.drain())
 
     async def stop(self) -> None:
-        """End every process; return when all are gone."""
+        """Stop all processes, and wait for them to exit."""
         try:
             async with asyncio.TaskGroup() as group:
                 for process in self._processes.values():
@@ -128,12 +128,12 @@ class Cluster:
         await start_process(process, self._settings.command)
         self._processes[node_id] = process
         self._network.attach_node(node_id, process.receive)
-        await self._introduce(process)
+        await self._initialize(process)
         if self.states[node_id] is NodeState.STARTING:
             self.states[node_id] = NodeState.RUNNING
 
-    async def _introduce(self, process: NodeProcess) -> None:
-        """Send the init, always the first message to a node, and await its answer."""
+    async def _initialize(self, process: NodeProcess) -> None:
+        """Send `init`, which is always a node's first message, and await the reply."""
         connection = Connection(self._network, process.node_id, self._network.diagnostics)
         body = {
             "type": "init",
@@ -157,16 +157,16 @@ class Cluster:
         return self._logs[node_id]
 
     def mute(self, node_id: str, client: str) -> None:
-        """Note that the output of a node is ignored, because it answered a closed client."""
+        """Record that a node's output is ignored because it replied to a closed client."""
         self.muted[node_id] = client
-        self._tell_muted()
+        self._notify_muted()
 
     def unmute(self, node_id: str) -> None:
-        """Note that a node is heard again, if it was muted: it has a new process."""
+        """Record that a node has a new process, whose output is read again."""
         if self.muted.pop(node_id, None) is not None:
-            self._tell_muted()
+            self._notify_muted()
 
-    def _tell_muted(self) -> None:
+    def _notify_muted(self) -> None:
         if self.on_muted is not None:
             self.on_muted()
 

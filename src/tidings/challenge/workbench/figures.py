@@ -20,41 +20,41 @@ class KindFigures(msgspec.Struct, kw_only=True):
     fail: int = 0
     info: int = 0
     latencies_ms: dict[str, float] = {}
-    """Quantiles of the time from the invocation to an ok; empty when there was none."""
+    """Latency quantiles of the successful operations. Empty if there were none."""
 
     @property
     def availability(self) -> float:
-        """The part of the operations that ended ok, from 0 to 1."""
+        """The fraction of operations that succeeded, from 0 to 1."""
         return self.ok / max(1, self.ok + self.fail + self.info)
 
 
 class Figures(msgspec.Struct, kw_only=True):
-    """The numbers of one history."""
+    """The statistics of one history."""
 
     operations: int
     """How many operations clients invoked, of every kind."""
     kinds: dict[str, KindFigures]
     """By `f`, the most frequent first."""
     errors: dict[str, int]
-    """The most frequent reasons why operations failed or are unknown, and how often."""
+    """The most frequent errors, and their counts."""
 
 
 class MessageFigures(msgspec.Struct, kw_only=True):
-    """How many messages were sent."""
+    """Message counts."""
 
     total: int
     clients: int
     servers: int
     lost: int
     by_peer: dict[str, int]
-    """Those of the servers: between nodes, and to and from each service."""
+    """The server messages: between nodes, and to and from each service."""
     per_operation: float
     """Messages that involve no client, per operation invoked, as Maelstrom counts them."""
     per_operation_by_peer: dict[str, float]
 
 
 def measure(history: Iterable[Event]) -> Figures:
-    """Return the figures of the clients' operations; one without an end counts as info."""
+    """Return the figures of the client operations. One that never completed counts as info."""
     kinds: dict[str, KindFigures] = {}
     errors: dict[str, int] = {}
     durations_ms: dict[str, list[float]] = {}
@@ -67,9 +67,9 @@ def measure(history: Iterable[Event]) -> Figures:
             continue
         kind = kinds.setdefault(event.f, KindFigures())
         setattr(kind, event.type, getattr(kind, event.type) + 1)
-        began = running.pop(event.process, event)
+        invocation = running.pop(event.process, event)
         if event.type == "ok":
-            durations_ms.setdefault(event.f, []).append((event.time - began.time) / 1e6)
+            durations_ms.setdefault(event.f, []).append((event.time - invocation.time) / 1e6)
         if event.error is not None:
             errors[str(event.error)] = errors.get(str(event.error), 0) + 1
     for unfinished in running.values():
@@ -84,7 +84,7 @@ def measure(history: Iterable[Event]) -> Figures:
 
 
 def measure_messages(traffic: Traffic, operations: int) -> MessageFigures:
-    """Return the figures of the messages, in relation to the number of operations."""
+    """Return the message counts, both absolute and per operation."""
     divisor = max(1, operations)
     return MessageFigures(
         total=traffic.total,
@@ -98,10 +98,12 @@ def measure_messages(traffic: Traffic, operations: int) -> MessageFigures:
 
 
 def quantiles(values: Sequence[float]) -> dict[str, float]:
-    """Return for each part the smallest value that is not below that part of `values`."""
+    """Return the nearest-rank `QUANTILES` of `values`."""
     ordered = sorted(values)
     return {
-        name: ordered[ceil(part * len(ordered)) - 1] for name, part in QUANTILES.items() if ordered
+        name: ordered[ceil(fraction * len(ordered)) - 1]
+        for name, fraction in QUANTILES.items()
+        if ordered
     }
 
 

@@ -1,12 +1,12 @@
-"""Writes every message of a run to a file, once it has arrived or is lost.
+"""Logs every message of a run to a file, once it has arrived or been lost.
 
-One JSON object a line, compressed with gzip:
+The file has one JSON object per line, and is compressed with gzip:
 
     {"id": 7, "sent": 1200345000, "arrived": 1210345000, "src": "n1", "dest": "n0", "body": {…}}
 
 Times are nanoseconds since the start of the operations; messages sent earlier have negative ones.
-`arrived` is null for a message that was lost, or still under way at the end. Lines stand in the
-order of arrivals. The file is bounded: messages beyond `MESSAGES_MAX` are not kept.
+`arrived` is null for a message that was lost, or still in flight at the end. Lines are in order of
+arrival. Messages beyond `MESSAGES_MAX` are not logged.
 """
 
 import gzip
@@ -20,10 +20,10 @@ from tidings.challenge.workbench.network import Message, Tap
 from tidings.errors import InvalidRequest
 
 MESSAGES: Final = "messages.jsonl.gz"
-"""The file inside the store."""
+"""The name of the file in the store."""
 
 MESSAGES_MAX: Final = 5_000_000
-"""How many messages are kept of one run."""
+"""Maximum number of logged messages per run."""
 
 _COMPRESSION: Final = 1
 _BATCH_MESSAGES: Final = 512
@@ -48,19 +48,19 @@ class MessageLog:
         self._now_s = now_s
         self._encode = msgspec.json.Encoder().encode
         self._origin_ns: int | None = None
-        self._under_way: dict[int, LoggedMessage] = {}
-        self._settled: list[LoggedMessage] = []
+        self._in_flight: dict[int, LoggedMessage] = {}
+        self._unwritten: list[LoggedMessage] = []
         self._count = 0
 
     def begin(self) -> None:
-        """Count times from now on."""
+        """Use the current time as time zero."""
         self._origin_ns = self._now_ns()
 
     def sent(self, message: Message) -> int:
-        """Take a message that is sent; return a number for it."""
+        """Record a sent message, and return its number."""
         self._count += 1
         if self._count <= MESSAGES_MAX:
-            self._under_way[self._count] = LoggedMessage(
+            self._in_flight[self._count] = LoggedMessage(
                 id=self._count,
                 sent=self._now_ns(),
                 src=message.src,
@@ -71,50 +71,50 @@ class MessageLog:
 
     def arrived(self, number: int) -> None:
         """Write a message that has reached its receiver."""
-        message = self._under_way.pop(number, None)
+        message = self._in_flight.pop(number, None)
         if message is not None:
             message.arrived = self._now_ns()
-            self._settle(message)
+            self._enqueue(message)
 
     def lost(self, number: int) -> None:
         """Write a message that is lost."""
-        message = self._under_way.pop(number, None)
+        message = self._in_flight.pop(number, None)
         if message is not None:
-            self._settle(message)
+            self._enqueue(message)
 
     def close(self) -> None:
-        """Write the rest."""
-        self._settled += self._under_way.values()
-        self._under_way.clear()
+        """Write the remaining messages, and close the file."""
+        self._unwritten += self._in_flight.values()
+        self._in_flight.clear()
         self._write()
         self._file.close()
 
     def _now_ns(self) -> int:
         return round(self._now_s() * 1e9)
 
-    def _settle(self, message: LoggedMessage) -> None:
-        self._settled.append(message)
-        if len(self._settled) >= _BATCH_MESSAGES and self._origin_ns is not None:
+    def _enqueue(self, message: LoggedMessage) -> None:
+        self._unwritten.append(message)
+        if len(self._unwritten) >= _BATCH_MESSAGES and self._origin_ns is not None:
             self._write()
 
     def _write(self) -> None:
         origin_ns = self._origin_ns or 0
-        for message in self._settled:
+        for message in self._unwritten:
             message.sent -= origin_ns
             if message.arrived is not None:
                 message.arrived -= origin_ns
-        self._file.write(b"".join(self._encode(message) + b"\n" for message in self._settled))
-        self._settled.clear()
+        self._file.write(b"".join(self._encode(message) + b"\n" for message in self._unwritten))
+        self._unwritten.clear()
 
 
 class MessageEcho:
-    """A `Tap` that also shows messages: one line for each, as soon as it is sent or arrives.
+    """A `Tap` that also prints each message when it is sent or received.
 
     Args:
-        tap: Sees every message as well.
-        echo: Takes the lines.
-        sent: Whether messages are shown when they are sent.
-        received: Whether they are shown when they arrive.
+        tap: The wrapped tap, which observes every message too.
+        echo: Prints a line.
+        sent: Whether to print messages when they are sent.
+        received: Whether to print messages when they arrive.
     """
 
     def __init__(
@@ -124,7 +124,7 @@ class MessageEcho:
         self._echo = echo
         self._sent = sent
         self._received = received
-        self._under_way: dict[int, str] = {}
+        self._in_flight: dict[int, str] = {}
 
     def sent(self, message: Message) -> int:
         """See `Tap`."""
@@ -133,26 +133,26 @@ class MessageEcho:
         if self._sent:
             self._echo(f"send {text}")
         if self._received:
-            self._under_way[number] = text
+            self._in_flight[number] = text
         return number
 
     def arrived(self, number: int) -> None:
         """See `Tap`."""
         self._tap.arrived(number)
         if self._received:
-            self._echo(f"recv {self._under_way.pop(number)}")
+            self._echo(f"recv {self._in_flight.pop(number)}")
 
     def lost(self, number: int) -> None:
         """See `Tap`."""
         self._tap.lost(number)
-        self._under_way.pop(number, None)
+        self._in_flight.pop(number, None)
 
 
 def read_messages(path: Path) -> Iterator[LoggedMessage]:
     """Yield the messages of a file.
 
     Raises:
-        InvalidRequest: It cannot be read, or a line is no message.
+        InvalidRequest: The file cannot be read, or a line is not a message.
     """
     decode = msgspec.json.Decoder(LoggedMessage).decode
     try:

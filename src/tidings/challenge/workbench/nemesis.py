@@ -1,13 +1,13 @@
-"""The nemesis: causes the faults of the schedule, and ends them.
+"""The nemesis: starts and stops faults according to the schedule.
 
 - `partition`: some nodes drop the messages of others; see `tidings.challenge.workbench.partitions`.
-- `kill`: some nodes crash (SIGKILL); they come back with empty memory, the same names, a new init.
-- `pause`: some nodes stop (SIGSTOP) and later continue with their memory.
-- `loss`: part of the messages between servers is lost.
+- `kill`: some nodes crash (SIGKILL), and restart with empty memory, the same names and a new init.
+- `pause`: some nodes are suspended (SIGSTOP), and resume later with their memory intact.
+- `loss`: a fraction of the messages between servers is lost.
 - `slow`: latency between servers is multiplied.
-- `duplicate`: part of the messages between nodes arrives twice.
+- `duplicate`: a fraction of the messages between nodes arrives twice.
 
-Several faults may be on at once. All of them end before the quiet time.
+Several faults can be active at once. All of them end before the recovery period.
 
 Source: jepsen.nemesis and jepsen.nemesis.combined, with the faults kept independent.
 """
@@ -18,12 +18,12 @@ from typing import Protocol
 
 from tidings.challenge.workbench.cluster import Cluster, NodeState
 from tidings.challenge.workbench.network import Network
-from tidings.challenge.workbench.schedule import Spell
+from tidings.challenge.workbench.schedule import PlannedFault
 from tidings.challenge.workbench.settings import Fault
 from tidings.types import Json
 
 Note = Callable[[str, Json], None]
-"""Takes an action of the nemesis and its target."""
+"""Records an action of the nemesis and its target."""
 
 
 class Nemesis(Protocol):
@@ -33,18 +33,18 @@ class Nemesis(Protocol):
         """Begin the fault."""
 
     async def end(self) -> None:
-        """End the fault; does nothing if there is none."""
+        """End the fault, if it is active."""
 
 
 class NetworkNemesis:
-    """Network faults: calls `change` with the target, and with `unbroken` to end the fault."""
+    """A network fault. Calls `change` with the target to begin, and with `healthy` to end."""
 
     def __init__(
-        self, name: str, change: Callable[[Json], None], unbroken: Json, note: Note
+        self, name: str, change: Callable[[Json], None], healthy: Json, note: Note
     ) -> None:
         self._name = name
         self._change = change
-        self._unbroken = unbroken
+        self._healthy = healthy
         self._note = note
 
     async def begin(self, target: Json) -> None:
@@ -54,19 +54,19 @@ class NetworkNemesis:
 
     async def end(self) -> None:
         """End the fault."""
-        self._change(self._unbroken)
+        self._change(self._healthy)
         self._note(f"stop-{self._name}", None)
 
 
 class KillNemesis:
-    """Crashes nodes; one that is already down is skipped."""
+    """Crashes nodes, skipping those that are already down."""
 
     def __init__(self, cluster: Cluster, note: Note) -> None:
         self._cluster = cluster
         self._note = note
 
     async def begin(self, target: list[str]) -> None:
-        """Kill those nodes of `target` that are up."""
+        """Kill the nodes in `target` that are up."""
         up = self._cluster.in_state(NodeState.RUNNING, NodeState.PAUSED)
         victims = [node_id for node_id in target if node_id in up]
         self._note("kill", victims)
@@ -80,14 +80,14 @@ class KillNemesis:
 
 
 class PauseNemesis:
-    """Stops nodes for a while; one that is not running is skipped."""
+    """Suspends nodes, skipping those that are not running."""
 
     def __init__(self, cluster: Cluster, note: Note) -> None:
         self._cluster = cluster
         self._note = note
 
     async def begin(self, target: list[str]) -> None:
-        """Pause those nodes of `target` that are running."""
+        """Pause the nodes in `target` that are running."""
         running = self._cluster.in_state(NodeState.RUNNING)
         victims = [node_id for node_id in target if node_id in running]
         self._note("pause", victims)
@@ -119,22 +119,22 @@ def make_nemesis(fault: Fault, *, network: Network, cluster: Cluster, note: Note
             return NetworkNemesis("duplicate", network.duplicate, 0.0, note)
 
 
-async def haunt(
-    nemesis: Nemesis, spells: Sequence[Spell], started_s: float, over: asyncio.Event
+async def run_nemesis(
+    nemesis: Nemesis, periods: Sequence[PlannedFault], started_s: float, over: asyncio.Event
 ) -> None:
-    """Carry out the spells until `over` is set; then end the fault.
+    """Apply the planned faults until `over` is set, then end the active one.
 
     Args:
-        nemesis: The fault.
-        spells: When the fault is on, and its target.
-        started_s: The loop's time when the operations began.
-        over: Set when they end.
+        nemesis: Implements the fault.
+        periods: The periods and targets of the fault.
+        started_s: The loop time at which the operations began.
+        over: Set when the operations end.
     """
-    for spell in spells:
-        if await _is_set_by(over, started_s + spell.begin_s):
+    for period in periods:
+        if await _is_set_by(over, started_s + period.begin_s):
             return
-        await nemesis.begin(spell.target)
-        await _is_set_by(over, started_s + spell.end_s)
+        await nemesis.begin(period.target)
+        await _is_set_by(over, started_s + period.end_s)
         await nemesis.end()
 
 

@@ -41,16 +41,16 @@ from tidings.challenge.workbench.services import (
 from tidings.challenge.workbench.settings import LatencyDistribution
 
 SLOW_LATENCY_MIN_S: Final = 0.01
-"""The latency that a slow network multiplies, if the mean is lower."""
+"""The minimum base latency that a slow network multiplies."""
 BETWEEN_NODES: Final = "nodes"
-"""The name under which messages between nodes are counted; others count under their service."""
+"""The category of messages between nodes. Others count under their service's name."""
 
 CallLater = Callable[..., object]
 """`asyncio.AbstractEventLoop.call_later`: a delay in seconds, a function, its arguments."""
 
 
 class Message(msgspec.Struct, gc=False):
-    """An envelope; the body stays as it was written."""
+    """An envelope with an encoded body."""
 
     src: str
     dest: str
@@ -58,7 +58,7 @@ class Message(msgspec.Struct, gc=False):
 
 
 Endpoint = Callable[[Message], None]
-"""Takes a message that has arrived. One endpoint is one incarnation of a node."""
+"""Receives a message. Each endpoint is one incarnation of a node, or one client."""
 
 
 class UnknownAddress(Exception):
@@ -82,16 +82,16 @@ class ClientClosed(Exception):
 
 
 class Tap(Protocol):
-    """Sees every message."""
+    """Observes every message."""
 
     def sent(self, message: Message) -> int:
-        """Take a message that is sent; return a number for it."""
+        """Record a sent message, and return its number."""
 
     def arrived(self, number: int) -> None:
-        """Note that a message has reached its receiver."""
+        """Record that a message has reached its receiver."""
 
     def lost(self, number: int) -> None:
-        """Note that a message is lost."""
+        """Record that a message was lost."""
 
 
 class NoTap:
@@ -110,7 +110,7 @@ class NoTap:
 
 
 def default_services(seed: int) -> dict[str, Service]:
-    """Return Maelstrom's services by name; their choices follow from `seed`."""
+    """Return Maelstrom's services by name, with randomness derived from `seed`."""
     return {
         "lin-kv": LinKV(),
         "seq-kv": SeqKV(Random(f"{seed}/seq-kv")),
@@ -124,9 +124,9 @@ class Traffic:
     """Messages counted as they are sent."""
 
     clients: int = 0
-    """Messages that a client sent or is to receive."""
+    """Messages to or from a client."""
     by_peer: dict[str, int] = field(default_factory=dict)
-    """The others: those between nodes, and those to and from each service."""
+    """All other messages: between nodes, and to and from each service."""
     lost: int = 0
     """Messages that were sent and never arrived."""
 
@@ -142,7 +142,7 @@ class Traffic:
 
 
 class Latency:
-    """Draws the delay of one message."""
+    """Generates message delays."""
 
     def __init__(self, rng: Random, distribution: LatencyDistribution, mean_ms: float) -> None:
         self._rng = rng
@@ -151,7 +151,7 @@ class Latency:
         self._factor = 1.0
 
     def slow(self, factor: float) -> None:
-        """Multiply the mean, or `SLOW_LATENCY_MIN_S` if that is more; 1 restores the latency."""
+        """Multiply the mean, or `SLOW_LATENCY_MIN_S` if that is higher. 1 restores it."""
         self._factor = factor
 
     def draw_s(self) -> float:
@@ -171,14 +171,14 @@ class Latency:
 
 
 class Network:
-    """Carries messages between endpoints that are attached to it, and serves the services.
+    """Delivers messages between attached endpoints, and hosts the services.
 
     Args:
         services: The services by name.
-        latency: Draws the delays.
+        latency: Generates the delays.
         rng: Decides which messages are lost or duplicated.
         call_later: Schedules the delayed deliveries.
-        handling_s: The delay of every message, a client's too.
+        handling_s: The time to relay any message, including those of clients.
         tap: Observes every message and its fate.
         diagnostics: Collects invalid requests to services.
     """
@@ -204,7 +204,7 @@ class Network:
         self._tap = tap or NoTap()
         self._nodes: dict[str, Endpoint | None] = {}
         self._clients: dict[str, Endpoint | None] = {}
-        # For each receiver the senders whose messages it drops.
+        # For each receiver, the senders whose messages it drops.
         self._unheard: dict[str, frozenset[str]] = {}
         self._loss = 0.0
         self._duplication = 0.0
@@ -212,21 +212,21 @@ class Network:
         self._encode = msgspec.json.Encoder().encode
 
     def attach_node(self, node_id: str, endpoint: Endpoint) -> None:
-        """Let `endpoint` receive what is sent to `node_id` from now on."""
+        """Deliver messages for `node_id` to `endpoint` from now on."""
         self._nodes[node_id] = endpoint
 
     def detach_node(self, node_id: str) -> None:
-        """Drop messages to `node_id`, also those already on their way."""
+        """Drop messages to `node_id`, including those already in flight."""
         self._nodes[node_id] = None
 
     def attach_client(self, endpoint: Endpoint) -> str:
-        """Give a new client its name and let `endpoint` receive what is sent to it."""
+        """Register a client and return its name. `endpoint` receives its messages."""
         name = f"c{len(self._clients)}"
         self._clients[name] = endpoint
         return name
 
     def detach_client(self, name: str) -> None:
-        """Close the client `name`: no node may send to it again, and the name is never reused."""
+        """Close a client. Nodes must not send to it again, and its name is never reused."""
         self._clients[name] = None
 
     def partition(self, unheard: Mapping[str, Iterable[str]]) -> None:
@@ -234,15 +234,15 @@ class Network:
         self._unheard = {receiver: frozenset(senders) for receiver, senders in unheard.items()}
 
     def slow(self, factor: float) -> None:
-        """Multiply latency; 1 undoes it."""
+        """Multiply the latency. 1 restores it."""
         self._latency.slow(factor)
 
     def lose(self, probability: float) -> None:
-        """Lose that part of the messages that involve no client; 0 undoes it."""
+        """Lose this fraction of the messages that involve no client. 0 turns loss off."""
         self._loss = probability
 
     def duplicate(self, probability: float) -> None:
-        """Deliver that part of the messages between nodes twice; 0 undoes it."""
+        """Deliver this fraction of the messages between nodes twice. 0 turns that off."""
         self._duplication = probability
 
     def send(self, message: Message) -> None:

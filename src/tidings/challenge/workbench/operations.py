@@ -12,7 +12,7 @@ CompletionType = Literal["ok", "fail", "info"]
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One request of the workload, in the shape of `tidings.challenge.checker.history`."""
+    """One request of the workload, in the format of `tidings.challenge.checker.history`."""
 
     f: str
     value: Json = None
@@ -29,10 +29,10 @@ class Completion:
 
 
 class Recorder:
-    """Records the history, in the order of the calls.
+    """Records a history, in the order of the calls.
 
     Args:
-        now_s: The time.
+        now_s: Returns the current time.
         observe: Called with every event.
     """
 
@@ -49,11 +49,11 @@ class Recorder:
         return self._add("invoke", process, operation, operation.value, None)
 
     def complete(self, process: int | str, operation: Operation, completion: Completion) -> Event:
-        """Record how `operation` ended."""
+        """Record the outcome of `operation`."""
         return self._add(completion.type, process, operation, completion.value, completion.error)
 
     def note(self, f: str, value: Json, why: str | None = None) -> Event:
-        """Record what happened to the nodes."""
+        """Record a fault, or another event that affects the nodes."""
         return self._add("info", "nemesis", Operation(f), value, why)
 
     def _add(

@@ -1,15 +1,15 @@
-"""The kinds of partitions: which nodes drop the messages of which others.
+"""The kinds of partition, each defined by which nodes drop messages from which others.
 
-    halves    a random minority (or half) and the rest do not hear each other
-    bridge    two halves do not hear each other, but one node hears both and is heard by both
+    halves    a random minority (or half) and the rest cannot hear each other
+    bridge    two halves cannot hear each other, but one node is connected to both
     one       one node is cut off from all others
-    third     fewer than a third of the nodes and the rest do not hear each other
-    one-way   some nodes do not hear the others, who hear them
-    ring      each node hears a majority, but no two nodes the same one
+    third     fewer than a third of the nodes and the rest cannot hear each other
+    one-way   some nodes can send to the others, but cannot hear them
+    ring      each node hears a different majority
 
 Partitions separate only nodes, never services or clients.
 
-Source: jepsen.nemesis, for all but one-way. Maelstrom draws from halves, one, third and ring.
+Source: jepsen.nemesis, for all but one-way. Maelstrom chooses among halves, one, third and ring.
 """
 
 from collections.abc import Callable, Sequence
@@ -19,11 +19,11 @@ from typing import Final
 from tidings.challenge.workbench.settings import PartitionKind
 
 Unheard = dict[str, list[str]]
-"""For each receiver the senders whose messages it drops."""
+"""For each receiver, the senders whose messages it drops."""
 
 
 def split(one_side: Sequence[str], other_side: Sequence[str]) -> Unheard:
-    """Keep two groups of nodes apart."""
+    """Separate two groups of nodes."""
     return {
         **{node: list(other_side) for node in one_side},
         **{node: list(one_side) for node in other_side},
@@ -31,34 +31,34 @@ def split(one_side: Sequence[str], other_side: Sequence[str]) -> Unheard:
 
 
 def isolate_one(nodes: Sequence[str], rng: Random) -> Unheard:
-    """Keep one node apart from all others."""
+    """Separate one node from all others."""
     alone, *others = rng.sample(nodes, len(nodes))
     return split([alone], others)
 
 
 def halve(nodes: Sequence[str], rng: Random) -> Unheard:
-    """Keep a random minority (or half) apart from the rest."""
+    """Separate a random minority (or half) from the rest."""
     shuffled = rng.sample(nodes, len(nodes))
     middle = len(nodes) // 2
     return split(shuffled[:middle], shuffled[middle:])
 
 
 def cut_off_third(nodes: Sequence[str], rng: Random) -> Unheard:
-    """Keep as many random nodes apart from the rest as are fewer than a third."""
+    """Separate the largest random group of fewer than a third of the nodes from the rest."""
     shuffled = rng.sample(nodes, len(nodes))
     count = (len(nodes) - 1) // 3
     return split(shuffled[:count], shuffled[count:])
 
 
 def bridge(nodes: Sequence[str], rng: Random) -> Unheard:
-    """Keep two groups apart, but for one node that hears both; no effect on fewer than three."""
+    """Separate two groups, except for one node that hears both. Needs at least three nodes."""
     between, *others = rng.sample(nodes, len(nodes))
     middle = len(others) // 2
     return {between: [], **split(others[:middle], others[middle:])}
 
 
 def deafen(nodes: Sequence[str], rng: Random) -> Unheard:
-    """Let some nodes, at most half, not hear the others, who hear them."""
+    """Make up to half of the nodes drop messages from the others, but not vice versa."""
     shuffled = rng.sample(nodes, len(nodes))
     count = rng.randint(1, max(1, len(nodes) // 2))
     deaf, heard = shuffled[:count], shuffled[count:]
@@ -66,13 +66,13 @@ def deafen(nodes: Sequence[str], rng: Random) -> Unheard:
 
 
 def ring_of_majorities(nodes: Sequence[str], rng: Random) -> Unheard:
-    """Let each node hear a majority, but no two of them the same one."""
+    """Make each node hear a different majority."""
     shuffled = rng.sample(nodes, len(nodes))
     size = len(nodes) // 2 + 1
     unheard: Unheard = {}
     for start in range(len(shuffled)):
-        turned = shuffled[start:] + shuffled[:start]
-        heard, center = turned[:size], turned[size // 2]
+        rotated = shuffled[start:] + shuffled[:start]
+        heard, center = rotated[:size], rotated[size // 2]
         unheard[center] = [node for node in nodes if node not in heard]
     return unheard
 
@@ -87,4 +87,4 @@ PARTITIONS: Final[dict[PartitionKind, Callable[[Sequence[str], Random], Unheard]
 }
 
 NODES_MIN: Final = {PartitionKind.BRIDGE: 3, PartitionKind.RING: 3, PartitionKind.THIRD: 4}
-"""With fewer nodes these kinds cut nothing; the others need two."""
+"""The number of nodes that these kinds need to have an effect. The others need two."""

@@ -231,6 +231,13 @@ class NodeProcess(asyncio.SubprocessProtocol):
             )
             return
         except ClientClosed as error:
+            self._diagnostics.report(
+                self.node_id,
+                "wrote a message that names a closed client",
+                line,
+                'Reply once to each request, within 5 s, and to the "src" of that request. The '
+                "client that sends init is closed after init_ok.",
+            )
             self._is_muted = True
             self._mute(error.client)
             return

@@ -1,4 +1,4 @@
-"""Sums up the events of a run so far, for a spectator."""
+"""Summarizes the events of a run so far, for the live display."""
 
 from collections import deque
 from dataclasses import dataclass
@@ -6,16 +6,16 @@ from typing import Final
 
 from tidings.challenge.checker.history import Event
 from tidings.challenge.workbench.figures import QUANTILES, quantiles
+from tidings.challenge.workbench.live_checker import LiveChecker
 from tidings.challenge.workbench.network import Traffic
-from tidings.challenge.workbench.sentinel import Sentinel
 from tidings.challenge.workbench.settings import Settings
 from tidings.types import Json
 
 WINDOW_S: Final = 5.0
-"""The time that current rates and latencies cover."""
+"""The window for current rates and latencies."""
 
 WINDOW_OPERATIONS_MAX: Final = 20_000
-"""How many operations the window holds at most; above that it covers less time."""
+"""Maximum number of operations in the window. Beyond it, the window shrinks."""
 
 _BEGINNINGS: Final = {"kill": "kill", "pause": "pause"}
 _ENDS: Final = {"start": "kill", "resume": "pause"}
@@ -23,16 +23,16 @@ _ENDS: Final = {"start": "kill", "resume": "pause"}
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A run at one moment."""
+    """The state of a run at one moment."""
 
     time_s: float
     operations: int
     tallies: dict[str, dict[str, int]]
-    """By kind of operation, how many ended ok, fail and info."""
+    """The ok, fail and info counts of each kind of operation."""
     rate: float
-    """Operations a second that ended within the window."""
+    """Completed operations per second within the window."""
     latencies_ms: dict[str, float]
-    """Quantiles of those that ended ok within the window."""
+    """Latency quantiles of the successful operations within the window."""
     messages_per_operation: float
     faults: dict[str, str]
     """The current faults and their targets."""
@@ -40,21 +40,21 @@ class Snapshot:
 
 
 class Progress:
-    """Sums up events."""
+    """Accumulates the events of a run."""
 
     def __init__(self, settings: Settings, traffic: Traffic) -> None:
         self.settings = settings
         self._traffic = traffic
-        self._sentinel = Sentinel()
+        self._live_checker = LiveChecker()
         self._operations = 0
         self._tallies: dict[str, dict[str, int]] = {}
         self._running: dict[int | str, int] = {}
-        # The recent operations: when each ended, and how long it took if it was ok.
+        # The completion time of each recent operation, and its latency if it succeeded.
         self._recent: deque[tuple[int, float | None]] = deque(maxlen=WINDOW_OPERATIONS_MAX)
         self._faults: dict[str, str] = {}
 
     def observe(self, event: Event) -> None:
-        """Take the next event."""
+        """Process the next event."""
         if event.process == "nemesis":
             self._observe_nemesis(event)
         elif event.type == "invoke":
@@ -62,10 +62,10 @@ class Progress:
             self._running[event.process] = event.time
         else:
             self._observe_end(event)
-            self._sentinel.observe(event)
+            self._live_checker.observe(event)
 
     def at(self, time_s: float) -> Snapshot:
-        """Sum up what happened until `time_s`."""
+        """Return the state at `time_s`."""
         begin_ns = (time_s - WINDOW_S) * 1e9
         while self._recent and self._recent[0][0] < begin_ns:
             self._recent.popleft()
@@ -78,31 +78,31 @@ class Progress:
             latencies_ms=quantiles(durations_ms),
             messages_per_operation=self._traffic.servers / max(1, self._operations),
             faults=dict(self._faults),
-            anomalies=dict(self._sentinel.counts),
+            anomalies=dict(self._live_checker.counts),
         )
 
     def _observe_end(self, event: Event) -> None:
         tally = self._tallies.setdefault(event.f, {"ok": 0, "fail": 0, "info": 0})
         tally[event.type] += 1
-        began = self._running.pop(event.process, event.time)
-        duration_ms = (event.time - began) / 1e6 if event.type == "ok" else None
+        invoked_ns = self._running.pop(event.process, event.time)
+        duration_ms = (event.time - invoked_ns) / 1e6 if event.type == "ok" else None
         self._recent.append((event.time, duration_ms))
 
     def _observe_nemesis(self, event: Event) -> None:
         if event.f in _BEGINNINGS:
-            self._faults[_BEGINNINGS[event.f]] = tell_target(event.value)
+            self._faults[_BEGINNINGS[event.f]] = describe_target(event.value)
         elif event.f.startswith("start-"):
-            self._faults[event.f.removeprefix("start-")] = tell_target(event.value)
+            self._faults[event.f.removeprefix("start-")] = describe_target(event.value)
         else:
             self._faults.pop(_ENDS.get(event.f, event.f.removeprefix("stop-")), None)
 
 
-def tell_target(value: Json) -> str:
-    """Return the target of a fault in words."""
+def describe_target(value: Json) -> str:
+    """Describe the target of a fault."""
     match value:
         case dict():
             return "; ".join(
-                f"{receiver} hears no {' '.join(senders)}"
+                f"{receiver} cannot hear {' '.join(senders)}"
                 for receiver, senders in value.items()
                 if senders
             )
@@ -115,7 +115,7 @@ def tell_target(value: Json) -> str:
 
 
 def status_line(snapshot: Snapshot) -> str:
-    """Return one plain line, for output that is no terminal."""
+    """Return a one-line status, for output that is not a terminal."""
     latencies = "  ".join(
         f"{name} {snapshot.latencies_ms[name]:.1f} ms"
         for name in QUANTILES

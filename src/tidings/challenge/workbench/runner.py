@@ -1,11 +1,10 @@
-"""Carries out one run.
+"""Executes one run.
 
-    start the nodes → main phase: workload and nemesis → heal → quiet → final polls → audit → stop
+    start nodes → main phase (workload and nemesis) → heal → recover → final polls → audit → stop
 
-A worker performs one operation at a time, on the node that its number gives it. After an operation
-of unknown outcome (info) its process ends: the worker continues as process + concurrency, with a
-new client. The old client is closed only when the next operation begins; until then a late answer
-does no harm.
+A worker performs one operation at a time, on the node determined by its index. After an operation
+with an unknown outcome (info), the worker continues as process + concurrency, with a new client.
+The old client is closed only when the next operation begins. Until then, a late reply is harmless.
 
 The audit is not part of Maelstrom's test, so it affects neither the verdict nor the figures. It
 lists committed offsets on every node, and looks for the cause of any timeouts.
@@ -29,11 +28,11 @@ from tidings.challenge.workbench.client import Connection, KafkaClient, RequestF
 from tidings.challenge.workbench.cluster import Cluster
 from tidings.challenge.workbench.diagnostics import Diagnostics, ProtocolError
 from tidings.challenge.workbench.message_log import MESSAGES, MessageEcho, MessageLog
-from tidings.challenge.workbench.nemesis import haunt, make_nemesis
+from tidings.challenge.workbench.nemesis import make_nemesis, run_nemesis
 from tidings.challenge.workbench.network import Latency, Network, Tap, Traffic, default_services
 from tidings.challenge.workbench.operations import Completion, Operation, Recorder
 from tidings.challenge.workbench.processes import NodeFailed, first_failure
-from tidings.challenge.workbench.progress import tell_target
+from tidings.challenge.workbench.progress import describe_target
 from tidings.challenge.workbench.schedule import plan_fault
 from tidings.challenge.workbench.settings import CLIENT_TIMEOUT_S, Settings
 from tidings.challenge.workbench.workload import FinalPolls, KafkaWorkload
@@ -43,7 +42,7 @@ FINAL_POLL_INTERVAL_S: Final = 0.2
 """The mean time between two final polls of one worker."""
 
 HANDLING_S: Final = 0.0003
-"""How much longer Maelstrom takes to pass on a message than this program."""
+"""How much longer Maelstrom takes to relay a message than the workbench does."""
 
 OPERATION_S: Final = 0.0002
 """How long Jepsen takes to choose the next operation. It does not catch up after a delay."""
@@ -52,23 +51,23 @@ AUDIT_KEYS_MAX: Final = 8
 """The number of keys in the audit's list request. A node may read them one at a time."""
 
 Say = Callable[[str], None]
-"""Takes a line of output."""
+"""Prints a line of output."""
 
 
-class Spectator(Protocol):
+class Display(Protocol):
     """Shows the progress of a run."""
 
     def say(self, line: str) -> None:
-        """Show a step of the run, or a part of its report."""
+        """Show a step of the run, or part of its summary."""
 
     def echo(self, line: str) -> None:
         """Show a line of a node's stderr."""
 
     def begin(self, settings: Settings, traffic: Traffic) -> None:
-        """Called when operations begin; `traffic` keeps counting."""
+        """Called when operations begin. `traffic` continues to be updated."""
 
     def observe(self, event: Event) -> None:
-        """Take an event of the history, as it happens."""
+        """Called with each event of the history as it happens."""
 
     def end(self) -> None:
         """Called after the last event."""
@@ -88,41 +87,41 @@ class Outcome:
     protocol_errors: list[ProtocolError] = field(default_factory=list)
     traffic: Traffic = field(default_factory=Traffic)
     main_phase_s: float = 0.0
-    """How long the main phase lasted, without the quiet time and the final polls."""
+    """The duration of the main phase, without the recovery period and final polls."""
     main_phase_operations: int = 0
     is_interrupted: bool = False
-    """Whether it was ended early: then there were no final polls."""
+    """Whether the user ended the run early, before the final polls."""
     failure: str | None = None
-    """Why the run could not be carried out, if it could not."""
+    """Why the run failed, if it did."""
 
 
 def precise_loop() -> asyncio.AbstractEventLoop:
-    """Return a loop for `run`: with epoll, timers would be rounded up to milliseconds."""
+    """Return a loop for `run`. With epoll, timers would be rounded up to milliseconds."""
     return asyncio.SelectorEventLoop(selectors.SelectSelector())
 
 
-async def run(settings: Settings, *, spectator: Spectator, interrupt: asyncio.Event) -> Outcome:
-    """Carry out one run. Every process it started is gone when it returns or raises.
+async def run(settings: Settings, *, display: Display, interrupt: asyncio.Event) -> Outcome:
+    """Execute one run. All of its processes have exited when this returns or raises.
 
     Args:
-        settings: What to do; every message is written to `MESSAGES` in its store.
-        spectator: Watches.
-        interrupt: Ends the run at once when it is set.
+        settings: The options. Every message is logged to `MESSAGES` in the store.
+        display: Shows the progress.
+        interrupt: Set it to end the run immediately.
     """
     outcome = Outcome()
     messages = MessageLog(settings.store / MESSAGES, asyncio.get_running_loop().time)
     diagnostics = Diagnostics(
-        lambda error: spectator.say(f"protocol error: {error.node} {error.problem}")
+        lambda error: display.say(f"protocol error: {error.node} {error.problem}")
     )
-    network = _make_network(settings, _make_tap(settings, messages, spectator.echo), diagnostics)
-    cluster = Cluster(settings, network, spectator.echo if settings.log_stderr else None)
+    network = _make_network(settings, _make_tap(settings, messages, display.echo), diagnostics)
+    cluster = Cluster(settings, network, display.echo if settings.log_stderr else None)
 
     def begin() -> None:
         messages.begin()
-        spectator.begin(settings, network.traffic)
+        display.begin(settings, network.traffic)
 
     phases = Run(
-        settings, network, cluster, outcome, spectator.say, begin=begin, observe=spectator.observe
+        settings, network, cluster, outcome, display.say, begin=begin, observe=display.observe
     )
     try:
         await _supervise(phases, cluster, interrupt, outcome)
@@ -134,7 +133,7 @@ async def run(settings: Settings, *, spectator: Spectator, interrupt: asyncio.Ev
             if not settings.faults and not cluster.muted:
                 diagnostics.report_unexplained_timeout()
     finally:
-        spectator.end()
+        display.end()
         await cluster.stop()
         messages.close()
     outcome.protocol_errors = diagnostics.errors
@@ -151,7 +150,7 @@ async def _supervise(
                 group.create_task(cluster.watch()),
                 group.create_task(_raise_when_set(interrupt)),
             ]
-            await phases.carry_out()
+            await phases.execute()
             for guard in guards:
                 guard.cancel()
     except* Interrupted:
@@ -189,7 +188,7 @@ async def _raise_when_set(interrupt: asyncio.Event) -> None:
 
 
 class _Worker:
-    """Performs operations, one at a time, under the number of its process."""
+    """Performs one operation at a time, under its current process number."""
 
     def __init__(self, index: int, make_client: Callable[[], KafkaClient]) -> None:
         self.process = index
@@ -207,16 +206,16 @@ class _Worker:
 
 
 class Run:
-    """The phases of a run on a cluster that is not started yet.
+    """The phases of a run, on a cluster that has not been started yet.
 
     Args:
-        settings: What to do.
-        network: What the cluster and the clients use.
+        settings: The options.
+        network: Connects the cluster and the clients.
         cluster: The nodes.
         outcome: Filled in during the run.
-        say: Takes a line for each step.
+        say: Prints a line for each step.
         begin: Called when the nodes are up and operations begin.
-        observe: Takes every event of the history.
+        observe: Called with every event of the history.
     """
 
     def __init__(
@@ -238,7 +237,7 @@ class Run:
         self._begin = begin
         self._observe = observe
         self._loop = asyncio.get_running_loop()
-        # Separate, because the number of choices among workers depends on the nodes.
+        # Separate generators, because the number of idle workers depends on the nodes' speed.
         self._gap_rng = Random(f"{settings.seed}/gaps")
         self._worker_rng = Random(f"{settings.seed}/workers")
         self._workload = KafkaWorkload(
@@ -251,11 +250,11 @@ class Run:
         )
         self._idle: list[_Worker] = []
         self._has_idle = asyncio.Event()
-        # How many nodes the last event about muted ones named.
+        # The number of muted nodes in the last mute event.
         self._muted_count = 0
 
-    async def carry_out(self) -> None:
-        """Carry out all phases, but do not stop the nodes."""
+    async def execute(self) -> None:
+        """Execute all phases up to the final polls. The nodes keep running."""
         settings = self._settings
         command = " ".join(settings.command)
         self._say(f"starting {settings.node_count} nodes, seed {settings.seed}: {command}")
@@ -270,12 +269,12 @@ class Run:
         if self._begin is not None:
             self._begin()
         self._idle = [
-            _Worker(index, self._client_maker(index)) for index in range(settings.concurrency)
+            _Worker(index, self._client_factory(index)) for index in range(settings.concurrency)
         ]
         workers = list(self._idle)
         self._say(f"{settings.time_limit_s:g} s of operations")
         await self._main_phase()
-        self._say(f"{settings.recovery_s:g} s of quiet, then final polls")
+        self._say(f"{settings.recovery_s:g} s of recovery, then final polls")
         await asyncio.sleep(settings.recovery_s)
         await self._final_phase(workers)
 
@@ -303,7 +302,7 @@ class Run:
                 if node_id not in self._cluster.muted:
                     group.create_task(audit(node_id))
 
-    def _client_maker(self, index: int) -> Callable[[], KafkaClient]:
+    def _client_factory(self, index: int) -> Callable[[], KafkaClient]:
         node_ids = self._settings.node_ids
         return partial(self._connect, node_ids[index % len(node_ids)])
 
@@ -322,16 +321,16 @@ class Run:
                 nemesis = make_nemesis(
                     fault, network=self._network, cluster=self._cluster, note=self._note
                 )
-                spells = plan_fault(fault, self._settings)
-                group.create_task(haunt(nemesis, spells, started_s, over))
+                periods = plan_fault(fault, self._settings)
+                group.create_task(run_nemesis(nemesis, periods, started_s, over))
             try:
-                await self._ask(group, started_s)
+                await self._dispatch_operations(group, started_s)
             finally:
                 self._outcome.main_phase_s = self._loop.time() - started_s
             over.set()
 
-    async def _ask(self, group: asyncio.TaskGroup, started_s: float) -> None:
-        """Let idle workers perform operations at the configured rate until the time is over."""
+    async def _dispatch_operations(self, group: asyncio.TaskGroup, started_s: float) -> None:
+        """Dispatch operations to idle workers at the configured rate until the time limit."""
         end_s = started_s + self._settings.time_limit_s
         next_s = started_s
         try:
@@ -373,9 +372,9 @@ class Run:
         end_s = self._loop.time() + self._settings.final_polls_s
         async with asyncio.TaskGroup() as group:
             for worker in workers:
-                group.create_task(self._poll_finally(worker, FinalPolls(targets), end_s))
+                group.create_task(self._poll_until_done(worker, FinalPolls(targets), end_s))
 
-    async def _poll_finally(self, worker: _Worker, polls: FinalPolls, end_s: float) -> None:
+    async def _poll_until_done(self, worker: _Worker, polls: FinalPolls, end_s: float) -> None:
         rng = Random(f"{self._settings.seed}/final/{worker.process}")
         opening = iter(polls.opening)
         while not polls.is_done and self._loop.time() < end_s:
@@ -386,11 +385,11 @@ class Run:
 
     def _note(self, f: str, value: Json, why: str | None = None) -> None:
         event = self._recorder.note(f, value, why)
-        told = f"{event.time / 1e9:6.1f} s  {f} {tell_target(value)}".rstrip()
-        self._say(f"{told}: {why}" if why else told)
+        line = f"{event.time / 1e9:6.1f} s  {f} {describe_target(value)}".rstrip()
+        self._say(f"{line}: {why}" if why else line)
 
     def _note_muted(self) -> None:
-        """Note which nodes are muted now, and why, if there is another one."""
+        """Record the currently muted nodes, with the reason if there is a new one."""
         muted = self._cluster.muted
         count_before, self._muted_count = self._muted_count, len(muted)
         if count_before:
@@ -398,9 +397,9 @@ class Run:
         if len(muted) > count_before:
             node_id, client = list(muted.items())[-1]
             why = (
-                f"{node_id} answered {client} after that client was closed (clients wait for "
-                f"{CLIENT_TIMEOUT_S:g} s). As in Maelstrom, nothing that {node_id} prints is read "
-                "any more"
+                f"{node_id} replied to {client} after that client was closed (clients wait for "
+                f"{CLIENT_TIMEOUT_S:g} s). As in Maelstrom, all further output of {node_id} is "
+                "ignored"
             )
             self._note("start-mute", list(muted), why)
         elif muted:

@@ -1,7 +1,7 @@
-"""Draws the faults of a run before it begins, from the seed alone.
+"""Plans the faults of a run in advance, from the seed alone.
 
-Each fault has its own rhythm: it begins, ends, begins, …, one step every `nemesis_interval_s` on
-average. Nothing here depends on what the nodes do, so the same settings give the same schedule.
+Each fault starts and stops independently, every `nemesis_interval_s` on average. Nothing here
+depends on the nodes' behavior, so the same settings produce the same schedule.
 """
 
 from collections.abc import Callable, Sequence
@@ -14,39 +14,39 @@ from tidings.challenge.workbench.settings import Fault, PartitionKind, Settings
 from tidings.types import Json
 
 LOSSES: Final = (0.05, 0.2, 0.5)
-"""The parts of messages that are lost."""
+"""The fractions of messages that are lost."""
 
 SLOWDOWNS: Final = (3.0, 10.0, 30.0)
-"""What latency is multiplied with."""
+"""The factors by which latency is multiplied."""
 
 DUPLICATIONS: Final = (0.1, 0.5, 1.0)
-"""The parts of messages between nodes that come twice."""
+"""The fractions of messages between nodes that arrive twice."""
 
 
 @dataclass(frozen=True, slots=True)
-class Spell:
+class PlannedFault:
     """One period of a fault."""
 
     begin_s: float
     """Seconds since the start of the operations."""
     end_s: float
-    """It ends earlier if the operations do."""
+    """The fault ends earlier if the operations do."""
     target: Json
-    """Partition: the senders that each node drops; kill and pause: nodes; the others: a number."""
+    """The dropped senders by node for a partition, the nodes for kill and pause, or a number."""
 
 
-def plan_fault(fault: Fault, settings: Settings) -> list[Spell]:
-    """Return the spells of one fault, in order of time."""
+def plan_fault(fault: Fault, settings: Settings) -> list[PlannedFault]:
+    """Return the periods of one fault, in chronological order."""
     rng = Random(f"{settings.seed}/{fault}")
     draw_target = _targets(fault, settings, rng)
     longest_gap_s = 2 * settings.nemesis_interval_s
-    spells: list[Spell] = []
+    periods: list[PlannedFault] = []
     begin_s = rng.uniform(0, longest_gap_s)
     while begin_s < settings.time_limit_s:
         end_s = begin_s + rng.uniform(0, longest_gap_s)
-        spells.append(Spell(begin_s, end_s, draw_target()))
+        periods.append(PlannedFault(begin_s, end_s, draw_target()))
         begin_s = end_s + rng.uniform(0, longest_gap_s)
-    return spells
+    return periods
 
 
 def _targets(fault: Fault, settings: Settings, rng: Random) -> Callable[[], Json]:
@@ -66,10 +66,10 @@ def _targets(fault: Fault, settings: Settings, rng: Random) -> Callable[[], Json
 
 
 def _kinds(settings: Settings) -> Sequence[PartitionKind]:
-    """Return the kinds of partitions that cut anything among so few nodes, if any does."""
+    """Return the kinds of partition that affect a cluster of this size, or all if none does."""
     count = settings.node_count
-    cutting = [kind for kind in settings.partition_kinds if count >= NODES_MIN.get(kind, 2)]
-    return cutting or settings.partition_kinds
+    effective = [kind for kind in settings.partition_kinds if count >= NODES_MIN.get(kind, 2)]
+    return effective or settings.partition_kinds
 
 
 def some_nodes(nodes: Sequence[str], rng: Random) -> list[str]:

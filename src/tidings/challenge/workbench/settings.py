@@ -9,7 +9,7 @@ from tidings.types import Json
 
 
 class LatencyDistribution(StrEnum):
-    """How the delays of messages spread around their mean."""
+    """The distribution of message delays around their mean."""
 
     CONSTANT = "constant"
     UNIFORM = "uniform"
@@ -17,7 +17,7 @@ class LatencyDistribution(StrEnum):
 
 
 class Fault(StrEnum):
-    """What a nemesis does to the cluster."""
+    """A fault that the nemesis can inject."""
 
     PARTITION = "partition"
     KILL = "kill"
@@ -45,51 +45,51 @@ CLIENT_TIMEOUT_S: Final = 5.0
 """How long a client waits for one reply."""
 
 INIT_TIMEOUT_S: Final = 10.0
-"""How long a node has from its start to its `init_ok`."""
+"""How long a node has to reply to `init`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """One run. The defaults are Maelstrom's."""
+    """The options of one run. The defaults are Maelstrom's."""
 
     command: tuple[str, ...]
     """The node's executable and its arguments."""
     name: str = "a node"
     """The name of the command in reports."""
     store: Path
-    """An existing directory for the history, the results and the nodes' logs."""
+    """An existing folder for the history, the results and the nodes' logs."""
     node_count: int = 5
     node_names: tuple[str, ...] = ()
-    """The names of so many nodes; n0, n1 and so on if there are none."""
+    """The names of the nodes. If empty, they are n0, n1 and so on."""
     concurrency: int = 5
-    """How many workers; each has one operation in flight."""
+    """The number of workers. Each has one operation in flight."""
     time_limit_s: float = 60.0
-    """How long the main phase lasts, without the quiet time and the final polls."""
+    """The duration of the main phase, without the recovery period and final polls."""
     rate: float = 5.0
-    """Operations a second over all workers, on average."""
+    """The mean number of operations per second, across all workers."""
     latency_ms: float = 0.0
     """The mean delay of a message between nodes and services."""
     latency_distribution: LatencyDistribution = LatencyDistribution.CONSTANT
     faults: tuple[Fault, ...] = ()
     partition_kinds: tuple[PartitionKind, ...] = DEFAULT_PARTITIONS
-    """What partitions are drawn from."""
+    """The kinds of partition to choose from."""
     nemesis_interval_s: float = 10.0
-    """The mean time between two steps of one fault."""
+    """The mean time between the starts and stops of one fault."""
     max_writes_per_key: int = 16
     key_count: int = 10
-    """How many keys are in use at a time."""
+    """The number of keys in use at a time."""
     txn: bool = False
     """Whether operations are transactions of several sends and polls."""
     max_txn_length: int = 4
-    """How many sends and polls a transaction has at most."""
+    """Maximum number of sends and polls in a transaction."""
     availability: float | None = None
-    """The part of all operations that must end ok for a run to be valid."""
+    """The fraction of all operations that must succeed for a run to be valid."""
     strict_commits: bool = False
     """Whether anomalies of committed offsets make a run invalid."""
     recovery_s: float = 10.0
-    """The quiet time between the last fault and the final polls."""
+    """The idle time between the last fault and the final polls."""
     final_polls_s: float = 10.0
-    """How long clients read at the end of a run, at most."""
+    """The time limit of the final polls."""
     seed: int = 0
     log_stderr: bool = False
     """Whether the nodes' stderr is also copied to this process's."""
@@ -104,6 +104,6 @@ class Settings:
         return self.node_names or tuple(f"n{index}" for index in range(self.node_count))
 
     def as_json(self) -> dict[str, Json]:
-        """Return every setting by its name, as results have them."""
+        """Return all settings by name, for `results.json`."""
         values = ((name, getattr(self, name)) for name in self.__slots__)
         return {name: str(v) if isinstance(v, Path) else v for name, v in values}

@@ -1,4 +1,4 @@
-"""The verdict of a run in plain lines."""
+"""Formats the result of a run as plain text."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
@@ -23,23 +23,23 @@ def verdict_line(causes: Sequence[str]) -> str:
 
 
 def reasons(verdict: Verdict, availability: float | None = None) -> list[str]:
-    """Return why a run is not valid; empty if it is.
+    """Return the reasons why a run is invalid, or an empty list.
 
     Args:
-        verdict: What the checker found.
-        availability: The part of all operations that must have ended ok. As in Maelstrom, these
-            include the crashes of clients, which never do.
+        verdict: The checker's verdict.
+        availability: The fraction of all operations that must succeed. As in Maelstrom, this
+            includes client crashes, which never do.
     """
-    found = [
+    causes = [
         *count_anomalies(verdict),
         *(f"no {kind} succeeded" for kind in never_ok(verdict)),
     ]
     tallies = verdict.tallies.values()
-    every = sum(tally.ok + tally.fail + tally.info for tally in tallies)
-    ok_share = sum(tally.ok for tally in tallies) / every if every else 1.0
+    total = sum(tally.ok + tally.fail + tally.info for tally in tallies)
+    ok_share = sum(tally.ok for tally in tallies) / total if total else 1.0
     if availability is not None and ok_share < availability:
-        found.append(f"{ok_share:.2%} of all operations ended ok, not {availability:.2%}")
-    return found
+        causes.append(f"{ok_share:.2%} of all operations succeeded, below {availability:.2%}")
+    return causes
 
 
 def count_anomalies(verdict: Verdict) -> list[str]:
@@ -68,13 +68,13 @@ def protocol_error_lines(errors: Sequence[ProtocolError]) -> Iterator[str]:
 def never_ok(verdict: Verdict) -> list[str]:
     """Return the kinds of operations that never succeeded.
 
-    A log that answers nothing has no anomalies. Maelstrom calls such a run invalid as well.
+    A log that never replies has no anomalies, but Maelstrom also considers such a run invalid.
     """
     return [kind for kind, tally in verdict.tallies.items() if kind != "crash" and tally.ok == 0]
 
 
 def muted_lines(history: Sequence[Event]) -> Iterator[str]:
-    """Say which nodes were not heard any more, since when and why."""
+    """Show which nodes were muted, when and why."""
     for event in history:
         if event.f == "start-mute" and event.error:
             yield f"from {event.time / 1e9:.1f} s on: {event.error}."
@@ -123,10 +123,10 @@ def _relevant(part: Json, anomaly: Anomaly) -> Json:
 
 
 def _near(pairs: Sequence[Json], anomaly: Anomaly) -> Json:
-    """Return the (offset, message) pairs around the place that `anomaly` is about."""
+    """Return the (offset, message) pairs around the offset of `anomaly`."""
     lowest = min(anomaly.offsets, default=0)
-    place = next((i for i, (offset, _) in enumerate(pairs) if offset >= lowest), 0)
-    start = max(0, place - PAIRS_SHOWN // 2)
+    index = next((i for i, (offset, _) in enumerate(pairs) if offset >= lowest), 0)
+    start = max(0, index - PAIRS_SHOWN // 2)
     shown = list(pairs[start : start + PAIRS_SHOWN])
     before = ["…"] if start else []
     after = ["…"] if start + PAIRS_SHOWN < len(pairs) else []
@@ -134,7 +134,7 @@ def _near(pairs: Sequence[Json], anomaly: Anomaly) -> Json:
 
 
 def figure_lines(figures: Figures) -> Iterator[str]:
-    """Show how each kind of operation went, and why some did not."""
+    """Show the outcomes and latencies of each kind of operation, and the top errors."""
     latency_names = "".join(f"{name:>10}" for name in QUANTILES)
     yield f"{'':<10}{'ok':>9}{'fail':>7}{'info':>7}{'available':>11}{latency_names}"
     for f, kind in figures.kinds.items():
@@ -148,9 +148,10 @@ def figure_lines(figures: Figures) -> Iterator[str]:
 def message_lines(messages: MessageFigures) -> Iterator[str]:
     """Show how many messages the servers needed."""
     split = ", ".join(
-        f"{peer} {each:.2f}" for peer, each in messages.per_operation_by_peer.items() if each
+        f"{peer} {count:.2f}" for peer, count in messages.per_operation_by_peer.items() if count
     )
-    yield f"{'servers':<10}{messages.per_operation:>9.2f} messages per operation ({split})"
+    split = f" ({split})" if split else ""
+    yield f"{'servers':<10}{messages.per_operation:>9.2f} messages per operation{split}"
     yield (
         f"{'messages':<10}{messages.total:>9,} sent: {messages.servers:,} between servers, "
         f"{messages.clients:,} with clients; {messages.lost:,} lost"
@@ -173,5 +174,5 @@ def _shorten(text: str) -> str:
 
 
 def join(*parts: Iterable[str]) -> str:
-    """Return the lines of all parts as one text."""
+    """Join the lines of all parts into one string."""
     return "\n".join(line for part in parts for line in part)

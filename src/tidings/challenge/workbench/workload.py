@@ -1,15 +1,15 @@
-"""The kafka workload: generates the operations.
+"""Generates the operations of the kafka workload.
 
-Pure: it gets the time, randomness and completed operations, and returns the next operation.
+It is pure: given the time, randomness and completed operations, it returns the next operation.
 `tidings.challenge.workbench.runner` decides which client performs it, and when.
 
-- Half of the operations send, half poll. `key_count` keys are live; each is twice as popular as the
-  one before. After `max_writes_per_key` sends a key is retired and a new one takes its place. The
+- Half of the operations are sends, and half are polls. `key_count` keys are live, each twice as
+  popular as the previous one. After `max_writes_per_key` sends, a key is replaced by a new one. The
   messages of a key are 1, 2, 3, …
-- With transactions, an operation has up to `max_txn_length` such sends and polls. One that has
-  several is a `txn`.
-- With probability 1/64 an assign of the keys that the next operation would touch goes before it;
-  a third of these assigns also take in every key that has records sent but not polled.
+- With transactions, an operation has up to `max_txn_length` sends and polls. One with several
+  steps is a `txn`.
+- With probability 1/64, an operation is preceded by an assign of its keys. A third of these
+  assigns also include every key with records that were sent but not polled.
 - A client crashes at the start, and then every 30 s / concurrency on average.
 
 Source: jepsen.tests.kafka, and wr-txns in Elle's generator.
@@ -31,15 +31,15 @@ POLL_UNSEEN_PROBABILITY: Final = 1 / 3
 CRASH_INTERVAL_S: Final = 30.0
 
 
-class _Due(NamedTuple):
-    """An operation that is due, and the keys that it is about."""
+class _NextOperation(NamedTuple):
+    """The next operation, and its keys."""
 
     keys: list[str]
     operation: Operation
 
 
 class KafkaWorkload:
-    """Generates the operations of the main phase, without end."""
+    """Generates an endless sequence of operations for the main phase."""
 
     def __init__(
         self,
@@ -54,26 +54,26 @@ class KafkaWorkload:
         self._rng = rng
         self._txn = txn
         self._max_txn_length = max_txn_length
-        # Separate, so that the times of crashes do not change the operations.
+        # A separate generator, so that the times of crashes do not change the operations.
         self._crash_rng = Random(rng.random())
         self._max_writes_per_key = max_writes_per_key
         self._crash_spread_s = 2 * CRASH_INTERVAL_S / concurrency
         self._crash_at_s = 0.0
         self._live_keys = list(range(key_count))
-        self._popularity = [2**place for place in range(key_count)]
+        self._popularity = [2**index for index in range(key_count)]
         # How many messages were sent to each key.
         self._written: dict[int, int] = {}
-        # The operation before which an assign was put.
-        self._postponed: _Due | None = None
-        # Of each key that is not caught up: the highest offsets sent and polled so far.
+        # The operation that follows a pending assign.
+        self._postponed: _NextOperation | None = None
+        # The highest sent and polled offsets of each key that is not caught up.
         self._sent: dict[str, int] = {}
         self._polled: dict[str, int] = {}
-        # The highest offset known of each key, from sends and polls.
+        # The highest known offset of each key, from sends and polls.
         self._highest: dict[str, int] = {}
 
     @property
     def highest_offsets(self) -> dict[str, int]:
-        """The highest offset seen of each key: what the final polls must reach."""
+        """The highest known offset of each key, which the final polls must reach."""
         return dict(sorted(self._highest.items(), key=lambda item: (len(item[0]), item[0])))
 
     def next_operation(self, now_s: float) -> Operation:
@@ -89,44 +89,44 @@ class KafkaWorkload:
         return due.operation
 
     def observe(self, event: Event) -> None:
-        """Learn from a completed operation."""
+        """Process a completed operation."""
         if event.type != "ok":
             return
         sent, polled = sent_offsets(event), polled_offsets(event)
-        for known, news in (
+        for highest, offsets in (
             (self._sent, sent),
             (self._polled, polled),
             (self._highest, sent),
             (self._highest, polled),
         ):
-            _raise_to(known, news)
+            _raise_to(highest, offsets)
         for key in (*sent, *polled):
             if self._polled.get(key, -1) >= self._sent.get(key, -1):
                 self._sent.pop(key, None)
                 self._polled.pop(key, None)
 
-    def _draw(self) -> _Due:
+    def _draw(self) -> _NextOperation:
         count = self._rng.randint(1, self._max_txn_length) if self._txn else 1
-        touches = [self._touch() for _ in range(count)]
-        keys = list(dict.fromkeys(str(key) for key, _ in touches))
-        steps = [step for _, step in touches]
-        return _Due(keys, Operation(steps[0][0] if count == 1 else "txn", steps))
+        keyed_steps = [self._random_step() for _ in range(count)]
+        keys = list(dict.fromkeys(str(key) for key, _ in keyed_steps))
+        steps = [step for _, step in keyed_steps]
+        return _NextOperation(keys, Operation(steps[0][0] if count == 1 else "txn", steps))
 
-    def _touch(self) -> tuple[int, Json]:
-        """Return a send or poll, and the key it is about."""
+    def _random_step(self) -> tuple[int, Json]:
+        """Return a random key, and a send or poll for it."""
         while True:
             is_send = self._rng.random() < 0.5
-            place = self._choose_place()
-            key = self._live_keys[place]
+            index = self._choose_index()
+            key = self._live_keys[index]
             if not is_send:
                 return key, ["poll"]
             message = self._written.get(key, 0) + 1
             if message <= self._max_writes_per_key:
                 self._written[key] = message
                 return key, ["send", str(key), message]
-            self._live_keys[place] = max(self._live_keys) + 1
+            self._live_keys[index] = max(self._live_keys) + 1
 
-    def _choose_place(self) -> int:
+    def _choose_index(self) -> int:
         return self._rng.choices(range(len(self._live_keys)), self._popularity)[0]
 
     def _assign(self, keys: list[str]) -> Operation:
@@ -136,9 +136,9 @@ class KafkaWorkload:
 
 
 class FinalPolls:
-    """The final operations of one worker: it reads everything from the beginning.
+    """The final operations of one worker, which read everything from the beginning.
 
-    Give it every completed operation; it is done once all `targets` have been polled.
+    Pass every completed operation to `observe`. It is done once all `targets` have been polled.
     """
 
     def __init__(self, targets: dict[str, int]) -> None:
@@ -150,11 +150,11 @@ class FinalPolls:
 
     @property
     def is_done(self) -> bool:
-        """Whether every key has been polled as far as is known."""
+        """Whether every key has been polled up to its target."""
         return not self._missing
 
     def observe(self, event: Event) -> None:
-        """Learn from a completed operation."""
+        """Process a completed operation."""
         if event.type == "ok":
             for key, offset in polled_offsets(event).items():
                 if offset >= self._missing.get(key, offset + 1):
@@ -162,7 +162,7 @@ class FinalPolls:
 
 
 def sent_offsets(event: Event) -> dict[str, int]:
-    """Return the highest offset that an operation's completed sends were given, by key."""
+    """Return the highest offset assigned to an operation's sends, by key."""
     highest: dict[str, int] = {}
     for step in event.value if event.f in TRANSFERS else ():
         if step[0] == "send":
@@ -181,6 +181,6 @@ def polled_offsets(event: Event) -> dict[str, int]:
     return highest
 
 
-def _raise_to(known: dict[str, int], news: dict[str, int]) -> None:
-    for key, offset in news.items():
-        known[key] = max(known.get(key, -1), offset)
+def _raise_to(highest: dict[str, int], offsets: dict[str, int]) -> None:
+    for key, offset in offsets.items():
+        highest[key] = max(highest.get(key, -1), offset)

@@ -1,7 +1,7 @@
 """The designs of challenge 5b, one module each. docs/designs.md explains them.
 
 They are `naive`, `offset_list`, `local_index`, `gossip` and `journal`. A module has
-`create(network, rng) -> Design`. Only the chosen one is imported, so that a node starts soon.
+`create(network, rng) -> Design`. Only the selected one is imported, so that a node starts quickly.
 """
 
 import random
@@ -18,7 +18,7 @@ MODULES = {
     "local-index": "tidings.challenge.node.designs.local_index",
     "gossip": "tidings.challenge.node.designs.gossip",
 }
-"""Every design by its name, the default first."""
+"""The module of each design, with the default first."""
 
 
 TRANSACTIONAL = ("journal",)
@@ -28,8 +28,8 @@ TRANSACTIONAL = ("journal",)
 def load(name: str, *, gossip: bool = True) -> MakeDesign:
     """Import the design called `name`, and return its constructor.
 
-    A node does this before it answers `init`: clients then send requests, and wait for 5 seconds.
-    On a busy machine the import alone can take as long.
+    A node does this before it replies to `init`, because later requests time out after 5 seconds.
+    On a busy machine, the import alone can take that long.
 
     Without `gossip`, the nodes of the `journal` design learn everything from the services.
 
@@ -37,9 +37,9 @@ def load(name: str, *, gossip: bool = True) -> MakeDesign:
         InvalidRequest: There is no such design, or it is not `journal` and `gossip` is off.
     """
     if name not in MODULES:
-        raise InvalidRequest(f"no design {name!r}; choose one of {', '.join(MODULES)}")
+        raise InvalidRequest(f"unknown design {name!r}; choose one of {', '.join(MODULES)}")
     if not gossip and name != "journal":
-        raise InvalidRequest(f"--no-gossip works with the design journal, not with {name}")
+        raise InvalidRequest(f"--no-gossip requires the journal design, not {name}")
     options = {} if gossip else {"gossip": False}
     module = import_module(MODULES[name])
 

@@ -1,33 +1,33 @@
-"""`gossip`: like `local-index`, but the nodes tell each other which records exist.
+"""`gossip`: like `local-index`, but the nodes send each other their new records.
 
     lin-kv   co_<key>         committed offset
              next_<key>       the offset that the next record gets
     seq-kv   <key>_<offset>   {"msg": …} or {"tombstone": true}: set once
     memory   an `OffsetIndex` per key, pruned as consumers commit; a fixed cache of records
 
-A send takes an offset from the counter, creates its record there and gossips it. A poll goes up
-from the requested offset and skips no offset whose content it does not know:
+A send takes an offset from the counter, creates its record there and gossips it. A poll reads
+upward from the requested offset, and never skips an offset whose content is unknown:
 
-- G1  it returns a record, or skips a tombstone, only if that is what is stored there for good;
-- G2  it stops at the first offset for which it finds neither, even if it knows later records;
-- G3  a missing offset that is overdue (its writer is dead, or slow) is settled by creating a
-      tombstone. If that succeeds, the writer's own create fails and the writer takes a new offset;
-      if it fails, the record is there and can be read. A tombstone is never replaced.
+- G1  it returns a record, or skips a tombstone, only if that value is stored permanently;
+- G2  it stops at the first offset where it finds neither, even if it knows later records;
+- G3  it fills an overdue offset, whose writer is dead or slow, by creating a tombstone. If that
+      succeeds, the writer's own create fails and the writer takes a new offset. If it fails, the
+      record is there and can be read. A tombstone is never replaced.
 
-Gossip only saves time: a node reads records that it has not heard of from seq-kv, and the next
-offset from lin-kv. Without any gossip polls return the same records, later.
+Gossip is only an optimization: a node reads unknown records from seq-kv, and the next offset from
+lin-kv. Without gossip, polls return the same records, but later.
 
-- New records go to every other node in batches, with the committed offsets.
-- Every `DIGEST_INTERVAL_S` a node tells a random other one how far it knows each key, and learns
-  where it is behind. This makes up for messages that a partition lost.
+- New records and committed offsets go to every other node in batches.
+- Every `DIGEST_INTERVAL_S`, a node sends its end offsets to a random peer and learns where it is
+  behind. This recovers from messages lost in a partition.
 
-Costs, in calls (two messages each): send 2, and 2 more for each lost race for the counter; poll 0
-when all records are known and cached, else 1 a record, and 1 a key every `PROBE_INTERVAL_S` at the
-end of a log; commit 1 a key; list 1 a key. Gossip: n-1 messages a node and `GOSSIP_INTERVAL_S`, if
-there is news.
+Costs, in calls (two messages each): a send takes 2, plus 2 per lost race for the counter. A poll
+takes 0 if all records are known and cached, otherwise 1 per record, plus 1 per key every
+`PROBE_INTERVAL_S` at the end of a log. A commit or list takes 1 per key. Gossip takes n-1 messages
+per node every `GOSSIP_INTERVAL_S`, if there are updates.
 
-What breaks it: a poll that skips a missing offset (its record appears later: poll-skip); giving up
-an offset without settling it (its record may still appear); treating a timeout as a failure (the
+What breaks it: a poll that skips a missing offset (its record appears later: poll-skip); abandoning
+an offset without a tombstone (its record may still appear); treating a timeout as a failure (the
 message is stored twice).
 """
 
@@ -35,42 +35,39 @@ import asyncio
 import random
 from collections.abc import Mapping, Sequence
 
-from tidings.challenge.node.bounded import LruCache
 from tidings.challenge.node.committed_offsets import CALL_TIMEOUT_S, CommittedOffsets
-from tidings.challenge.node.concurrently import Backoff, for_each
+from tidings.challenge.node.concurrency import Backoff, for_each
 from tidings.challenge.node.design import Body, Network, Polled
 from tidings.challenge.node.freshness import Freshness
+from tidings.challenge.node.gossip_buffer import GossipBuffer
 from tidings.challenge.node.group_commit import GroupCommit
-from tidings.challenge.node.news import News
+from tidings.challenge.node.lru_cache import LruCache
 from tidings.challenge.node.offset_counter import OffsetCounter
 from tidings.challenge.node.offset_index import OffsetIndex
-from tidings.challenge.node.polling import POLL_RECORDS_MAX, poll_each
+from tidings.challenge.node.polls import POLL_RECORDS_MAX, poll_each
 from tidings.challenge.node.records import TOMBSTONE, Record, Records, gapless, message_records
 from tidings.errors import TidingsError
 from tidings.stores.maelstrom_kv import KeyValue
 from tidings.types import Json
 
 KEYS_MAX = 65_536
-"""How many keys a node keeps an index of.
-
-It reads a key that it dropped again when a client polls it.
-"""
+"""Maximum number of keys with an index. An evicted key is read again when a client polls it."""
 
 GOSSIP_INTERVAL_S = 0.2
-"""How long news is gathered before it is sent."""
+"""How long updates accumulate before they are sent."""
 
 DIGEST_INTERVAL_S = 2.0
-"""Time between two comparisons with a random other node."""
+"""The mean interval between digests, each sent to a random peer."""
 
 DIGEST_KEYS_MAX = 1_024
-"""How many keys, the most recently used, one comparison covers."""
+"""A digest covers this many of the most recently used keys."""
 
 PROBE_INTERVAL_S = 2.0
-"""If no news of a key came for this long, a poll at its end asks lin-kv for its next offset."""
+"""After this long without updates, a poll at a key's end reads its counter from lin-kv."""
 
 
 class Gossip:
-    """The design; see the module."""
+    """The design described in the module docstring."""
 
     def __init__(self, network: Network, rng: random.Random) -> None:
         self._network = network
@@ -84,16 +81,16 @@ class Gossip:
         self._committed = CommittedOffsets(network, rng)
         self._sends = GroupCommit(self._append)
         self._indexes: LruCache[str, OffsetIndex] = LruCache(KEYS_MAX)
-        self._news = News()
+        self._buffer = GossipBuffer()
 
     async def run(self) -> None:
-        """Publish what is sent, and exchange news with the other nodes."""
+        """Publish sends, and exchange updates with the other nodes."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._sends.run())
             tasks.create_task(self._freshness.run())
             if self._peers:
-                tasks.create_task(self._spread_news())
-                tasks.create_task(self._compare())
+                tasks.create_task(self._send_updates())
+                tasks.create_task(self._send_digests())
 
     def _index(self, key: str) -> OffsetIndex:
         index = self._indexes.get(key)
@@ -122,7 +119,7 @@ class Gossip:
         return [offsets[number] for number in range(len(messages))]
 
     async def _store(self, key: str, offset: int, record: Record) -> bool:
-        """Store a record at an offset of this node; return False if it was settled first (G3)."""
+        """Store a record at an offset of this node. Return False if it has a tombstone (G3)."""
         backoff = Backoff(self._rng)
         while True:
             try:
@@ -134,14 +131,14 @@ class Gossip:
             self._index(key).learn_end(offset + 1)
             if stored:
                 self._index(key).add(offset)
-                self._news.add_record(key, offset, record)
+                self._buffer.add_record(key, offset, record)
             return stored
 
     async def poll(self, offsets: Mapping[str, int]) -> Polled:
-        """Return the records that are known from each offset on; see `Design.poll`.
+        """Return the known records from each offset on; see `Design.poll`.
 
         Raises:
-            Unavailable: No service answered, and nothing was in memory.
+            Unavailable: No service replied, and nothing was in memory.
         """
         return await poll_each(offsets, self._poll_key)
 
@@ -155,20 +152,20 @@ class Gossip:
             messages = message_records(records)
             if messages or not wanted or len(records) < len(wanted):
                 return messages
-            # Only tombstones: the client cannot skip them, for it never sees them.
+            # Only tombstones. The client never sees them, so it cannot skip them itself.
             start_offset = wanted.stop
 
     async def _read(self, key: str, index: OffsetIndex, wanted: range) -> dict[int, Record]:
-        """Return what is stored at these offsets; settle those that are overdue."""
-        found = await self._records.read(key, wanted)
-        missing = [offset for offset in wanted if offset not in found]
+        """Return the values at these offsets, and fill the overdue ones with tombstones."""
+        records = await self._records.read(key, wanted)
+        missing = [offset for offset in wanted if offset not in records]
         if missing:
             self._freshness.want()
             now = asyncio.get_running_loop().time()
-            found |= await self._settle(key, index.overdue(missing, now))
-        for offset in found:
+            records |= await self._fill_holes(key, index.overdue(missing, now))
+        for offset in records:
             index.add(offset)
-        return found
+        return records
 
     async def _probe(self, key: str, index: OffsetIndex) -> None:
         now = asyncio.get_running_loop().time()
@@ -176,45 +173,45 @@ class Gossip:
             index.checked_at = now
             index.learn_end(await self._counter.read(key))
 
-    async def _settle(self, key: str, holes: Sequence[int]) -> dict[int, Record]:
-        """Try to put a tombstone at each offset; return those that are there now (G3)."""
-        settled: dict[int, Record] = {}
+    async def _fill_holes(self, key: str, holes: Sequence[int]) -> dict[int, Record]:
+        """Try to create a tombstone at each offset. Return those that now have one (G3)."""
+        tombstones: dict[int, Record] = {}
 
-        async def settle_one(offset: int) -> None:
+        async def fill(offset: int) -> None:
             try:
                 if await self._records.create(key, offset, TOMBSTONE):
-                    settled[offset] = TOMBSTONE
+                    tombstones[offset] = TOMBSTONE
             except TidingsError:
-                pass  # not known to be settled: this poll stops there, and the next one tries
+                pass  # The outcome is unknown, so this poll stops there. The next one retries.
 
-        await for_each(holes, settle_one)
-        # Where the record has come first, our view knows it now: the next poll returns it.
-        return settled
+        await for_each(holes, fill)
+        # Where the record won the race, our view now includes it, so the next poll returns it.
+        return tombstones
 
     async def commit_offsets(self, offsets: Mapping[str, int]) -> None:
-        """Store how far consumers are; see `Design.commit_offsets`."""
+        """Commit offsets and prune below them; see `Design.commit_offsets`."""
         await self._committed.commit(offsets)
         for key, offset in offsets.items():
             self._prune(key, offset)
-            self._news.add_committed(key, offset)
+            self._buffer.add_committed(key, offset)
 
     def _prune(self, key: str, committed_offset: int) -> None:
         index = self._index(key)
         index.prune(min(committed_offset, index.end_offset))
 
     async def list_committed_offsets(self, keys: Sequence[str]) -> dict[str, int]:
-        """Return how far consumers are; see `Design.list_committed_offsets`."""
+        """See `Design.list_committed_offsets`."""
         return await self._committed.list(keys)
 
-    async def _spread_news(self) -> None:
+    async def _send_updates(self) -> None:
         while True:
-            await self._news.wait()
+            await self._buffer.wait()
             await asyncio.sleep(GOSSIP_INTERVAL_S)
-            body = {"type": "gossip", **self._news.take()}
+            body = {"type": "gossip", **self._buffer.take()}
             for peer in self._peers:
                 self._network.send(peer, body)
 
-    async def _compare(self) -> None:
+    async def _send_digests(self) -> None:
         while True:
             await asyncio.sleep(self._rng.uniform(0.5, 1.5) * DIGEST_INTERVAL_S)
             peer = self._rng.choice(self._peers)
@@ -225,7 +222,7 @@ class Gossip:
         return {key: index.end_offset for key, index in newest if index.end_offset > 0}
 
     def handle_message(self, source: str, body: Body) -> None:
-        """Take news, or a digest, from another node."""
+        """Handle updates or a digest from another node."""
         match body.get("type"):
             case "gossip":
                 self._learn_records(body.get("records", {}))

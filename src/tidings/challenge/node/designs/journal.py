@@ -1,19 +1,19 @@
-"""`journal`: one compare-and-swap in lin-kv orders everything; the project's own engine.
+"""`journal`: one compare-and-swap in lin-kv orders everything, using the Tidings engine.
 
-    lin-kv   journal/<slot>              an entry: a batch of operations of any clients, on any keys
-             journal/cell/checkpoint     up to where the newest checkpoint reaches
+    lin-kv   journal/<slot>              an entry: a batch of operations from any clients and keys
+             journal/cell/checkpoint     the slot of the latest checkpoint
     seq-kv   journal/data/<life>/<n>     large messages, written before the entry that names them
-             journal/index/<n>           where the records of 256 slots are
+             journal/index/<n>           the locations of the records in 256 slots
              journal/checkpoint/<slot>   the state, so that a new node need not start at slot 0
 
 A send waits until the entry that holds it is in lin-kv, and gets its offset from the fold of the
-journal. A node gathers operations for a moment; one preferred node publishes those of all. A poll
-is answered from memory. See `tidings.engine.log`.
+journal. Each node batches operations briefly, and one preferred node publishes for all. A poll is
+served from memory. See `tidings.engine.log`.
 
-Costs, in messages between servers: one entry costs 2 (swap and reply), one forward for each other
-node that has something in it, and one gossip message to each of those; however many sends and
-commits it holds. A poll costs none, a list 2 (shared by all that wait at that moment). A
-transaction costs what one send does: all that it changes is in one entry.
+Costs, in messages between servers: an entry costs 2 (swap and reply), plus one forward and one
+gossip message for each other node that contributed to it, regardless of its size. A poll costs
+none. Concurrent lists share 2. A transaction costs the same as one send, because all of its changes
+are in one entry.
 
 What breaks it: nothing known. When the preferred publisher is dead or unreachable, the others soon
 publish their own operations; they then compete for slots, which costs messages and time.
@@ -40,23 +40,26 @@ GROUP = "kafka"
 """Clients of the workload share one set of committed offsets."""
 
 LANES = 8
-"""An operation need not wait for the outcome of those before it, only gather where many clients of
-one node ask at once. Clients of this protocol wait for one reply before they ask again, so none
-misses the order of one lane."""
+"""Submissions in flight per node, so that an operation need not wait for earlier ones.
+
+Each client waits for a reply before its next request, so none depends on the order within a lane.
+"""
 
 GATHER_OPERATIONS_PER_NODE = 1.6
 GATHER_S_PER_NODE = 0.005
 GATHER_S_MAX = 0.014
 GATHER_APPENDS = 2.0
-"""How long a publish waits for more operations; see `Settings`. An entry costs up to two messages
-for each node (swap and reply; a forward from and gossip to each of the others), so that this bounds
-what a cluster of any size sends. See docs/designs.md."""
+"""How long a publish waits for more operations; see `Settings` and docs/designs.md.
+
+An entry costs up to two messages per node: the swap and its reply, and a forward and a gossip
+message for each other node. Waiting therefore bounds the messages per operation at any size.
+"""
 
 LOOK_AHEAD_SLOTS = 1
 """Each slot needs a separate call here, and a call for an empty slot is wasted."""
 
 POLL_BYTES_MAX = 1024 * 1024
-"""Message bytes of one key in one poll."""
+"""Maximum message bytes per key in one poll."""
 
 _encoder = msgspec.json.Encoder()
 
@@ -70,7 +73,7 @@ class Peers:
         self.node_ids = list(network.node_ids)
 
     def send(self, node_id: str, message: bytes) -> None:
-        """See `tidings.ports.Peers`. Maelstrom itself ends a run that names an unknown node."""
+        """See `tidings.ports.Peers`. Unknown nodes are skipped, because Maelstrom rejects them."""
         if node_id not in self.node_ids:
             return
         data = b64encode(message).decode("ascii")
@@ -78,7 +81,7 @@ class Peers:
 
 
 class Journal:
-    """The design; see the module."""
+    """The design described in the module docstring."""
 
     def __init__(self, log: Log) -> None:
         self._log = log
@@ -92,7 +95,7 @@ class Journal:
         return await self._log.append(_partition(key), _encoder.encode(message), create_topic=True)
 
     async def poll(self, offsets: Mapping[str, int]) -> Polled:
-        """Return what this node knows of from each offset on; see `Design.poll`."""
+        """Return the records known to this node from each offset on; see `Design.poll`."""
         polled: Polled = {}
         for key, offset in offsets.items():
             name = _partition(key)
@@ -104,17 +107,17 @@ class Journal:
 
     async def commit_offsets(self, offsets: Mapping[str, int]) -> None:
         """Commit; the engine's committed offset is the next to read. See `Design`."""
-        # Another client may have got further already: then there is nothing to store.
-        wanted = {
+        # Skip keys for which another client has already committed a higher offset.
+        next_offsets = {
             name: Offset(offset + 1)
             for key, offset in offsets.items()
             if (self._log.state.committed_offset(GROUP, name := _partition(key)) or 0) <= offset
         }
-        if wanted:
-            await self._log.commit_offsets(GROUP, wanted)
+        if next_offsets:
+            await self._log.commit_offsets(GROUP, next_offsets)
 
     async def list_committed_offsets(self, keys: Sequence[str]) -> dict[str, int]:
-        """Return committed offsets, current; see `Design`."""
+        """Return the latest committed offsets; see `Design`."""
         committed = await self._log.committed_offsets(GROUP, [_partition(key) for key in keys])
         return {name.topic: offset - 1 for name, offset in committed.items()}
 
@@ -140,20 +143,20 @@ class Journal:
             commits=[CommitOffsets(GROUP, processed)] if processed else [],
             create_topics=True,
         )
-        placed = [outcome for outcome in outcomes if not isinstance(outcome, TidingsError)]
-        assert len(placed) == len(sends), "keys are not deleted, so no send is refused by itself"
-        return list(placed), polled
+        assigned = [outcome for outcome in outcomes if not isinstance(outcome, TidingsError)]
+        assert len(assigned) == len(sends), "keys are not deleted, so no single send can fail"
+        return list(assigned), polled
 
     def handle_message(self, source: str, body: Body) -> None:
-        """Take gossip from another node.
+        """Handle gossip from another node.
 
         Raises:
-            Corrupt: It is none.
+            Corrupt: The message is not valid gossip.
         """
         try:
             data = b64decode(body["data"], validate=True)
         except (KeyError, TypeError, ValueError) as error:
-            raise Corrupt(f"no gossip: {body!r:.200}") from error
+            raise Corrupt(f"invalid gossip: {body!r:.200}") from error
         self._log.handle_message(source, data)
 
 

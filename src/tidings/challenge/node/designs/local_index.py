@@ -1,4 +1,4 @@
-"""`local-index`: each node knows only its own records. Wrong with two nodes or more.
+"""`local-index`: each node knows only its own records. Incorrect with two or more nodes.
 
     lin-kv   co_<key>         committed offset
              next_<key>       the offset that the next record gets
@@ -8,13 +8,13 @@
 A send takes an offset from the counter and stores its record there; only this node ever does. A
 poll returns the records whose offsets are in the node's own memory.
 
-Costs, in calls (two messages each): send 2, and 2 more for each lost race for the counter; poll 0
-for what was sent here and is in the cache, else 1 a record; commit 1 a key; list 1 a key.
+Costs, in calls (two messages each): a send takes 2, plus 2 per lost race for the counter. A poll
+takes 1 per record that is not cached. A commit or list takes 1 per key.
 
-What breaks it: a second node. The order is right, for the counter is shared, but a message sent
-to n0 is unknown to n1: a poll on n1 steps over it (poll-skip), and clients that only ask n1 never
-see it (unseen, lost-write). A restart forgets everything that was sent here. The design `gossip`
-corrects this; `local-index` shows the failure.
+What breaks it: a second node. The shared counter gives a correct order, but a message sent to n0 is
+unknown to n1. A poll on n1 skips it (poll-skip), and clients of n1 never see it (unseen,
+lost-write). A restart loses the node's index. `local-index` demonstrates this failure, and `gossip`
+fixes it.
 """
 
 import random
@@ -22,18 +22,18 @@ from bisect import bisect_left, insort
 from collections.abc import Mapping, Sequence
 
 from tidings.challenge.node.committed_offsets import CommittedOffsets
-from tidings.challenge.node.concurrently import Backoff, for_each
+from tidings.challenge.node.concurrency import Backoff, for_each
 from tidings.challenge.node.design import Body, Network, Polled
 from tidings.challenge.node.group_commit import GroupCommit
 from tidings.challenge.node.offset_counter import OffsetCounter
-from tidings.challenge.node.polling import POLL_RECORDS_MAX, poll_each
+from tidings.challenge.node.polls import POLL_RECORDS_MAX, poll_each
 from tidings.challenge.node.records import Record, Records, gapless, message_records
 from tidings.errors import TidingsError
 from tidings.types import Json
 
 
 class LocalIndex:
-    """The design; see the module."""
+    """The design described in the module docstring."""
 
     def __init__(self, network: Network, rng: random.Random) -> None:
         self._rng = rng
@@ -41,12 +41,12 @@ class LocalIndex:
         self._records = Records(network)
         self._committed = CommittedOffsets(network, rng)
         self._sends = GroupCommit(self._append)
-        # For each key the offsets whose records this node has stored, ascending. It grows with
-        # what is sent here; bounding it is what `gossip` adds.
+        # The offsets of the records that this node has stored, by key, ascending. Unlike the
+        # index of `gossip`, this is never pruned.
         self._offsets: dict[str, list[int]] = {}
 
     async def run(self) -> None:
-        """Publish what is sent."""
+        """Publish sends."""
         await self._sends.run()
 
     async def send(self, key: str, message: Json) -> int:
@@ -54,8 +54,8 @@ class LocalIndex:
         return await self._sends.send(key, message)
 
     async def _append(self, key: str, messages: Sequence[Json]) -> Sequence[int]:
-        known = self._offsets.setdefault(key, [])
-        guess = known[-1] + 1 if known else 0
+        offsets = self._offsets.setdefault(key, [])
+        guess = offsets[-1] + 1 if offsets else 0
         taken = await self._counter.take(key, len(messages), guess=guess)
 
         async def store(item: tuple[int, Json]) -> None:
@@ -65,7 +65,7 @@ class LocalIndex:
         await for_each(list(zip(taken, messages, strict=True)), store)
         # All at once, so that a poll never sees the later ones of a batch without the earlier.
         for offset in taken:
-            insort(known, offset)
+            insort(offsets, offset)
         return taken
 
     async def _store(self, key: str, offset: int, record: Record) -> None:
@@ -76,33 +76,33 @@ class LocalIndex:
             except TidingsError:
                 await backoff.pause()
                 continue
-            assert created, "an offset is taken once and its record stored only by who took it"
+            assert created, "only the node that allocated an offset writes to it"
             return
 
     async def poll(self, offsets: Mapping[str, int]) -> Polled:
-        """Return what was sent to this node from each offset on; see `Design.poll`.
+        """Return this node's own records from each offset on; see `Design.poll`.
 
         Raises:
-            Unavailable: seq-kv answered for no key.
+            Unavailable: No key could be read from seq-kv.
         """
         return await poll_each(offsets, self._poll_key)
 
     async def _poll_key(self, key: str, start_offset: int) -> list[tuple[int, Json]]:
-        known = self._offsets.get(key, [])
-        first = bisect_left(known, start_offset)
-        wanted = known[first : first + POLL_RECORDS_MAX]
+        offsets = self._offsets.get(key, [])
+        first = bisect_left(offsets, start_offset)
+        wanted = offsets[first : first + POLL_RECORDS_MAX]
         return message_records(gapless(wanted, await self._records.read(key, wanted)))
 
     async def commit_offsets(self, offsets: Mapping[str, int]) -> None:
-        """Store how far consumers are; see `Design.commit_offsets`."""
+        """See `Design.commit_offsets`."""
         await self._committed.commit(offsets)
 
     async def list_committed_offsets(self, keys: Sequence[str]) -> dict[str, int]:
-        """Return how far consumers are; see `Design.list_committed_offsets`."""
+        """See `Design.list_committed_offsets`."""
         return await self._committed.list(keys)
 
     def handle_message(self, source: str, body: Body) -> None:
-        """Ignore it: nodes of this design do not talk to each other."""
+        """Ignore the message: nodes of this design do not talk to each other."""
 
 
 def create(network: Network, rng: random.Random) -> LocalIndex:

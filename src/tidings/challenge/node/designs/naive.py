@@ -3,17 +3,16 @@
     lin-kv   co_<key>   committed offset
     seq-kv   <key>      [[message, offset, tag], …]: everything ever sent to the key
 
-A send reads the list, adds its message and swaps the list back, until no other node was faster.
-The tag is new for each batch of sends: when the answer to a swap is lost, the tag in the list shows
-that it was done, so that it is never done twice.
+A send reads the list, appends its message and swaps the list back, retrying if another node was
+faster. Each batch of sends has a unique tag. If the reply to a swap is lost, the tag shows whether
+it succeeded, so a batch is never appended twice.
 
-Costs, in calls to services (a call is two messages): send 3 (see the newest state, read, swap),
-and 3 more for each lost race; all sends that wait for the same key on one node share them. Poll 1
-a key, commit 1 a key, list 1 a key. And each of these calls carries the whole log: sending n
-messages moves n² through the network.
+Costs, in calls (two messages each): a send takes 3 (refresh the view, read, swap), plus 3 per lost
+race. Concurrent sends to one key on one node share these calls. A poll, commit or list takes 1 per
+key. Sends and polls carry the whole log, so n messages cause O(n²) traffic.
 
-What breaks it: nothing that loses or repeats a message. It is slow: under contention only one node
-wins each round, and each call moves the whole log.
+What breaks it: nothing, but it is slow. Under contention only one node wins each round, and each
+call transfers the whole log.
 """
 
 import asyncio
@@ -21,12 +20,12 @@ import random
 from collections.abc import Mapping, Sequence
 
 from tidings.challenge.node.committed_offsets import CommittedOffsets
-from tidings.challenge.node.concurrently import Backoff
+from tidings.challenge.node.concurrency import Backoff
 from tidings.challenge.node.design import Body, Network, Polled
 from tidings.challenge.node.group_commit import GroupCommit
 from tidings.challenge.node.growing_list import GrowingLists
 from tidings.challenge.node.layout import log_name
-from tidings.challenge.node.polling import poll_each
+from tidings.challenge.node.polls import poll_each
 from tidings.errors import TidingsError
 from tidings.types import Json
 
@@ -35,7 +34,7 @@ Entry = tuple[Json, int, str]
 
 
 class Naive:
-    """The design; see the module."""
+    """The design described in the module docstring."""
 
     def __init__(self, network: Network, rng: random.Random) -> None:
         self._rng = rng
@@ -44,7 +43,7 @@ class Naive:
         self._sends = GroupCommit(self._append)
 
     async def run(self) -> None:
-        """Publish what is sent and keep the view of seq-kv fresh."""
+        """Publish sends, and keep the view of seq-kv fresh."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._sends.run())
             tasks.create_task(self._logs.run())
@@ -68,14 +67,14 @@ class Naive:
                 if await self._logs.extend(name, log, [*log, *entries]):
                     return offsets
             except TidingsError:
-                pass  # if the swap was done all the same, the list shows it
+                pass  # If the swap succeeded anyway, the next read finds the tag.
             await backoff.pause()
 
     async def poll(self, offsets: Mapping[str, int]) -> Polled:
-        """Return what a recent state of seq-kv holds from each offset on; see `Design.poll`.
+        """Return possibly stale records from each offset on; see `Design.poll`.
 
         Raises:
-            Unavailable: seq-kv answered for no key.
+            Unavailable: No key could be read from seq-kv.
         """
         return await poll_each(offsets, self._poll_key)
 
@@ -84,15 +83,15 @@ class Naive:
         return [(offset, message) for message, offset, _ in log[start_offset:]]
 
     async def commit_offsets(self, offsets: Mapping[str, int]) -> None:
-        """Store how far consumers are; see `Design.commit_offsets`."""
+        """See `Design.commit_offsets`."""
         await self._committed.commit(offsets)
 
     async def list_committed_offsets(self, keys: Sequence[str]) -> dict[str, int]:
-        """Return how far consumers are; see `Design.list_committed_offsets`."""
+        """See `Design.list_committed_offsets`."""
         return await self._committed.list(keys)
 
     def handle_message(self, source: str, body: Body) -> None:
-        """Ignore it: nodes of this design do not talk to each other."""
+        """Ignore the message: nodes of this design do not talk to each other."""
 
 
 def create(network: Network, rng: random.Random) -> Naive:

@@ -1,26 +1,26 @@
-"""`offset-list`: one value per record, and a list that says which records there are.
+"""`offset-list`: one value per record, and a list of the offsets that have records.
 
     lin-kv   co_<key>         committed offset
     seq-kv   ol_<key>         [0, 1, 2, …]: the offsets of the records that polls may return
              <key>_<offset>   {"msg": …, "by": tag}: one record, set once
 
-A send first creates its record at the next free offset, and only then puts the offset on the
-list. The node that creates a record there has the offset; a node that finds it taken tries the next
-one. A record that exists is never changed, so any node may list it: a node lists every record that
-it passed on its way to a free offset, also those of a slow or dead node. So
+A send first creates its record at the next free offset, and only then adds the offset to the list.
+The node that creates a record owns its offset; a node that finds it taken tries the next one.
+Records never change, so any node may list them. A node lists every record that it passed on its way
+to a free offset, including those of slow or dead nodes. Therefore:
 
-- L1  every offset on a list has its record: the record is created BEFORE it is listed;
-- L2  a list has no gaps: what is not listed yet comes after everything that is;
-- L3  a list only grows. It is a function of its length, so that a swap whose answer is lost does
-      no harm, whether it was done or not.
+- L1  every listed offset has a record, because the record is created first;
+- L2  a list has no gaps: every unlisted offset is higher than all listed ones;
+- L3  a list only grows, and its length determines its content. A swap whose reply is lost is
+      harmless, whether or not it succeeded.
 
-Costs, in calls (two messages each): send 3 (read the list and create the record at the same time,
-swap the list), 2 more for each offset that was taken and 2 to 4 for each lost swap; poll 1 a key
-and 1 for each record that this node has not seen; commit 1 a key; list 1 a key.
+Costs, in calls (two messages each): a send takes 3 (read the list and create the record
+concurrently, then swap the list), plus 2 per taken offset and 2 to 4 per lost swap. A poll takes 1
+per key and 1 per record that this node has not seen. A commit or list takes 1 per key.
 
-What breaks it: adding to the list without a compare-and-swap, which loses the offsets of others;
+What breaks it: appending to the list without a compare-and-swap, which loses other nodes' offsets;
 listing an offset before its record is stored, which leaves a poll waiting for a record that never
-comes. The list grows with the log: n records cost n² numbers on the network.
+comes. The list grows with the log, so n records cause O(n²) traffic.
 """
 
 import asyncio
@@ -29,32 +29,32 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import count
 
-from tidings.challenge.node.bounded import LruCache
 from tidings.challenge.node.committed_offsets import CommittedOffsets
-from tidings.challenge.node.concurrently import Backoff
+from tidings.challenge.node.concurrency import Backoff
 from tidings.challenge.node.design import Body, Network, Polled
 from tidings.challenge.node.group_commit import GroupCommit
 from tidings.challenge.node.growing_list import GrowingLists
 from tidings.challenge.node.layout import offset_list_name
-from tidings.challenge.node.polling import POLL_RECORDS_MAX, poll_each
+from tidings.challenge.node.lru_cache import LruCache
+from tidings.challenge.node.polls import POLL_RECORDS_MAX, poll_each
 from tidings.challenge.node.records import Record, Records, gapless, message_records
 from tidings.errors import TidingsError
 from tidings.types import Json
 
 KNOWN_KEYS_MAX = 65_536
-"""Keys of which a node remembers where to look for a free offset."""
+"""Maximum number of keys whose lowest possibly free offset is cached."""
 
 
 @dataclass(slots=True)
 class Claim:
-    """A record on its way to an offset."""
+    """A record, and its offset once it has one."""
 
     record: Record
     offset: int | None = None
 
 
 class OffsetList:
-    """The design; see the module."""
+    """The design described in the module docstring."""
 
     def __init__(self, network: Network, rng: random.Random) -> None:
         self._rng = rng
@@ -64,11 +64,11 @@ class OffsetList:
         self._sends = GroupCommit(self._append)
         self._incarnation = f"{network.node_id}-{rng.getrandbits(64):016x}"
         self._record_numbers = count()
-        # For each key an offset below which every other one is taken.
+        # For each key, an offset below which all offsets are taken.
         self._free_offsets: LruCache[str, int] = LruCache(KNOWN_KEYS_MAX)
 
     async def run(self) -> None:
-        """Publish what is sent and keep the view of seq-kv fresh."""
+        """Publish sends, and keep the view of seq-kv fresh."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._sends.run())
             tasks.create_task(self._lists.run())
@@ -83,10 +83,10 @@ class OffsetList:
         while unplaced := [claim for claim in claims if claim.offset is None]:
             free_offset = self._free_offsets.get(key) or 0
             async with asyncio.TaskGroup() as tasks:
-                reading = tasks.create_task(self._read_list(key))
+                read_task = tasks.create_task(self._read_list(key))
                 for offset, claim in enumerate(unplaced, free_offset):
                     tasks.create_task(self._claim(key, offset, claim))
-            listed = reading.result()
+            listed = read_task.result()
             # All of these offsets are taken now, by this node or by another.
             self._free_offsets.put(key, max(free_offset + len(unplaced), len(listed)))
         offsets = [claim.offset for claim in claims if claim.offset is not None]
@@ -100,7 +100,7 @@ class OffsetList:
         try:
             return await self._lists.read(offset_list_name(key))
         except TidingsError:
-            return []  # as stale as a view can be; the swap will notice
+            return []  # The stalest possible view. The swap will detect it.
 
     async def _claim(self, key: str, offset: int, claim: Claim) -> None:
         backoff = Backoff(self._rng)
@@ -128,10 +128,10 @@ class OffsetList:
                 await backoff.pause()
 
     async def poll(self, offsets: Mapping[str, int]) -> Polled:
-        """Return what a recent state of seq-kv lists from each offset on; see `Design.poll`.
+        """Return the listed records from each offset on, possibly stale; see `Design.poll`.
 
         Raises:
-            Unavailable: seq-kv answered for no key.
+            Unavailable: No key could be read from seq-kv.
         """
         return await poll_each(offsets, self._poll_key)
 
@@ -143,15 +143,15 @@ class OffsetList:
         return message_records(gapless(wanted, found))
 
     async def commit_offsets(self, offsets: Mapping[str, int]) -> None:
-        """Store how far consumers are; see `Design.commit_offsets`."""
+        """See `Design.commit_offsets`."""
         await self._committed.commit(offsets)
 
     async def list_committed_offsets(self, keys: Sequence[str]) -> dict[str, int]:
-        """Return how far consumers are; see `Design.list_committed_offsets`."""
+        """See `Design.list_committed_offsets`."""
         return await self._committed.list(keys)
 
     def handle_message(self, source: str, body: Body) -> None:
-        """Ignore it: nodes of this design do not talk to each other."""
+        """Ignore the message: nodes of this design do not talk to each other."""
 
 
 def create(network: Network, rng: random.Random) -> OffsetList:

@@ -1,11 +1,11 @@
-"""The report of a run: one HTML file that needs no network.
+"""The report of a run: a single self-contained HTML file.
 
-`load` reads a run into a `record`, and `page` puts the report together. Most of it is drawn here,
-as SVG; the browser draws only the message diagram. Everything is bounded.
+`load` reads a run into a `record`, and `page` assembles the report. Most of it is rendered here as
+SVG; the browser draws only the message diagram. The size of every part is bounded.
 
 - `story` explains an anomaly, and `picture` draws it.
-- `charts` draws values over time, from `series`, and marks the `spells` of faults.
-- `offsets` draws the offsets of single keys.
+- `charts` plots the values of `series` over time, and marks the `fault_periods`.
+- `offsets` plots the offsets of individual keys.
 - `messages` packs messages for the browser.
-- `compare` puts several runs side by side.
+- `compare` shows several runs side by side.
 """

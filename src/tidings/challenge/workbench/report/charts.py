@@ -1,10 +1,11 @@
-"""Charts over the time of a run, as SVG: lines, with the times of faults behind them."""
+"""SVG line charts over the duration of a run, with the fault periods shaded."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import ceil, floor, log10
 from typing import Final
 
+from tidings.challenge.workbench.report.fault_periods import FaultPeriod
 from tidings.challenge.workbench.report.series import (
     LATENCY_DECADES,
     LATENCY_MIN_MS,
@@ -12,7 +13,6 @@ from tidings.challenge.workbench.report.series import (
     Bins,
     Latencies,
 )
-from tidings.challenge.workbench.report.spells import Trouble
 from tidings.web.markup import Markup, join, tag
 
 WIDTH: Final = 760
@@ -31,23 +31,23 @@ Value = float | None
 
 @dataclass(frozen=True, slots=True)
 class Scale:
-    """Turns a value into a height."""
+    """Maps values to y coordinates."""
 
     low: float
     high: float
     is_logarithmic: bool = False
 
     def y(self, value: float) -> float:
-        """Return the vertical place of a value; what is outside lies on the edge."""
+        """Return the y coordinate of a value, clamped to the chart."""
         value = min(max(value, self.low), self.high)
         if self.is_logarithmic:
-            part = log10(value / self.low) / log10(self.high / self.low)
+            fraction = log10(value / self.low) / log10(self.high / self.low)
         else:
-            part = (value - self.low) / (self.high - self.low)
-        return HEIGHT - BOTTOM - part * (HEIGHT - BOTTOM - TOP)
+            fraction = (value - self.low) / (self.high - self.low)
+        return HEIGHT - BOTTOM - fraction * (HEIGHT - BOTTOM - TOP)
 
     def ticks(self) -> list[float]:
-        """Return round values in between."""
+        """Return round values within the range."""
         if self.is_logarithmic:
             first, last = ceil(log10(self.low) - 1e-9), floor(log10(self.high) + 1e-9)
             return [float(10**power) for power in range(first, last + 1)]
@@ -63,7 +63,7 @@ def linear(*series: Sequence[Value], at_least: float = 1.0) -> Scale:
 
 
 def round_step(rough: float) -> float:
-    """Return 1, 2 or 5 times a power of ten, at least as great."""
+    """Round up to 1, 2 or 5 times a power of ten."""
     magnitude = 10.0 ** floor(log10(rough))
     return next(m * magnitude for m in (1, 2, 5, 10) if m * magnitude >= rough - 1e-12)
 
@@ -75,21 +75,21 @@ class Frame:
     span_s: tuple[float, float]
     scale: Scale
     unit: str
-    troubles: Sequence[Trouble] = ()
+    faults: Sequence[FaultPeriod] = ()
     label: str = ""
     """A description of the chart for screen readers."""
     layers: list[Markup] = field(default_factory=list)
 
     def x(self, time_s: float) -> float:
-        """Return the horizontal place of a time; what is outside lies on the edge."""
+        """Return the x coordinate of a time, clamped to the chart."""
         begin_s, end_s = self.span_s
-        part = (time_s - begin_s) / (end_s - begin_s)
-        return LEFT + min(max(part, 0), 1) * (WIDTH - LEFT - RIGHT)
+        fraction = (time_s - begin_s) / (end_s - begin_s)
+        return LEFT + min(max(fraction, 0), 1) * (WIDTH - LEFT - RIGHT)
 
     def line(
-        self, bins: Bins, values: Sequence[Value], colour: str, *, dashes: bool = False
+        self, bins: Bins, values: Sequence[Value], color: str, *, dashes: bool = False
     ) -> None:
-        """Add a line through the middles of the bins; where a value is missing it breaks."""
+        """Add a line through the centers of the bins, with gaps where values are missing."""
         runs: list[list[str]] = [[]]
         for time_s, value in zip(bins.middles_s(), values, strict=True):
             if value is None:
@@ -99,9 +99,9 @@ class Frame:
         for points in runs:
             if len(points) == 1:
                 x, y = points[0].split(",")
-                self.layers.append(tag("circle", cx=x, cy=y, r=2, class_=f"dot {colour}"))
+                self.layers.append(tag("circle", cx=x, cy=y, r=2, class_=f"dot {color}"))
             elif points:
-                style = f"line {colour}{' dashed' if dashes else ''}"
+                style = f"line {color}{' dashed' if dashes else ''}"
                 self.layers.append(tag("polyline", points=" ".join(points), class_=style))
 
     def draw(self) -> Markup:
@@ -120,39 +120,39 @@ class Frame:
             class_="chart",
         )
 
-    def tips(self, bins: Bins, tell: Callable[[int], str]) -> None:
-        """Add the text of `tell` for each bin, shown when the pointer is on it."""
-        for place in range(bins.count):
-            left = self.x(place * bins.width_s)
+    def tips(self, bins: Bins, describe: Callable[[int], str]) -> None:
+        """Add a tooltip to each bin, with the text that `describe` returns for its index."""
+        for index in range(bins.count):
+            left = self.x(index * bins.width_s)
             self.layers.append(
                 tag(
                     "rect",
-                    tag("title", tell(place)),
+                    tag("title", describe(index)),
                     x=left,
                     y=TOP,
-                    width=self.x((place + 1) * bins.width_s) - left,
+                    width=self.x((index + 1) * bins.width_s) - left,
                     height=HEIGHT - BOTTOM - TOP,
                     class_="tip",
                 )
             )
 
     def _bands(self) -> Iterator[Markup]:
-        """Shade the times of faults, and draw a strip for each fault above."""
-        rows = {fault: row for row, fault in enumerate(trouble_legend(self.troubles))}
-        for trouble in self.troubles:
-            left, right = self.x(trouble.begin_s), self.x(trouble.end_s)
+        """Shade the fault periods, and draw a strip for each fault above the chart."""
+        rows = {fault: row for row, fault in enumerate(fault_legend(self.faults))}
+        for period in self.faults:
+            left, right = self.x(period.begin_s), self.x(period.end_s)
             if left == right:
                 continue
-            place: dict[str, float] = {"x": left, "width": max(1.0, right - left)}
+            position: dict[str, float] = {"x": left, "width": max(1.0, right - left)}
             height = HEIGHT - BOTTOM - TOP
-            yield tag("rect", **place, y=TOP, height=height, class_=f"band f-{trouble.fault}")
+            yield tag("rect", **position, y=TOP, height=height, class_=f"band f-{period.fault}")
             yield tag(
                 "rect",
-                tag("title", f"{trouble.fault} {trouble.detail}"),
-                **place,
-                y=TOP - STRIP * (rows[trouble.fault] + 1),
+                tag("title", f"{period.fault} {period.detail}"),
+                **position,
+                y=TOP - STRIP * (rows[period.fault] + 1),
                 height=STRIP - 1,
-                class_=f"strip f-{trouble.fault}",
+                class_=f"strip f-{period.fault}",
             )
 
     def _grid(self) -> Iterator[Markup]:
@@ -170,20 +170,20 @@ class Frame:
 
 
 def legend(entries: Mapping[str, str]) -> Markup:
-    """Return what each colour means: names to classes."""
+    """Return a legend, given the CSS class of each name."""
     return tag(
         "p",
         *(
-            tag("span", tag("i", class_=f"key {colour}"), name, class_="entry")
-            for name, colour in entries.items()
+            tag("span", tag("i", class_=f"key {color}"), name, class_="entry")
+            for name, color in entries.items()
         ),
         class_="legend",
     )
 
 
-def trouble_legend(troubles: Sequence[Trouble]) -> dict[str, str]:
+def fault_legend(faults: Sequence[FaultPeriod]) -> dict[str, str]:
     """Return the legend of the bands."""
-    return {trouble.fault: f"band f-{trouble.fault}" for trouble in troubles}
+    return {period.fault: f"band f-{period.fault}" for period in faults}
 
 
 def lines_chart(
@@ -191,30 +191,30 @@ def lines_chart(
     unit: str,
     bins: Bins,
     series: Mapping[str, Sequence[Value]],
-    troubles: Sequence[Trouble],
+    faults: Sequence[FaultPeriod],
     *,
     at_least: float = 1.0,
 ) -> Markup:
-    """Return a chart of some lines with its legend."""
+    """Return a line chart with its legend."""
     scale = linear(*series.values(), at_least=at_least)
 
-    def tips(place: int) -> str:
-        told = [
+    def tips(index: int) -> str:
+        parts = [
             f"{name} {value:,.3g}"
             for name, values in series.items()
-            if (value := values[place]) is not None
+            if (value := values[index]) is not None
         ]
-        return f"{place * bins.width_s:g} s: {', '.join(told)} {unit}"
+        return f"{index * bins.width_s:g} s: {', '.join(parts)} {unit}"
 
-    frame = Frame((0.0, bins.end_s), scale, unit, troubles, label)
-    colours = {name: colour_of(name) for name in series}
+    frame = Frame((0.0, bins.end_s), scale, unit, faults, label)
+    colors = {name: color_of(name) for name in series}
     for name, values in series.items():
-        frame.line(bins, values, colours[name])
+        frame.line(bins, values, colors[name])
     frame.tips(bins, tips)
-    return join(frame.draw(), legend({**colours, **trouble_legend(troubles)}))
+    return join(frame.draw(), legend({**colors, **fault_legend(faults)}))
 
 
-_COLOURS: Final = {
+_COLORS: Final = {
     "send": "c0",
     "poll": "c1",
     "assign": "c2",
@@ -229,9 +229,9 @@ _COLOURS: Final = {
 }
 
 
-def colour_of(name: str) -> str:
-    """Return the class of a line's colour, the same in every chart; failures are red."""
-    return _COLOURS.get(name, "c5")
+def color_of(name: str) -> str:
+    """Return the CSS class of a line's color, which is the same in every chart."""
+    return _COLORS.get(name, "c5")
 
 
 def latency_scale() -> Scale:
@@ -239,52 +239,52 @@ def latency_scale() -> Scale:
     return Scale(LATENCY_MIN_MS, LATENCY_MIN_MS * 10**LATENCY_DECADES, is_logarithmic=True)
 
 
-def latency_chart(found: Latencies, bins: Bins, troubles: Sequence[Trouble]) -> Markup:
-    """Return where latencies lie: a heat map, medians by kind, the 99th percentile."""
+def latency_chart(latencies: Latencies, bins: Bins, faults: Sequence[FaultPeriod]) -> Markup:
+    """Return a latency chart: a heat map, medians by kind, and the 99th percentile."""
 
-    def tips(place: int) -> str:
+    def tips(index: int) -> str:
         medians = ", ".join(
-            f"{kind} p50 {values[place]:.1f} ms"
-            for kind, values in found.p50_ms.items()
-            if values[place] is not None
+            f"{kind} p50 {values[index]:.1f} ms"
+            for kind, values in latencies.p50_ms.items()
+            if values[index] is not None
         )
-        high = found.p99_ms[place]
+        high = latencies.p99_ms[index]
         p99 = "" if high is None else f", p99 {high:.1f} ms"
-        not_ok = f", {found.not_ok[place]} not ok" if found.not_ok[place] else ""
-        return f"{place * bins.width_s:g} s: {medians or 'nothing'}{p99}{not_ok}"
+        not_ok = f", {latencies.not_ok[index]} not ok" if latencies.not_ok[index] else ""
+        return f"{index * bins.width_s:g} s: {medians or 'nothing'}{p99}{not_ok}"
 
-    label = "latency of operations that ended ok"
-    frame = Frame((0.0, bins.end_s), latency_scale(), "ms", troubles, label)
-    frame.layers.extend(_heat(found, frame, bins))
-    colours = {}
-    for kind, values in found.p50_ms.items():
-        colours[f"{kind} p50"] = colour_of(kind)
-        frame.line(bins, values, colour_of(kind))
-    frame.line(bins, found.p99_ms, "strong", dashes=True)
-    for place, count in enumerate(found.not_ok):
+    label = "latency of successful operations"
+    frame = Frame((0.0, bins.end_s), latency_scale(), "ms", faults, label)
+    frame.layers.extend(_heat(latencies, frame, bins))
+    colors = {}
+    for kind, values in latencies.p50_ms.items():
+        colors[f"{kind} p50"] = color_of(kind)
+        frame.line(bins, values, color_of(kind))
+    frame.line(bins, latencies.p99_ms, "strong", dashes=True)
+    for index, count in enumerate(latencies.not_ok):
         if count:
-            x = frame.x((place + 0.5) * bins.width_s)
+            x = frame.x((index + 0.5) * bins.width_s)
             frame.layers.append(tag("circle", cx=x, cy=TOP + 5, r=3, class_="dot bad"))
     frame.tips(bins, tips)
-    named = {**colours, "p99 of all": "strong"}
-    if any(found.not_ok):
-        named["some were not ok"] = "bad"
-    return join(frame.draw(), legend({**named, **trouble_legend(troubles)}))
+    entries = {**colors, "p99 of all": "strong"}
+    if any(latencies.not_ok):
+        entries["some were not ok"] = "bad"
+    return join(frame.draw(), legend({**entries, **fault_legend(faults)}))
 
 
-def _heat(found: Latencies, frame: Frame, bins: Bins) -> Iterator[Markup]:
-    most = max((count for rows in found.heat for count in rows), default=1) or 1
+def _heat(latencies: Latencies, frame: Frame, bins: Bins) -> Iterator[Markup]:
+    peak = max((count for rows in latencies.heat for count in rows), default=1) or 1
     height = (HEIGHT - BOTTOM - TOP) / LATENCY_ROWS
     width = (WIDTH - LEFT - RIGHT) / bins.count
-    for place, rows in enumerate(found.heat):
+    for index, rows in enumerate(latencies.heat):
         for row, count in enumerate(rows):
             if count:
                 yield tag(
                     "rect",
-                    x=frame.x(place * bins.width_s),
+                    x=frame.x(index * bins.width_s),
                     y=HEIGHT - BOTTOM - (row + 1) * height,
                     width=width,
                     height=height,
                     class_="heat",
-                    fill_opacity=round(0.12 + 0.6 * (count / most) ** 0.5, 2),
+                    fill_opacity=round(0.12 + 0.6 * (count / peak) ** 0.5, 2),
                 )

@@ -1,4 +1,4 @@
-"""Several runs side by side: a table, and one line for each run in every chart."""
+"""Several runs side by side: a table, and charts with one line per run."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -8,20 +8,20 @@ from typing import Final
 from tidings.challenge.workbench.report.charts import (
     Frame,
     Value,
+    fault_legend,
     latency_scale,
     legend,
     linear,
-    trouble_legend,
 )
+from tidings.challenge.workbench.report.fault_periods import FaultPeriod, find_fault_periods
 from tidings.challenge.workbench.report.page import REPORT, duration, table
 from tidings.challenge.workbench.report.record import RunRecord
 from tidings.challenge.workbench.report.series import Bins, cut, latencies, rates
-from tidings.challenge.workbench.report.spells import Trouble, find_troubles
 from tidings.web.document import document
 from tidings.web.markup import Markup, join, tag
 
 COMPARISON: Final = "compare.html"
-"""The file inside the store."""
+"""The name of the file in the store."""
 
 _BAR_WIDTH: Final = 560
 _BAR_ROW: Final = 34
@@ -45,19 +45,19 @@ class Compared:
     worst_lag_s: float
     bins: Bins
     send_ms: list[Value]
-    """The median of sends, by bin."""
+    """The median latency of sends, by bin."""
     rates: list[float]
-    """Operations a second that ended ok, by bin."""
-    troubles: list[Trouble]
+    """Successful operations per second, by bin."""
+    faults: list[FaultPeriod]
 
 
 def summarize(run: RunRecord) -> Compared:
-    """Return the data of `run`; the charts leave out the final polls."""
+    """Extract the data of `run`. The charts omit the final polls."""
     end_s = run.settings["time_limit_s"] if run.settings else run.duration_s
     bins = cut(end_s)
     operations = [op for op in run.operations if op.completion.time <= end_s * 1e9]
     kinds = {name: kind for name, kind in run.figures.kinds.items() if name != "crash"}
-    every = sum(kind.ok + kind.fail + kind.info for kind in kinds.values())
+    total = sum(kind.ok + kind.fail + kind.info for kind in kinds.values())
     ok_rates = [values for name, values in rates(operations, bins).items() if name != "not ok"]
     lag = run.verdict.worst_realtime_lag
     messages = run.messages
@@ -70,7 +70,7 @@ def summarize(run: RunRecord) -> Compared:
         valid=not run.reasons,
         reasons=", ".join(run.reasons),
         rate=run.rate or 0.0,
-        ok_share=sum(kind.ok for kind in kinds.values()) / max(1, every),
+        ok_share=sum(kind.ok for kind in kinds.values()) / max(1, total),
         send_p50_ms=quantile("send", "p50"),
         send_p99_ms=quantile("send", "p99"),
         poll_p50_ms=quantile("poll", "p50"),
@@ -80,7 +80,7 @@ def summarize(run: RunRecord) -> Compared:
         bins=bins,
         send_ms=latencies(operations, bins).p50_ms.get("send", [None] * bins.count),
         rates=[sum(column) for column in zip(*ok_rates, strict=True)] or bins.zeros(),
-        troubles=find_troubles(run.history, run.duration_s),
+        faults=find_fault_periods(run.history, run.duration_s),
     )
 
 
@@ -88,7 +88,7 @@ HEADS: Final = (
     "",
     "verdict",
     "ops/s",
-    "ended ok",
+    "succeeded",
     "send p50",
     "send p99",
     "poll p50",
@@ -118,30 +118,30 @@ def rows(compared: Sequence[Compared]) -> list[list[str]]:
 def table_lines(compared: Sequence[Compared]) -> Iterator[str]:
     """Return the table as plain lines."""
     cells = [list(HEADS), *rows(compared)]
-    widths = [max(len(row[place]) for row in cells) for place in range(len(HEADS))]
+    widths = [max(len(row[index]) for row in cells) for index in range(len(HEADS))]
     for row in cells:
         first, *others = row
-        shown = (cell.rjust(width) for cell, width in zip(others, widths[1:], strict=True))
-        yield "  ".join([first.ljust(widths[0]), *shown])
+        padded = (cell.rjust(width) for cell, width in zip(others, widths[1:], strict=True))
+        yield "  ".join([first.ljust(widths[0]), *padded])
     for run in compared:
         if not run.valid:
             yield f"{run.run_name} is INVALID: {run.reasons}"
 
 
 def write_comparison(path: Path, compared: Sequence[Compared], seed: int) -> None:
-    """Write the page to `path`, replacing what is there."""
+    """Write the page to `path`, replacing any existing file."""
     path.write_text(render_comparison(compared, seed), encoding="utf-8")
 
 
 def render_comparison(compared: Sequence[Compared], seed: int) -> str:
     """Return the page as HTML."""
     names = [run.run_name for run in compared]
-    colours = {name: f"c{place % 8}" for place, name in enumerate(names)}
+    colors = {name: f"c{index % 8}" for index, name in enumerate(names)}
     header = tag(
         "header",
         tag("p", "Tidings workbench", class_="brand"),
         tag("h1", " and ".join(names) if len(names) < 3 else ", ".join(names)),
-        tag("p", f"The same workload and the same faults, in turn: seed {seed}.", class_="dim"),
+        tag("p", f"Every run had the same workload and faults, from seed {seed}.", class_="dim"),
     )
     links = [
         tag("a", f"Report of {run.run_name}", href=f"{run.run_name}/{REPORT}") for run in compared
@@ -155,58 +155,58 @@ def render_comparison(compared: Sequence[Compared], seed: int) -> str:
         tag("section", table(list(HEADS), rows(compared)), *invalid, id="table"),
         tag(
             "section",
-            tag("h2", "Messages between servers, for each operation"),
+            tag("h2", "Server messages per operation"),
             _bars({run.run_name: run.by_peer for run in compared}),
             id="bars",
         ),
-        tag("section", tag("h2", "Over time"), _over_time(compared, colours), id="time"),
+        tag("section", tag("h2", "Over time"), _over_time(compared, colors), id="time"),
     ]
     return document(f"Compared: {', '.join(names)}", header, tag("nav", *links), *sections)
 
 
-def _over_time(compared: Sequence[Compared], colours: Mapping[str, str]) -> Markup:
+def _over_time(compared: Sequence[Compared], colors: Mapping[str, str]) -> Markup:
     return join(
         tag("h3", "Median latency of sends"),
-        _overlay(compared, colours, "ms", {run.run_name: run.send_ms for run in compared}),
-        tag("h3", "Operations that ended ok, a second"),
-        _overlay(compared, colours, "/s", {run.run_name: run.rates for run in compared}),
+        _overlay(compared, colors, "ms", {run.run_name: run.send_ms for run in compared}),
+        tag("h3", "Successful operations per second"),
+        _overlay(compared, colors, "/s", {run.run_name: run.rates for run in compared}),
     )
 
 
 def _overlay(
     compared: Sequence[Compared],
-    colours: Mapping[str, str],
+    colors: Mapping[str, str],
     unit: str,
     series: Mapping[str, Sequence[Value]],
 ) -> Markup:
     end_s = max(run.bins.end_s for run in compared)
-    # All runs share one schedule, and so their faults.
-    troubles = compared[0].troubles
+    # All runs share one fault schedule.
+    faults = compared[0].faults
     scale = latency_scale() if unit == "ms" else linear(*series.values())
-    frame = Frame((0.0, end_s), scale, unit, troubles, f"{unit} over time, by run")
+    frame = Frame((0.0, end_s), scale, unit, faults, f"{unit} over time, by run")
     for run in compared:
-        frame.line(run.bins, series[run.run_name], colours[run.run_name])
-    return join(frame.draw(), legend({**colours, **trouble_legend(troubles)}))
+        frame.line(run.bins, series[run.run_name], colors[run.run_name])
+    return join(frame.draw(), legend({**colors, **fault_legend(faults)}))
 
 
 def _bars(by_run: Mapping[str, Mapping[str, float]]) -> Markup:
-    """Draw one bar for each run, divided by the peers of the messages."""
+    """Draw one bar per run, split by the peers of the messages."""
     peers = dict.fromkeys(peer for parts in by_run.values() for peer in parts)
     used = [peer for peer in peers if any(parts.get(peer) for parts in by_run.values())]
-    colours = {peer: f"c{place % 8}" for place, peer in enumerate(used)}
-    most = max((sum(parts.values()) for parts in by_run.values()), default=0) or 1
-    drawn: list[Markup] = []
+    colors = {peer: f"c{index % 8}" for index, peer in enumerate(used)}
+    peak = max((sum(parts.values()) for parts in by_run.values()), default=0) or 1
+    shapes: list[Markup] = []
     for number, (name, parts) in enumerate(by_run.items()):
         y, x = number * _BAR_ROW, float(_BAR_LABELS)
-        drawn.append(tag("text", name, x=_BAR_LABELS - 10, y=y + 20, class_="rowlabel end"))
+        shapes.append(tag("text", name, x=_BAR_LABELS - 10, y=y + 20, class_="rowlabel end"))
         for peer in used:
-            width = parts.get(peer, 0.0) / most * _BAR_WIDTH
+            width = parts.get(peer, 0.0) / peak * _BAR_WIDTH
             tip = tag("title", f"{peer}: {parts.get(peer, 0.0):.2f}")
-            style = f"bar {colours[peer]}"
-            drawn.append(tag("rect", tip, x=x, y=y + 4, width=width, height=24, class_=style))
+            style = f"bar {colors[peer]}"
+            shapes.append(tag("rect", tip, x=x, y=y + 4, width=width, height=24, class_=style))
             x += width
-        drawn.append(tag("text", f"{sum(parts.values()):.2f}", x=x + 8, y=y + 20, class_="tick"))
+        shapes.append(tag("text", f"{sum(parts.values()):.2f}", x=x + 8, y=y + 20, class_="tick"))
     size = f"0 0 {_BAR_LABELS + _BAR_WIDTH + 60} {len(by_run) * _BAR_ROW + 4}"
-    label = "messages for each operation"
-    chart = tag("svg", *drawn, viewBox=size, role="img", aria_label=label)
-    return join(tag("div", chart, class_="chart"), legend(colours))
+    label = "messages per operation"
+    chart = tag("svg", *shapes, viewBox=size, role="img", aria_label=label)
+    return join(tag("div", chart, class_="chart"), legend(colors))

@@ -1,10 +1,11 @@
-"""Packs messages into a report: compressed, in parts that a browser unpacks when it draws them.
+"""Packs messages into a report, in compressed parts that the browser unpacks on demand.
 
-A report holds `PACKED_BYTES_MAX` at most. When there are more, the parts around anomalies come
-first, then those around faults, then the beginning, then as many of the others as fit, evenly.
+A report holds at most `PACKED_BYTES_MAX`. If not all parts fit, those around anomalies take
+priority, then those around faults, then the first one, then an even sample of the rest.
 
-Each part is base64 of gzip of JSON: a list of [sent, arrived, sender, receiver, body], times in
-microseconds since the start, arrived null if it was lost, names as indexes into a list.
+Each part is base64 of gzipped JSON: a list of [sent, arrived, sender, receiver, body]. Times are in
+microseconds since the start, `arrived` is null for a lost message, and names are indexes into a
+list.
 """
 
 import gzip
@@ -22,13 +23,13 @@ from tidings.types import Json
 PART_MESSAGES: Final = 1000
 PACKED_BYTES_MAX: Final = 4 * 2**20
 BODY_CHARS_MAX: Final = 4000
-"""How much of a body is shown."""
+"""Longer bodies are truncated."""
 
 _COMPRESSION: Final = 6
 
 
 class Part(msgspec.Struct, kw_only=True):
-    """Messages that were sent one after the other."""
+    """Consecutively sent messages."""
 
     begin_us: int
     end_us: int
@@ -48,11 +49,11 @@ class Packed(msgspec.Struct, kw_only=True):
 
 
 def pack(messages: Sequence[LoggedMessage], windows_s: Sequence[tuple[float, float]]) -> Packed:
-    """Pack messages that are sorted by the time at which they were sent.
+    """Pack messages for the report.
 
     Args:
-        messages: All of them.
-        windows_s: The most important times, in order of importance.
+        messages: All messages, sorted by the time at which they were sent.
+        windows_s: The periods of interest, in order of priority.
     """
     slices = [
         messages[start : start + PART_MESSAGES] for start in range(0, len(messages), PART_MESSAGES)
@@ -66,13 +67,13 @@ def pack(messages: Sequence[LoggedMessage], windows_s: Sequence[tuple[float, flo
         )
         for piece in slices
     ]
-    left, kept = PACKED_BYTES_MAX, 0
-    for place in _by_importance(parts, windows_s):
-        data = _pack_part(slices[place], names)
-        if len(data) <= left:
-            left -= len(data)
-            kept += len(slices[place])
-            parts[place].data = data
+    remaining_bytes, kept = PACKED_BYTES_MAX, 0
+    for index in _by_importance(parts, windows_s):
+        data = _pack_part(slices[index], names)
+        if len(data) <= remaining_bytes:
+            remaining_bytes -= len(data)
+            kept += len(slices[index])
+            parts[index].data = data
         else:
             break
     return Packed(names=list(names), parts=parts, kept=kept, total=len(messages))
@@ -81,10 +82,10 @@ def pack(messages: Sequence[LoggedMessage], windows_s: Sequence[tuple[float, flo
 def _by_importance(parts: Sequence[Part], windows_s: Sequence[tuple[float, float]]) -> list[int]:
     chosen: dict[int, None] = {}
     for begin_s, end_s in windows_s:
-        for place, part in enumerate(parts):
+        for index, part in enumerate(parts):
             if part.begin_us <= end_s * 1e6 and part.end_us >= begin_s * 1e6:
-                chosen[place] = None
-    # Every 16th, then every 8th, and so on, until all are there.
+                chosen[index] = None
+    # Every 16th, then every 8th, and so on, until all are included.
     for stride in (16, 8, 4, 2, 1):
         chosen.update(dict.fromkeys(range(0, len(parts), stride)))
     return list(chosen)
@@ -111,19 +112,19 @@ def _body(raw: msgspec.Raw) -> str:
 
 
 def message_rates(messages: Iterable[LoggedMessage], bins: Bins) -> dict[str, list[float]]:
-    """Return messages a second by peer (clients, nodes, each service), and those lost."""
-    found: dict[str, list[float]] = {}
+    """Return messages per second by peer (clients, nodes, each service), and lost ones."""
+    rates: dict[str, list[float]] = {}
     for message in messages:
         if message.sent < 0:
             continue
         for name in (peer_of(message), *(["lost"] if message.arrived is None else [])):
-            counts = found.setdefault(name, bins.zeros())
-            counts[bins.place(message.sent)] += 1 / bins.width_s
-    return dict(sorted(found.items()))
+            counts = rates.setdefault(name, bins.zeros())
+            counts[bins.index_of(message.sent)] += 1 / bins.width_s
+    return dict(sorted(rates.items()))
 
 
 def peer_of(message: LoggedMessage) -> str:
-    """Return the peer that a message counts for."""
+    """Return the peer under which a message is counted."""
     ends = (message.src, message.dest)
     if any(is_client(end) for end in ends):
         return "clients"
@@ -131,10 +132,10 @@ def peer_of(message: LoggedMessage) -> str:
 
 
 def is_client(name: str) -> bool:
-    """Whether that is a client's name: c and a number."""
+    """Whether `name` is a client's: c followed by a number."""
     return name[:1] == "c" and name[1:].isdecimal()
 
 
 def is_node(name: str) -> bool:
-    """Whether that is a node's name: n and a number."""
+    """Whether `name` is a node's: n followed by a number."""
     return name[:1] == "n" and name[1:].isdecimal()

@@ -1,16 +1,16 @@
-"""The offsets of single keys over time: when each was acknowledged, and when each node gave it out.
+"""Plots the offsets of individual keys: when each was acknowledged, and when each node served it.
 
-A step line is the highest offset that polls of one node had returned so far. Where it is below the
-dots, the node was behind; where it ends below them, the node never returned the last records.
+A step line shows the highest offset that one node's polls had returned so far. Where it is below
+the dots, the node was behind. If it ends below them, the node never returned the last records.
 """
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
-from tidings.challenge.workbench.report.charts import Frame, legend, linear, trouble_legend
+from tidings.challenge.workbench.report.charts import Frame, fault_legend, legend, linear
+from tidings.challenge.workbench.report.fault_periods import FaultPeriod
 from tidings.challenge.workbench.report.record import RunRecord
-from tidings.challenge.workbench.report.spells import Trouble
 from tidings.web.markup import Markup, join, tag
 
 _T = TypeVar("_T")
@@ -22,17 +22,17 @@ KEYS_MAX: Final = 16
 """How many keys are drawn: those with anomalies first, then those with the most sends."""
 
 POINTS_MAX: Final = 300
-"""How many dots, and how many steps of one line, are drawn."""
+"""Maximum number of dots, and of steps per line."""
 
 
 @dataclass(slots=True)
 class KeyTrack:
-    """The sends and polls of one key, in order of time."""
+    """The sends and polls of one key, in chronological order."""
 
     sends: list[tuple[float, int, str]] = field(default_factory=list)
     """The acknowledged sends: time, offset and node."""
     fronts: dict[str, list[tuple[float, int]]] = field(default_factory=dict)
-    """By polled node: when its highest offset rose, and to which one."""
+    """By polled node, the time and value of each increase in its highest offset."""
 
 
 def track_keys(run: RunRecord) -> dict[str, KeyTrack]:
@@ -41,31 +41,31 @@ def track_keys(run: RunRecord) -> dict[str, KeyTrack]:
     for operation in run.operations:
         for key in operation.sends:
             counts[key] = counts.get(key, 0) + 1
-    concerned = [a.key for found in run.verdict.anomalies.values() for a in found if a.key]
+    affected = [a.key for instances in run.verdict.anomalies.values() for a in instances if a.key]
     busiest = sorted(counts, key=lambda key: -counts[key])
-    tracks = {key: KeyTrack() for key in list(dict.fromkeys([*concerned, *busiest]))[:KEYS_MAX]}
+    tracks = {key: KeyTrack() for key in list(dict.fromkeys([*affected, *busiest]))[:KEYS_MAX]}
     for operation in run.operations:
         if operation.type != "ok":
             continue
-        who = run.node_of(operation.process) or "all clients"
+        node = run.node_of(operation.process) or "all clients"
         time_s = operation.completion.time / 1e9
         for key, batch in operation.sends.items():
             if key in tracks:
-                tracks[key].sends += [(time_s, offset, who) for offset in batch.offsets]
+                tracks[key].sends += [(time_s, offset, node) for offset in batch.offsets]
         for key, batch in operation.polls.items():
             if key in tracks and batch.offsets:
-                _raise_front(tracks[key], who, time_s, batch.highest_offset())
+                _raise_front(tracks[key], node, time_s, batch.highest_offset())
     return tracks
 
 
-def _raise_front(track: KeyTrack, who: str, time_s: float, offset: int) -> None:
-    front = track.fronts.setdefault(who, [])
+def _raise_front(track: KeyTrack, node: str, time_s: float, offset: int) -> None:
+    front = track.fronts.setdefault(node, [])
     if not front or offset > front[-1][1]:
         front.append((time_s, offset))
 
 
-def offsets_section(run: RunRecord, troubles: Sequence[Trouble]) -> Markup:
-    """Return a chart for each key, of which one is shown, and the choice among them."""
+def offsets_section(run: RunRecord, faults: Sequence[FaultPeriod]) -> Markup:
+    """Return a chart for each key, and a selector that shows one at a time."""
     tracks = track_keys(run)
     if not tracks:
         return Markup("")
@@ -73,21 +73,21 @@ def offsets_section(run: RunRecord, troubles: Sequence[Trouble]) -> Markup:
     charts = [
         tag(
             "div",
-            _draw(key, track, troubles),
+            _draw(key, track, faults),
             class_="keychart",
             data_key=key,
-            hidden=None if place == 0 else "hidden",
+            hidden=None if index == 0 else "hidden",
         )
-        for place, (key, track) in enumerate(tracks.items())
+        for index, (key, track) in enumerate(tracks.items())
     ]
     chooser = tag("label", "Show ", tag("select", *options, id="keys"))
     return join(tag("p", chooser), *charts)
 
 
 def span_s(track: KeyTrack) -> tuple[float, float]:
-    """Return the time to draw: a key's life and twice as long again.
+    """Return the period to plot: three times the lifetime of the key.
 
-    Final polls come long after the short life of a key; the legend sums them up.
+    The final polls come long after a key's short lifetime, so the legend summarizes them.
     """
     times_s = [time_s for time_s, _, _ in track.sends]
     times_s = times_s or [front[0][0] for front in track.fronts.values()] or [0.0]
@@ -96,33 +96,33 @@ def span_s(track: KeyTrack) -> tuple[float, float]:
     return begin_s, begin_s + 3 * life_s
 
 
-def _draw(key: str, track: KeyTrack, troubles: Sequence[Trouble]) -> Markup:
+def _draw(key: str, track: KeyTrack, faults: Sequence[FaultPeriod]) -> Markup:
     highest = [float(offset) for _, offset, _ in track.sends]
     highest += [float(front[-1][1]) for front in track.fronts.values()]
     scale, span = linear(highest), span_s(track)
-    near = [trouble for trouble in troubles if trouble.begin_s < span[1]]
-    frame = Frame(span, scale, "offset", near, f"offsets of key {key} over time")
-    whos = sorted({**track.fronts, **{who: None for _, _, who in track.sends}})
-    colours = {who: f"c{place % 8}" for place, who in enumerate(whos)}
-    for who, front in sorted(track.fronts.items()):
+    visible = [period for period in faults if period.begin_s < span[1]]
+    frame = Frame(span, scale, "offset", visible, f"offsets of key {key} over time")
+    nodes = sorted({**track.fronts, **{node: None for _, _, node in track.sends}})
+    colors = {node: f"c{index % 8}" for index, node in enumerate(nodes)}
+    for node, front in sorted(track.fronts.items()):
         if front[0][0] <= span[1]:
             points = _steps(frame, thin(front), span[1])
-            frame.layers.append(tag("polyline", points=points, class_=f"line {colours[who]}"))
-    for time_s, offset, who in thin(track.sends):
-        told = f"{time_s:.3f} s: offset {offset} acknowledged by {who}"
+            frame.layers.append(tag("polyline", points=points, class_=f"line {colors[node]}"))
+    for time_s, offset, node in thin(track.sends):
+        tooltip = f"{time_s:.3f} s: offset {offset} acknowledged by {node}"
         x, y = frame.x(time_s), frame.scale.y(offset)
         frame.layers.append(
-            tag("circle", tag("title", told), cx=x, cy=y, r=3, class_=f"dot {colours[who]}")
+            tag("circle", tag("title", tooltip), cx=x, cy=y, r=3, class_=f"dot {colors[node]}")
         )
-    named = {_reached(who, track): colour for who, colour in colours.items()}
-    return join(frame.draw(), legend({**named, **trouble_legend(near)}))
+    entries = {_reached(node, track): color for node, color in colors.items()}
+    return join(frame.draw(), legend({**entries, **fault_legend(visible)}))
 
 
-def _reached(who: str, track: KeyTrack) -> str:
-    front = track.fronts.get(who)
+def _reached(node: str, track: KeyTrack) -> str:
+    front = track.fronts.get(node)
     if not front:
-        return f"{who}: never polled"
-    return f"{who}: offset {front[-1][1]} at {front[-1][0]:.2f} s"
+        return f"{node}: never polled"
+    return f"{node}: offset {front[-1][1]} at {front[-1][0]:.2f} s"
 
 
 def _steps(frame: Frame, front: Sequence[tuple[float, int]], end_s: float) -> str:
@@ -139,7 +139,7 @@ def _steps(frame: Frame, front: Sequence[tuple[float, int]], end_s: float) -> st
 
 
 def thin(items: Sequence[_T]) -> Sequence[_T]:
-    """Return at most `POINTS_MAX` of the items, evenly, the last among them."""
+    """Return an even sample of at most `POINTS_MAX` items, including the last."""
     if len(items) <= POINTS_MAX:
         return items
     step = len(items) / POINTS_MAX

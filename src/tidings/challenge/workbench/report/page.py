@@ -1,4 +1,4 @@
-"""Puts a report together: the verdict, the anomalies, then the figures."""
+"""Assembles a report: the verdict, the anomalies, then the figures."""
 
 from collections.abc import Iterator, Sequence
 from importlib.resources import files
@@ -11,25 +11,25 @@ from tidings.challenge.checker.verdict import INSTANCES_MAX
 from tidings.challenge.workbench.figures import QUANTILES
 from tidings.challenge.workbench.message_log import LoggedMessage, read_messages
 from tidings.challenge.workbench.report.charts import latency_chart, lines_chart
+from tidings.challenge.workbench.report.fault_periods import FaultPeriod, find_fault_periods
 from tidings.challenge.workbench.report.messages import message_rates, pack
 from tidings.challenge.workbench.report.offsets import offsets_section
 from tidings.challenge.workbench.report.picture import picture
 from tidings.challenge.workbench.report.record import RunRecord
 from tidings.challenge.workbench.report.series import Bins, cut, latencies, rates, worst_lags
-from tidings.challenge.workbench.report.spells import Trouble, find_troubles
-from tidings.challenge.workbench.report.story import STORIES_MAX, Story, Teller, meaning
+from tidings.challenge.workbench.report.story import STORIES_MAX, Story, StoryBuilder, meaning
 from tidings.challenge.workbench.summary import commit_summary
 from tidings.web.document import document
 from tidings.web.markup import Markup, join, tag
 
 REPORT: Final = "report.html"
-"""The file inside the store."""
+"""The name of the file in the store."""
 
-_TROUBLE_MARGIN_S: Final = 0.25
+_FAULT_MARGIN_S: Final = 0.25
 
 
 def write_report(path: Path, run: RunRecord) -> None:
-    """Write the report of `run` to `path`, replacing what is there."""
+    """Write the report of `run` to `path`, replacing any existing file."""
     path.write_text(render_report(run), encoding="utf-8")
 
 
@@ -37,17 +37,17 @@ def render_report(run: RunRecord) -> str:
     """Return the report of `run` as HTML."""
     messages = _load(run)
     bins = cut(run.duration_s)
-    troubles = find_troubles(run.history, run.duration_s)
+    faults = find_fault_periods(run.history, run.duration_s)
     stories = _stories(run)
     sections = [
         ("protocol", "Protocol errors", _protocol_errors(run)),
         ("anomalies", "Anomalies", _anomalies(run, stories, has_messages=bool(messages))),
         ("commits", "Committed offsets", _commits(run)),
         ("figures", "Operations", _figures(run)),
-        ("time", "Over time", _over_time(run, bins, troubles, messages)),
-        ("offsets", "Offsets of a key", offsets_section(run, troubles)),
-        ("messages", "Messages", _messages(run, messages, stories, troubles)),
-        ("settings", "What was asked for", _settings(run)),
+        ("time", "Over time", _over_time(run, bins, faults, messages)),
+        ("offsets", "Offsets by key", offsets_section(run, faults)),
+        ("messages", "Messages", _messages(run, messages, stories, faults)),
+        ("settings", "Settings", _settings(run)),
     ]
     shown = [section for section in sections if section[2]]
     return document(
@@ -75,14 +75,14 @@ def _load(run: RunRecord) -> list[LoggedMessage]:
 def _stories(run: RunRecord) -> dict[str, list[Story]]:
     if not run.verdict.anomalies:
         return {}
-    teller = Teller(run)
+    builder = StoryBuilder(run)
     names = sorted(run.verdict.anomalies, key=lambda name: name not in run.verdict.bad)
-    return {name: list(teller.stories(run.verdict.anomalies[name])) for name in names}
+    return {name: list(builder.stories(run.verdict.anomalies[name])) for name in names}
 
 
 def _head(run: RunRecord) -> Markup:
     verdict = "Invalid" if run.reasons else "Valid"
-    told = ", ".join(run.reasons) or "no anomalies: what clients saw is what a log must show them"
+    summary = ", ".join(run.reasons) or "no anomalies: the clients observed a correct log"
     return tag(
         "header",
         tag("p", "Tidings workbench", class_="brand"),
@@ -90,7 +90,7 @@ def _head(run: RunRecord) -> Markup:
         tag(
             "div",
             tag("strong", verdict, id="verdict"),
-            tag("span", told),
+            tag("span", summary),
             class_=f"verdict {'invalid' if run.reasons else 'valid'}",
         ),
         *(tag("p", note, class_="note") for note in run.notes),
@@ -100,24 +100,24 @@ def _head(run: RunRecord) -> Markup:
 
 def _tiles(run: RunRecord) -> Iterator[Markup]:
     kinds = {name: kind for name, kind in run.figures.kinds.items() if name != "crash"}
-    every = sum(kind.ok + kind.fail + kind.info for kind in kinds.values())
+    total = sum(kind.ok + kind.fail + kind.info for kind in kinds.values())
     ok = sum(kind.ok for kind in kinds.values())
     yield _tile(f"{run.figures.operations:,}", "operations")
     if run.rate is not None:
-        yield _tile(f"{run.rate:,.0f}", "a second")
-    yield _tile(f"{ok / max(1, every):.2%}", "ended ok")
+        yield _tile(f"{run.rate:,.0f}", "per second")
+    yield _tile(f"{ok / max(1, total):.2%}", "succeeded")
     send = kinds.get("send")
     if send is not None and send.latencies_ms:
         yield _tile(duration(send.latencies_ms["p50"]), "send, p50")
         yield _tile(duration(send.latencies_ms["p99"]), "send, p99")
     if run.messages is not None:
-        yield _tile(f"{run.messages.per_operation:.2f}", "server messages an operation")
+        yield _tile(f"{run.messages.per_operation:.2f}", "server messages per operation")
     lag = run.verdict.worst_realtime_lag
-    yield _tile("none" if lag is None else f"{lag.lag_s:.2f} s", "worst lag of a poll")
+    yield _tile("none" if lag is None else f"{lag.lag_s:.2f} s", "worst poll lag")
 
 
 def duration(time_ms: float) -> str:
-    """Return a time with a unit that suits it."""
+    """Format a duration in milliseconds or seconds."""
     return f"{time_ms:.1f} ms" if time_ms < 1000 else f"{time_ms / 1000:.2f} s"
 
 
@@ -155,23 +155,23 @@ def _commits(run: RunRecord) -> Markup:
 
 def _anomalies(run: RunRecord, stories: dict[str, list[Story]], *, has_messages: bool) -> Markup:
     blocks = []
-    for name, told in stories.items():
+    for name, examples in stories.items():
         count = run.verdict.anomaly_counts[name]
         allowed = "" if name in run.verdict.bad else " Kafka allows it."
-        left = count - len(told)
-        of_many = f"{left:,} more are counted." if left else ""
-        if left and count > INSTANCES_MAX:
-            of_many += f" The verdict lists the first {INSTANCES_MAX}."
+        hidden = count - len(examples)
+        remark = f"{hidden:,} more are not shown." if hidden else ""
+        if hidden and count > INSTANCES_MAX:
+            remark += f" The verdict lists the first {INSTANCES_MAX}."
         blocks.append(
             tag(
                 "article",
                 tag("h3", tag("code", name), f" {count:,} found"),
                 tag("p", meaning(name) + allowed),
                 *(
-                    _story(story, is_open=place == 0, has_messages=has_messages)
-                    for place, story in enumerate(told)
+                    _story(story, is_open=index == 0, has_messages=has_messages)
+                    for index, story in enumerate(examples)
                 ),
-                *([tag("p", of_many, class_="dim")] if of_many else []),
+                *([tag("p", remark, class_="dim")] if remark else []),
             )
         )
     return join(*blocks)
@@ -194,7 +194,7 @@ def _story(story: Story, *, is_open: bool, has_messages: bool) -> Markup:
     begin_s, end_s = story.window_s
     button = tag(
         "button",
-        "Show the messages of this time",
+        "Show the messages in this period",
         type="button",
         class_="window",
         data_begin=f"{begin_s:.6f}",
@@ -218,39 +218,39 @@ def _capital(text: str) -> str:
 
 
 def _figures(run: RunRecord) -> Markup:
-    heads = ["", "ok", "fail", "info", "available", *QUANTILES]
+    headers = ["", "ok", "fail", "info", "available", *QUANTILES]
     rows = []
     for name, kind in run.figures.kinds.items():
         available = f"{kind.availability:.2%}" if name != "crash" else ""
         times = [duration(kind.latencies_ms[q]) for q in QUANTILES if q in kind.latencies_ms]
         counts = [f"{count:,}" for count in (kind.ok, kind.fail, kind.info)]
         rows.append([name, *counts, available, *times])
-    blocks = [table(heads, rows)]
+    blocks = [table(headers, rows)]
     if run.figures.errors:
         errors = [[f"{count:,}", text] for text, count in run.figures.errors.items()]
-        blocks.append(tag("h3", "Why some were not ok"))
-        blocks.append(table(["times", "reason"], errors, class_="reasons"))
+        blocks.append(tag("h3", "Errors"))
+        blocks.append(table(["count", "error"], errors, class_="reasons"))
     if run.messages is not None:
         figures = run.messages
         split = ", ".join(f"{p} {n:.2f}" for p, n in figures.per_operation_by_peer.items() if n)
         blocks.append(
             tag(
                 "p",
-                f"Servers sent {figures.servers:,} messages, {figures.per_operation:.2f} for each "
-                f"operation ({split}), clients and servers {figures.clients:,} to each other; "
+                f"Servers sent {figures.servers:,} messages, {figures.per_operation:.2f} per "
+                f"operation ({split}). Another {figures.clients:,} involved clients. "
                 f"{figures.lost:,} were lost.",
             )
         )
     return join(*blocks)
 
 
-def table(heads: Sequence[str], rows: Sequence[Sequence[str]], *, class_: str = "") -> Markup:
-    """Return a table that scrolls by itself when it is too wide."""
+def table(headers: Sequence[str], rows: Sequence[Sequence[str]], *, class_: str = "") -> Markup:
+    """Return a table that scrolls horizontally if it is too wide."""
     return tag(
         "div",
         tag(
             "table",
-            tag("thead", tag("tr", *(tag("th", head, scope="col") for head in heads))),
+            tag("thead", tag("tr", *(tag("th", head, scope="col") for head in headers))),
             tag("tbody", *(tag("tr", *(tag("td", cell) for cell in row)) for row in rows)),
             class_=class_ or None,
         ),
@@ -259,41 +259,39 @@ def table(heads: Sequence[str], rows: Sequence[Sequence[str]], *, class_: str = 
 
 
 def _over_time(
-    run: RunRecord, bins: Bins, troubles: Sequence[Trouble], messages: Sequence[LoggedMessage]
+    run: RunRecord, bins: Bins, faults: Sequence[FaultPeriod], messages: Sequence[LoggedMessage]
 ) -> Markup:
     operations = run.operations
     parts = [
         tag("h3", "Latency"),
-        latency_chart(latencies(operations, bins), bins, troubles),
+        latency_chart(latencies(operations, bins), bins, faults),
         tag("h3", "Rate"),
-        lines_chart(
-            "operations that ended, a second", "/s", bins, rates(operations, bins), troubles
-        ),
+        lines_chart("completed operations per second", "/s", bins, rates(operations, bins), faults),
     ]
     if messages:
         parts += [
             tag("h3", "Messages"),
-            lines_chart("messages a second", "/s", bins, message_rates(messages, bins), troubles),
+            lines_chart("messages per second", "/s", bins, message_rates(messages, bins), faults),
         ]
     parts += [
         tag("h3", "Real-time lag"),
-        tag("p", "How long a record had been known when a poll began that missed it, at worst."),
+        tag("p", "The longest time for which a record had been known when a poll missed it."),
         lines_chart(
             "worst lag of polls, in seconds",
             "s",
             bins,
             {"worst lag": worst_lags(operations, bins)},
-            troubles,
+            faults,
             at_least=0.1,
         ),
     ]
-    if troubles:
-        told = [[t.fault, f"{t.begin_s:.1f} s", f"{t.end_s:.1f} s", t.detail] for t in troubles]
+    if faults:
+        rows = [[t.fault, f"{t.begin_s:.1f} s", f"{t.end_s:.1f} s", t.detail] for t in faults]
         parts.append(
             tag(
                 "details",
-                tag("summary", f"The {len(troubles)} faults"),
-                table(["fault", "from", "to", "what"], told, class_="reasons"),
+                tag("summary", f"The {len(faults)} faults"),
+                table(["fault", "from", "to", "target"], rows, class_="reasons"),
             )
         )
     return join(*parts)
@@ -303,28 +301,28 @@ def _messages(
     run: RunRecord,
     messages: Sequence[LoggedMessage],
     stories: dict[str, list[Story]],
-    troubles: Sequence[Trouble],
+    faults: Sequence[FaultPeriod],
 ) -> Markup:
     if not messages:
         return Markup("")
-    windows = [story.window_s for told in stories.values() for story in told]
+    windows = [story.window_s for examples in stories.values() for story in examples]
     windows += [
-        (edge_s - _TROUBLE_MARGIN_S, edge_s + _TROUBLE_MARGIN_S)
-        for trouble in troubles
-        for edge_s in (trouble.begin_s, trouble.end_s)
+        (edge_s - _FAULT_MARGIN_S, edge_s + _FAULT_MARGIN_S)
+        for period in faults
+        for edge_s in (period.begin_s, period.end_s)
     ]
     packed = pack(messages, windows)
     return join(
         tag(
             "p",
-            "Time runs downwards, one row for each departure and arrival; a click on a message "
-            "shows its body. ",
+            "Time runs downward, with one row for each send and delivery. Click a message to see "
+            "its body. ",
             _kept(packed.kept, max(packed.total, run.messages.total if run.messages else 0)),
         ),
         Markup(asset("diagram.html")),
         tag(
             "script",
-            # The end of a script must not stand inside one.
+            # Escape "<" so that the data cannot close the script element.
             Markup(msgspec.json.encode(packed).decode().replace("<", "\\u003c")),
             type="application/json",
             id="packed",
@@ -334,10 +332,10 @@ def _messages(
 
 def _kept(kept: int, total: int) -> str:
     if kept == total:
-        return f"All {total:,} messages are here."
+        return f"All {total:,} messages are included."
     return (
-        f"{kept:,} of {total:,} messages are here, those around anomalies and faults first; "
-        "the run's folder has more."
+        f"{kept:,} of {total:,} messages are included, preferring those around anomalies and "
+        "faults. The run's folder has more."
     )
 
 

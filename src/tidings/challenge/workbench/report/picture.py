@@ -1,8 +1,8 @@
-"""The picture of a story: a row for each of its events, a column for each offset.
+"""Draws a story as a grid, with one row per event and one column per offset.
 
-A filled cell is a record that the event sent or returned. Columns that the anomaly is about are
-marked; where a poll has an empty cell in such a column, between others, something is missing. A
-circle has no offsets; its events are drawn as a chain that leads back to its start.
+A filled cell is a record that the event sent or returned. The anomaly's columns are highlighted,
+and an empty cell there, between a poll's records, is a missing record. A cycle has no offsets, so
+its events are drawn as a chain that loops back to its start.
 """
 
 from collections.abc import Iterator, Sequence
@@ -15,8 +15,8 @@ from tidings.types import Json
 from tidings.web.markup import Markup, tag
 
 COLUMNS_MAX: Final = 22
-NEIGHBOURS: Final = 3
-"""How many offsets on each side of those concerned are drawn."""
+NEIGHBORS: Final = 3
+"""The number of offsets drawn on each side of the affected ones."""
 
 CELL: Final = 26
 ROW: Final = 30
@@ -26,21 +26,21 @@ _MESSAGE_CHARS: Final = 4
 
 
 def picture(story: Story) -> Markup:
-    """Draw it."""
+    """Return the picture of a story, as SVG."""
     columns = choose_columns(story)
     return _grid(story, columns) if columns else _chain(story.steps)
 
 
 def choose_columns(story: Story) -> list[int]:
-    """Return the offsets to draw: those concerned and their neighbours; none for a circle."""
-    concerned = [offset for offset in story.anomaly.offsets if offset >= 0]
-    known = sorted({o for step in story.steps for o, _ in step.pairs if o >= 0} | {*concerned})
+    """Return the affected offsets and their neighbors. A cycle has none."""
+    affected = [offset for offset in story.anomaly.offsets if offset >= 0]
+    known = sorted({o for step in story.steps for o, _ in step.pairs if o >= 0} | {*affected})
     if not known:
         return []
-    if not concerned:
+    if not affected:
         return known[:COLUMNS_MAX]
-    first = max(0, known.index(min(concerned)) - NEIGHBOURS)
-    last = known.index(max(concerned)) + NEIGHBOURS
+    first = max(0, known.index(min(affected)) - NEIGHBORS)
+    last = known.index(max(affected)) + NEIGHBORS
     near = known[first : last + 1]
     return near if len(near) <= COLUMNS_MAX else _ends(near)
 
@@ -53,7 +53,7 @@ def _ends(offsets: Sequence[int]) -> list[int]:
 def _grid(story: Story, columns: Sequence[int]) -> Markup:
     width = LABELS + CELL * len(columns) + 10
     height = HEAD + ROW * len(story.steps) + 6
-    x_of = {offset: LABELS + CELL * place for place, offset in enumerate(columns)}
+    x_of = {offset: LABELS + CELL * index for index, offset in enumerate(columns)}
     return _svg(width, height, [*_heads(story, x_of, height), *_rows(story, x_of)])
 
 
@@ -96,12 +96,12 @@ def _rows(story: Story, x_of: dict[int, int]) -> Iterator[Markup]:
 
 
 def _holes(story: Story, step: Step, x_of: dict[int, int], y: int) -> Iterator[Markup]:
-    """Mark what a poll should have returned."""
+    """Mark the records that a poll should have returned."""
     if not story.missing:
         return
-    got = {offset for offset, _ in step.pairs}
+    polled = {offset for offset, _ in step.pairs}
     for offset in story.anomaly.offsets:
-        if offset in x_of and offset not in got and offset < max(got):
+        if offset in x_of and offset not in polled and offset < max(polled):
             x = x_of[offset]
             yield tag("rect", x=x + 2, y=y + 3, width=CELL - 4, height=ROW - 8, class_="hole")
             yield tag("text", "?", x=x + CELL / 2, y=y + 19, class_="holetext middle")

@@ -1,4 +1,4 @@
-"""A run as its report needs it: the contents of its folder, and the verdict."""
+"""The data that a report needs: the contents of a run's folder, and the verdict."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -22,7 +22,7 @@ class RunRecord:
     history: Sequence[Event]
     verdict: Verdict
     reasons: Sequence[str]
-    """Why the run is not valid; empty if it is."""
+    """Why the run is invalid. Empty if it is valid."""
     figures: Figures
     notes: Sequence[str] = ()
     """Remarks at the top of the report, such as that the run was interrupted."""
@@ -30,9 +30,9 @@ class RunRecord:
     """The options, by the names of `Settings`; None if the folder lacks them."""
     messages: MessageFigures | None = None
     rate: float | None = None
-    """Operations a second in the main phase."""
+    """Operations per second in the main phase."""
     messages_path: Path | None = None
-    """Where the messages are, if they were kept."""
+    """The message log, if there is one."""
     commit_history: Sequence[Event] = ()
     commits: Verdict | None = None
     """The verdict on `commit_history`; None if the folder has no such history."""
@@ -42,12 +42,12 @@ class RunRecord:
 
     @cached_property
     def operations(self) -> list[Operation]:
-        """The clients' operations, in the order in which they completed."""
+        """The client operations, in order of completion."""
         return read_operations(self.history)
 
     @cached_property
     def duration_s(self) -> float:
-        """When the last event happened; at least a little."""
+        """The time of the last event. Always positive."""
         return max((event.time for event in self.history), default=0) / 1e9 + 1e-3
 
     def node_of(self, process: int | str) -> str | None:
@@ -55,11 +55,11 @@ class RunRecord:
         if self.settings is None or not isinstance(process, int):
             return None
         worker: int = process % self.settings["concurrency"]
-        place = worker % self.settings["node_count"]
+        index = worker % self.settings["node_count"]
         names = self.settings.get("node_names")
-        return str(names[place]) if names else f"n{place}"
+        return str(names[index]) if names else f"n{index}"
 
     def who(self, process: int | str) -> str:
-        """Return a process's name for a reader, with its node if that is known."""
+        """Describe a process, with its node if that is known."""
         node = self.node_of(process)
         return f"process {process}" + (f", on {node}" if node else "")

@@ -1,4 +1,4 @@
-"""Values over time, in a bounded number of bins."""
+"""Time series with a bounded number of bins."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from tidings.challenge.checker.operations import Operation
 from tidings.challenge.workbench.figures import quantiles
 
 BINS_MAX: Final = 160
-"""Into how many bins the time of a run is cut, at most."""
+"""Maximum number of bins per run."""
 
 LATENCY_ROWS: Final = 36
 LATENCY_MIN_MS: Final = 0.1
@@ -22,88 +22,88 @@ _WIDTHS_S: Final = (0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 60, 120, 300, 600, 180
 
 @dataclass(frozen=True, slots=True)
 class Bins:
-    """Equal parts of a run's time."""
+    """Equal intervals of a run's duration."""
 
     width_s: float
     count: int
 
     @property
     def end_s(self) -> float:
-        """Where the last one ends."""
+        """The end of the last bin."""
         return self.width_s * self.count
 
-    def place(self, time_ns: float) -> int:
-        """Return the bin of a time; one before the start belongs to the first."""
+    def index_of(self, time_ns: float) -> int:
+        """Return the index of the bin for a time, clamped to the valid range."""
         return min(self.count - 1, max(0, int(time_ns / 1e9 / self.width_s)))
 
     def middles_s(self) -> list[float]:
-        """Return the time in the middle of each."""
-        return [(place + 0.5) * self.width_s for place in range(self.count)]
+        """Return the center of each bin."""
+        return [(index + 0.5) * self.width_s for index in range(self.count)]
 
     def zeros(self) -> list[float]:
-        """Return a 0 for each."""
+        """Return a 0 for each bin."""
         return [0.0] * self.count
 
 
 def cut(duration_s: float) -> Bins:
-    """Return bins of a round width that cover the time."""
+    """Return bins of a round width that cover the duration."""
     width_s = next((w for w in _WIDTHS_S if duration_s / w <= BINS_MAX), duration_s / BINS_MAX)
     return Bins(width_s, int(duration_s / width_s) + 1)
 
 
 def rates(operations: Iterable[Operation], bins: Bins) -> dict[str, list[float]]:
-    """Return how many operations a second ended ok, by kind, and under "not ok" all others.
+    """Return successful operations per second by kind, and all others under "not ok".
 
-    Crashes are no requests and do not count.
+    Crashes are not requests, and do not count.
     """
-    found: dict[str, list[float]] = {}
+    series: dict[str, list[float]] = {}
     for operation in operations:
         if operation.f == "crash":
             continue
         name = operation.f if operation.type == "ok" else "not ok"
-        counts = found.setdefault(name, bins.zeros())
-        counts[bins.place(operation.completion.time)] += 1 / bins.width_s
-    return dict(sorted(found.items()))
+        counts = series.setdefault(name, bins.zeros())
+        counts[bins.index_of(operation.completion.time)] += 1 / bins.width_s
+    return dict(sorted(series.items()))
 
 
 @dataclass(frozen=True, slots=True)
 class Latencies:
-    """How long operations took that ended ok."""
+    """The latencies of successful operations."""
 
     p50_ms: dict[str, list[float | None]]
-    """By kind and bin; None where nothing ended."""
+    """By kind and bin. None where no operation completed."""
     p99_ms: list[float | None]
-    """Of all kinds together."""
+    """By bin, across all kinds."""
     heat: list[list[int]]
-    """How many there were, by bin and by row of `latency_row`."""
+    """The number of operations by bin and `latency_row`."""
     not_ok: list[int]
-    """How many ended otherwise."""
+    """The number of unsuccessful operations by bin."""
 
 
 def latency_row(latency_ms: float) -> int:
     """Return the row of a latency: from 0 for the shortest to `LATENCY_ROWS` - 1."""
-    part = log10(max(latency_ms, LATENCY_MIN_MS) / LATENCY_MIN_MS) / LATENCY_DECADES
-    return min(LATENCY_ROWS - 1, int(part * LATENCY_ROWS))
+    fraction = log10(max(latency_ms, LATENCY_MIN_MS) / LATENCY_MIN_MS) / LATENCY_DECADES
+    return min(LATENCY_ROWS - 1, int(fraction * LATENCY_ROWS))
 
 
 def latencies(operations: Iterable[Operation], bins: Bins) -> Latencies:
-    """Return the latencies by the time at which operations ended."""
+    """Return the latencies, binned by completion time."""
     by_kind: dict[str, list[list[float]]] = {}
     heat = [[0] * LATENCY_ROWS for _ in range(bins.count)]
     not_ok = [0] * bins.count
     for operation in operations:
         if operation.f == "crash":
             continue
-        place = bins.place(operation.completion.time)
+        index = bins.index_of(operation.completion.time)
         if operation.type != "ok":
-            not_ok[place] += 1
+            not_ok[index] += 1
             continue
-        took_ms = (operation.completion.time - operation.invocation.time) / 1e6
+        latency_ms = (operation.completion.time - operation.invocation.time) / 1e6
         kind = by_kind.setdefault(operation.f, [[] for _ in range(bins.count)])
-        kind[place].append(took_ms)
-        heat[place][latency_row(took_ms)] += 1
+        kind[index].append(latency_ms)
+        heat[index][latency_row(latency_ms)] += 1
     everything = [
-        [ms for kind in by_kind.values() for ms in kind[place]] for place in range(bins.count)
+        [ms for kind in by_kind.values() for ms in kind[index]] for index in range(bins.count)
     ]
     return Latencies(
         p50_ms={
@@ -120,9 +120,9 @@ def _quantile(values: Sequence[float], name: str) -> float | None:
 
 
 def worst_lags(operations: Sequence[Operation], bins: Bins) -> list[float]:
-    """Return the lag of the poll that was furthest behind, for each bin; 0 where none was."""
+    """Return the worst poll lag in each bin, or 0 if no poll was behind."""
     worst = bins.zeros()
     for lag in realtime_lags(operations):
-        place = bins.place(lag.time_s * 1e9)
-        worst[place] = max(worst[place], lag.lag_s)
+        index = bins.index_of(lag.time_s * 1e9)
+        worst[index] = max(worst[index], lag.lag_s)
     return worst

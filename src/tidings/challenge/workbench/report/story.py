@@ -1,7 +1,7 @@
-"""Explains an anomaly by its events: the sends, the polls, and what is missing.
+"""Explains an anomaly through its events: the sends, the polls, and the missing records.
 
 The checker names the events that prove an anomaly. A story adds related ones: the sends of the
-records concerned, and what later polls of the same key returned.
+affected records, and later polls of the same key.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -17,19 +17,19 @@ from tidings.challenge.workbench.report.record import RunRecord
 from tidings.types import Json
 
 STORIES_MAX: Final = 5
-"""How many anomalies of one name are explained; all are counted."""
+"""Maximum number of explained instances per anomaly. All instances are counted."""
 
 SENDERS_MAX: Final = 6
 LATER_POLLS_MAX: Final = 3
 STEPS_MAX: Final = 16
 WINDOW_MARGIN_S: Final = 0.05
-"""How much of the time around a story its message diagram shows."""
+"""The time before and after a story that its message diagram shows."""
 
 WINDOW_S_MAX: Final = 2.0
 
 MEANINGS: Final = {
-    "lost-write": "A record took effect, and later ones of its key were polled, but nobody ever "
-    "polled this one. It is lost.",
+    "lost-write": "A record took effect but was never polled, although later records of its key "
+    "were. It is lost.",
     "unseen": "The log acknowledged a record, and nobody had polled it when the run ended. It is "
     "lost, or some node never learned of it.",
     "duplicate": "One message is at several offsets of its key: a send was applied twice.",
@@ -38,22 +38,22 @@ MEANINGS: Final = {
     "phantom": "A poll returned a message that nobody sent.",
     "G1a": "A poll returned a message whose send had definitely failed.",
     "precommitted-read": "A transaction polled what it had itself sent and not yet committed.",
-    "int-poll-skip": "One poll left out records between others that it returned. A consumer "
-    "that goes on from there never reads them.",
+    "int-poll-skip": "A single poll skipped records between others that it returned. A consumer "
+    "that continues from there never reads them.",
     "int-nonmonotonic-poll": "One poll returned records twice or out of order.",
-    "poll-skip": "Between two polls of one client, records were left out, though the client "
-    "had asked for everything from where it was. It never reads them.",
+    "poll-skip": "A client skipped records between two polls, although it had requested "
+    "everything from its position on. It never reads them.",
     "nonmonotonic-poll": "A client's second poll went back to records that its first one had "
     "already passed.",
-    "int-send-skip": "Between two sends of one transaction are records of others.",
-    "int-nonmonotonic-send": "Two sends of one transaction took their places in reverse.",
-    "nonmonotonic-send": "A client's later send took a place before its earlier one.",
+    "int-send-skip": "Other records lie between two sends of one transaction.",
+    "int-nonmonotonic-send": "Two sends of one transaction took effect in reverse order.",
+    "nonmonotonic-send": "A client's later send got a lower offset than its earlier one.",
 }
-"""The meaning of each anomaly; all cycles share the text `CIRCLE`."""
+"""The meaning of each anomaly; all cycles share the text `CYCLE_MEANING`."""
 
-CIRCLE: Final = (
-    "Operations depend on each other in a cycle: each saw, or came after, something of the one "
-    "before it, so no order of them explains the responses."
+CYCLE_MEANING: Final = (
+    "Operations depend on each other in a cycle: each one observed or followed the previous "
+    "one, so no serial order explains the responses."
 )
 
 
@@ -65,11 +65,11 @@ class Step:
     who: str
     text: str
     pairs: list[tuple[int, Json]]
-    """The records of the key concerned that it shows: offset and message."""
+    """The (offset, message) pairs of the affected key in this event."""
 
     @property
     def is_poll(self) -> bool:
-        """Whether it read, and did not write."""
+        """Whether the event is a poll."""
         return self.event.f == "poll"
 
 
@@ -79,22 +79,22 @@ class Story:
 
     anomaly: Anomaly
     steps: list[Step]
-    """In order of time."""
+    """In chronological order."""
     left_out: int
-    """How many further events belong to it."""
+    """The number of further events that are not shown."""
     missing: str
-    """What is missing, or should not be there; may be empty."""
+    """Describes the missing records. May be empty."""
 
     @property
     def window_s(self) -> tuple[float, float]:
-        """The time that its message diagram shows at first."""
+        """The period that its message diagram initially shows."""
         last_s = self.steps[-1].event.time / 1e9 if self.steps else 0.0
         first_s = min((step.event.time for step in self.steps), default=0) / 1e9
         first_s = max(first_s, last_s - WINDOW_S_MAX)
         return max(0.0, first_s - WINDOW_MARGIN_S), last_s + WINDOW_MARGIN_S
 
 
-class Teller:
+class StoryBuilder:
     """Builds the stories of one run."""
 
     def __init__(self, run: RunRecord) -> None:
@@ -102,22 +102,24 @@ class Teller:
         self._operation_of = {op.completion.index: op for op in run.operations}
         self._sends: dict[tuple[str, str], Operation] = {}
         self._polls: dict[str, list[Operation]] = {}
-        concerned = {a.key for found in run.verdict.anomalies.values() for a in found if a.key}
+        affected_keys = {
+            a.key for instances in run.verdict.anomalies.values() for a in instances if a.key
+        }
         for operation in run.operations:
             for key, batch in operation.sends.items():
-                if key in concerned:
+                if key in affected_keys:
                     for message in batch.messages:
                         self._sends[key, describe(message)] = operation
             for key in operation.polls:
-                if key in concerned and operation.type == "ok":
+                if key in affected_keys and operation.type == "ok":
                     self._polls.setdefault(key, []).append(operation)
 
     def stories(self, anomalies: Iterable[Anomaly]) -> Iterator[Story]:
-        """Return the stories of the first of these anomalies."""
+        """Yield the stories of the first `STORIES_MAX` anomalies."""
         for anomaly, _ in zip(anomalies, range(STORIES_MAX), strict=False):
-            yield self.tell(anomaly)
+            yield self.build(anomaly)
 
-    def tell(self, anomaly: Anomaly) -> Story:
+    def build(self, anomaly: Anomaly) -> Story:
         """Return the story of one anomaly."""
         operations = dict.fromkeys(self._proof(anomaly))
         operations.update(dict.fromkeys(self._senders(anomaly)))
@@ -140,16 +142,16 @@ class Teller:
                 yield sender
 
     def _later_polls(self, anomaly: Anomaly) -> Iterator[Operation]:
-        """Yield polls that began later, and returned something from beyond the lost record."""
+        """Yield later polls that returned records beyond the lost one."""
         sent_ns = max((op.completion.time for op in self._senders(anomaly)), default=0)
         lowest = min(anomaly.offsets, default=0)
-        found = 0
+        count = 0
         for operation in self._polls.get(anomaly.key or "", []):
             batch = operation.polls[anomaly.key or ""]
             if operation.invocation.time > sent_ns and batch.highest_offset() > lowest:
                 yield operation
-                found += 1
-            if found == LATER_POLLS_MAX:
+                count += 1
+            if count == LATER_POLLS_MAX:
                 return
 
     def _step(self, operation: Operation, key: str | None) -> Step:
@@ -165,7 +167,7 @@ class Teller:
 
 
 def narrate(operation: Operation, key: str | None) -> str:
-    """Return in words what an operation did with `key`, or with all keys if it is None."""
+    """Describe what an operation did with `key`, or with all keys if it is None."""
     parts = [
         f"sent message {describe(message)} to key {name}"
         for name, batch in operation.sends.items()
@@ -180,30 +182,34 @@ def narrate(operation: Operation, key: str | None) -> str:
     ]
     for name, batch in operation.polls.items():
         if key in {None, name}:
-            got = f"got offsets {ranges(batch.offsets)}" if batch.offsets else "got nothing"
-            parts.append(f"polled key {name} and {got}")
-    done = ", ".join(parts) or operation.f
+            result = f"got offsets {ranges(batch.offsets)}" if batch.offsets else "got nothing"
+            parts.append(f"polled key {name} and {result}")
+    actions = ", ".join(parts) or operation.f
     match operation.type:
         case "ok" if parts and offsets:
-            return f"{done}, and got offset {ranges(offsets)}"
+            return f"{actions}, and got offset {ranges(offsets)}"
         case "fail":
-            return f"{done}, and got an error, so it did not happen: {operation.completion.error}"
+            return (
+                f"{actions}, and got an error, so it did not happen: {operation.completion.error}"
+            )
         case "info":
-            return f"{done}, and got no clear response"
+            return f"{actions}, with an unknown outcome"
         case _:
-            return done
+            return actions
 
 
 def ranges(offsets: Sequence[int], shown_max: int = 8) -> str:
-    """Return offsets in the order given, runs of neighbours as the first and the last."""
+    """Format offsets in the given order, collapsing consecutive ones into ranges."""
     runs: list[list[int]] = []
     for offset in offsets:
         if runs and offset == runs[-1][1] + 1:
             runs[-1][1] = offset
         else:
             runs.append([offset, offset])
-    told = [str(a) if a == b else f"{a}\u2013{b}" for a, b in runs[:shown_max]]
-    return ", ".join(told) + (f" and {len(runs) - shown_max} more" if len(runs) > shown_max else "")
+    parts = [str(a) if a == b else f"{a}\u2013{b}" for a, b in runs[:shown_max]]
+    return ", ".join(parts) + (
+        f" and {len(runs) - shown_max} more" if len(runs) > shown_max else ""
+    )
 
 
 def _missing(anomaly: Anomaly) -> str:
@@ -213,8 +219,8 @@ def _missing(anomaly: Anomaly) -> str:
             return f"Offset {lost[0]} is missing from every poll." if lost else ""
         case "poll-skip" | "int-poll-skip":
             is_one = len(anomaly.offsets) == 1
-            told = ranges(anomaly.offsets)
-            subject = f"Offset {told} is" if is_one else f"Offsets {told} are"
+            offsets = ranges(anomaly.offsets)
+            subject = f"Offset {offsets} is" if is_one else f"Offsets {offsets} are"
             return f"{subject} missing from the poll."
         case _:
             return ""
@@ -222,4 +228,4 @@ def _missing(anomaly: Anomaly) -> str:
 
 def meaning(name: str) -> str:
     """Return what an anomaly of that name means."""
-    return MEANINGS.get(name, CIRCLE)
+    return MEANINGS.get(name, CYCLE_MEANING)

@@ -1,8 +1,8 @@
-// Two things move on this page: which key's offsets are shown, and the message diagram.
+// The page has two interactive parts: the key selector and the message diagram.
 
 const SHOWN_MAX = 400; // messages drawn at once
 const ROW = 11;
-const HEAD = 24; // where names stand, which stay when one scrolls
+const HEAD = 24; // the height of the sticky row of names
 const LANES_WIDTH = 640;
 const LEFT = 74;
 
@@ -76,7 +76,7 @@ function laneOrder(messages) {
   );
 }
 
-// One row for each departure and each arrival, in order of time.
+// One row for each send and each delivery, in chronological order.
 function placeRows(messages) {
   const moments = [];
   for (const message of messages) {
@@ -174,7 +174,7 @@ function showBody(message, arrow) {
   try {
     body.textContent = JSON.stringify(JSON.parse(message.body), null, 2);
   } catch {
-    body.textContent = message.body; // it was cut short
+    body.textContent = message.body; // it was truncated
   }
   byId("body").replaceChildren(title, times, body);
 }
@@ -187,11 +187,11 @@ async function update() {
   const end = begin + Number(byId("for").value) * 1e3;
   const text = byId("containing").value.trim();
   const { found, missing } = await messagesBetween(begin, end);
-  if (turn !== drawing) return; // something newer was asked for
+  if (turn !== drawing) return; // superseded by a newer request
   const wanted = found.filter((message) => isWanted(message, text));
   const notes = [`${wanted.length.toLocaleString()} messages`];
   if (wanted.length > SHOWN_MAX) notes.push(`the first ${SHOWN_MAX} are drawn`);
-  if (missing) notes.push(`about ${missing.toLocaleString()} of this time are not in this report`);
+  if (missing) notes.push(`about ${missing.toLocaleString()} from this period are not in this report`);
   byId("diagram-note").textContent = `${notes.join("; ")}.`;
   draw(wanted.slice(0, SHOWN_MAX));
 }

@@ -1,7 +1,7 @@
-"""Looks for anomalies during a run, event by event.
+"""Detects anomalies during a run, event by event.
 
-It finds a subset of what the checker finds, under the same names; unpolled messages show only at
-the end. Each record costs a few dictionary look-ups.
+It finds a subset of the checker's anomalies, under the same names. Unpolled messages can be
+detected only at the end. Each record costs a few dictionary lookups.
 """
 
 from bisect import bisect_left, insort
@@ -13,7 +13,7 @@ from tidings.challenge.checker.operations import Message, hashable_message
 from tidings.types import Json
 
 GAPS_MAX: Final = 1000
-"""How many steps over unknown offsets are remembered of one key."""
+"""Maximum number of steps over unknown offsets that are remembered per key."""
 
 
 @dataclass(slots=True)
@@ -23,14 +23,14 @@ class _Key:
     message_at: dict[int, Message] = field(default_factory=dict)
     offset_of: dict[Message, int] = field(default_factory=dict)
     offsets: list[int] = field(default_factory=list)
-    """Those of `message_at`, ascending."""
+    """The keys of `message_at`, ascending."""
     failed: dict[Message, None] = field(default_factory=dict)
     """Messages whose send failed with a definite error."""
     gaps: list[tuple[int, int, str]] = field(default_factory=list)
-    """Steps of polls over unknown offsets: from, to, and the anomaly if one appears."""
+    """Poll steps over unknown offsets: from, to, and the anomaly if a record appears there."""
 
 
-class Sentinel:
+class LiveChecker:
     """Counts anomalies by name in `counts`."""
 
     def __init__(self) -> None:
@@ -40,7 +40,7 @@ class Sentinel:
         self._positions: dict[int | str, dict[str, int]] = {}
 
     def observe(self, event: Event) -> None:
-        """Take the next event of the history."""
+        """Process the next event of the history."""
         if event.process == "nemesis" or event.type == "invoke":
             return
         match event.f:
@@ -97,7 +97,7 @@ class Sentinel:
             self._count("duplicate")
 
     def _fill_gaps(self, key: _Key, offset: int) -> None:
-        """Find the polls that stepped over an offset which turns out to hold a record."""
+        """Count the polls that skipped an offset which turns out to hold a record."""
         still_open = []
         for gap in key.gaps:
             low, high, name = gap
@@ -113,8 +113,8 @@ class Sentinel:
         if later <= earlier:
             self._count(f"{kind}nonmonotonic-poll")
             return
-        place = bisect_left(key.offsets, earlier + 1)
-        if place < len(key.offsets) and key.offsets[place] < later:
+        index = bisect_left(key.offsets, earlier + 1)
+        if index < len(key.offsets) and key.offsets[index] < later:
             self._count(f"{kind}poll-skip")
         elif len(key.gaps) < GAPS_MAX:
             key.gaps.append((earlier, later, f"{kind}poll-skip"))

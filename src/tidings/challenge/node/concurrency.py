@@ -1,4 +1,4 @@
-"""Works on many items at once, and waits between attempts."""
+"""Bounded concurrency, and backoff between retries."""
 
 import asyncio
 import random
@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable, Collection
 from typing import TypeVar
 
 AT_ONCE_MAX = 64
-"""How many items one `for_each` works on at once."""
+"""The default concurrency of `for_each`."""
 
 BACKOFF_FIRST_S = 0.01
 BACKOFF_MAX_S = 0.2
-"""The longest pause between two attempts, before jitter."""
+"""The longest delay between two attempts, before jitter."""
 
 Item = TypeVar("Item")
 
@@ -21,9 +21,9 @@ async def for_each(
     *,
     at_once: int = AT_ONCE_MAX,
 ) -> None:
-    """Do `action` to every item, `at_once` of them at a time; return when all are done.
+    """Await `action` for every item, with at most `at_once` running concurrently.
 
-    An action must handle its expected failures: one that raises cancels the others.
+    An action must handle its expected failures, because an exception cancels the others.
     """
     remaining = iter(items)
 
@@ -37,10 +37,10 @@ async def for_each(
 
 
 class Backoff:
-    """Growing, jittered pauses between the attempts of one operation.
+    """Exponential backoff with jitter, for the attempts of one operation.
 
-    A pause may be as long as the attempt before it. Where latency is constant, contenders would
-    otherwise stay in step, and the same ones would lose every time.
+    A delay may be as long as the previous attempt took. Otherwise, under constant latency,
+    contenders would stay in lockstep and the same ones would lose every time.
     """
 
     def __init__(self, rng: random.Random) -> None:

@@ -6,7 +6,7 @@ from test_summary import history, polled, sent
 
 from tidings.challenge.checker.history import Event
 from tidings.challenge.checker.kafka import check
-from tidings.challenge.workbench.sentinel import Sentinel
+from tidings.challenge.workbench.live_checker import LiveChecker
 
 TELLABLE = (
     "int-poll-skip",
@@ -20,10 +20,10 @@ TELLABLE = (
 
 
 def counts_of(events: list[Event]) -> dict[str, int]:
-    sentinel = Sentinel()
+    live_checker = LiveChecker()
     for event in events:
-        sentinel.observe(event)
-    return sentinel.counts
+        live_checker.observe(event)
+    return live_checker.counts
 
 
 FAILED: list[tuple[int, Any, str, Any]] = [
@@ -68,14 +68,14 @@ TWO = [*sent(0, "k", 0, 1), *sent(0, "k", 1, 2), *sent(0, "k", 2, 3)]
         ),
     ],
 )
-def test_sentinel_finds_it_as_soon_as_it_can_be_told(
+def test_live_checker_finds_it_as_soon_as_it_can_be_told(
     operations: list[Any], found: dict[str, int]
 ) -> None:
     assert counts_of(history(*operations)) == found
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_sentinel_names_nothing_that_the_checker_does_not(seed: int) -> None:
+def test_live_checker_names_nothing_that_the_checker_does_not(seed: int) -> None:
     """Polls that lose, repeat and reorder records at random."""
     rng = Random(seed)
     operations: list[Any] = []
@@ -92,7 +92,7 @@ def test_sentinel_names_nothing_that_the_checker_does_not(seed: int) -> None:
     assert counts_of(events) == told
 
 
-def test_sentinel_forgets_positions_when_keys_are_assigned_anew() -> None:
+def test_live_checker_forgets_positions_when_keys_are_assigned_anew() -> None:
     assign: list[tuple[int, Any, str, Any]] = [
         (1, "invoke", "assign", ["other"]),
         (1, "ok", "assign", ["other"]),

@@ -1,4 +1,4 @@
-"""A cache of the most recently used items."""
+"""A least-recently-used cache."""
 
 from collections import OrderedDict
 from itertools import islice
@@ -9,7 +9,7 @@ Value = TypeVar("Value")
 
 
 class LruCache(Generic[Key, Value]):
-    """Drops the least recently used item when there are more than `count_max`."""
+    """Evicts the least recently used item when it holds more than `count_max`."""
 
     def __init__(self, count_max: int) -> None:
         self._count_max = count_max
@@ -26,7 +26,7 @@ class LruCache(Generic[Key, Value]):
         return value
 
     def put(self, key: Key, value: Value) -> None:
-        """Keep `value` for `key`."""
+        """Cache `value` under `key`."""
         self._items[key] = value
         self._items.move_to_end(key)
         if len(self._items) > self._count_max:

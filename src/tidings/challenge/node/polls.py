@@ -1,19 +1,19 @@
-"""Polls many keys at once, and returns in time what it has read by then."""
+"""Polls many keys concurrently, and returns partial results on timeout."""
 
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
 
-from tidings.challenge.node.concurrently import for_each
+from tidings.challenge.node.concurrency import for_each
 from tidings.challenge.node.design import Polled
 from tidings.errors import TidingsError, Unavailable
 from tidings.types import Json
 
 POLL_TIMEOUT_S = 3.0
-"""A poll returns the keys that it has read by then."""
+"""After this time, a poll returns the keys that it has read so far."""
 
 POLL_RECORDS_MAX = 1_024
-"""Records of one key that one poll returns; the client asks again for the rest."""
+"""Maximum number of records per key in one poll. The client polls again for the rest."""
 
 PollKey = Callable[[str, int], Awaitable[list[tuple[int, Json]]]]
 """Returns the records of a key from an offset on; may raise any `TidingsError`."""
@@ -39,5 +39,5 @@ async def poll_each(offsets: Mapping[str, int], poll_key: PollKey) -> Polled:
         async with asyncio.timeout(POLL_TIMEOUT_S):
             await for_each(offsets.items(), poll_one)
     if offsets and not polled:
-        raise Unavailable(f"no key could be read: {', '.join(failures[:1]) or 'no answer in time'}")
+        raise Unavailable(f"no key could be read: {', '.join(failures[:1]) or 'timed out'}")
     return {key: records for key, records in polled.items() if records}

@@ -1,4 +1,4 @@
-"""Show the progress of a run, live on a terminal or as plain lines."""
+"""Shows the progress of a run, live on a terminal or as plain lines."""
 
 import asyncio
 from collections.abc import Callable
@@ -13,7 +13,7 @@ from rich.text import Text
 from tidings.challenge.checker.history import Event
 from tidings.challenge.workbench.network import Traffic
 from tidings.challenge.workbench.progress import WINDOW_S, Progress, Snapshot, status_line
-from tidings.challenge.workbench.runner import Spectator
+from tidings.challenge.workbench.runner import Display
 from tidings.challenge.workbench.settings import Settings
 
 STATUS_INTERVAL_S: Final = 5.0
@@ -25,7 +25,7 @@ REFRESH_INTERVAL_S: Final = 0.25
 Say = Callable[[str], None]
 
 
-class PlainSpectator:
+class PlainDisplay:
     """Prints each step, and a status line at intervals."""
 
     def __init__(self, say: Say, echo: Say) -> None:
@@ -35,12 +35,12 @@ class PlainSpectator:
         self._next_s = STATUS_INTERVAL_S
 
     def begin(self, settings: Settings, traffic: Traffic) -> None:
-        """Start with no figures; see `Spectator`."""
+        """Reset the figures; see `Display`."""
         self._progress = Progress(settings, traffic)
         self._next_s = STATUS_INTERVAL_S
 
     def observe(self, event: Event) -> None:
-        """Take an event; see `Spectator`."""
+        """Process an event; see `Display`."""
         if self._progress is None:
             return
         self._progress.observe(event)
@@ -50,11 +50,11 @@ class PlainSpectator:
             self.say(status_line(self._progress.at(time_s)))
 
     def end(self) -> None:
-        """Observe no more; see `Spectator`."""
+        """Stop observing; see `Display`."""
         self._progress = None
 
 
-class LiveSpectator:
+class LiveDisplay:
     """Shows the current state on a terminal, below the printed lines."""
 
     def __init__(self, console: Console) -> None:
@@ -65,29 +65,29 @@ class LiveSpectator:
         self._began_s = 0.0
 
     def say(self, line: str) -> None:
-        """Print above what is shown; see `Spectator`."""
+        """Print a line above the display; see `Display`."""
         self._console.print(Text(line), soft_wrap=True)
 
     def echo(self, line: str) -> None:
-        """Print a node's stderr; see `Spectator`."""
+        """Print a node's stderr; see `Display`."""
         self._console.print(Text(line, style="dim"), soft_wrap=True)
 
     def begin(self, settings: Settings, traffic: Traffic) -> None:
-        """Begin to draw; see `Spectator`."""
+        """Start drawing; see `Display`."""
         self._began_s = asyncio.get_running_loop().time()
         self._progress = Progress(settings, traffic)
-        # A timer of the loop redraws it: a thread would slow the network down.
+        # Redraw from a loop timer, because a thread would slow the network down.
         self._live = Live(console=self._console, auto_refresh=False, transient=True)
         self._live.start()
         self._draw()
 
     def observe(self, event: Event) -> None:
-        """Take an event; see `Spectator`."""
+        """Process an event; see `Display`."""
         if self._progress is not None:
             self._progress.observe(event)
 
     def end(self) -> None:
-        """Remove the display; see `Spectator`."""
+        """Remove the display; see `Display`."""
         if self._timer is not None:
             self._timer.cancel()
         if self._live is not None:
@@ -103,10 +103,10 @@ class LiveSpectator:
         self._timer = loop.call_later(REFRESH_INTERVAL_S, self._draw)
 
 
-def make_spectator(say: Say, echo: Say) -> Spectator:
-    """Return a live one for a terminal, else a plain one."""
+def make_display(say: Say, echo: Say) -> Display:
+    """Return a live display for a terminal, and a plain one otherwise."""
     console = Console(highlight=False)
-    return LiveSpectator(console) if console.is_terminal else PlainSpectator(say, echo)
+    return LiveDisplay(console) if console.is_terminal else PlainDisplay(say, echo)
 
 
 def render(snapshot: Snapshot, settings: Settings) -> RenderableType:
@@ -114,15 +114,15 @@ def render(snapshot: Snapshot, settings: Settings) -> RenderableType:
     table = Table.grid(padding=(0, 2))
     table.add_column(style="dim", min_width=9)
     table.add_column()
-    for name, shown in (
+    for name, value in (
         ("rate", _rate(snapshot, settings)),
         ("latency", _latency(snapshot)),
         ("so far", _tallies(snapshot)),
-        ("servers", Text(f"{snapshot.messages_per_operation:.2f} messages an operation")),
+        ("servers", Text(f"{snapshot.messages_per_operation:.2f} messages per operation")),
         ("faults", _faults(snapshot)),
         ("anomalies", _anomalies(snapshot)),
     ):
-        table.add_row(name, shown)
+        table.add_row(name, value)
     return Group("", _clock(snapshot, settings), table)
 
 
@@ -133,7 +133,7 @@ def _clock(snapshot: Snapshot, settings: Settings) -> RenderableType:
     row.add_row(
         ProgressBar(total=settings.time_limit_s, completed=done_s, width=32),
         f"{snapshot.time_s:.1f} s of {settings.time_limit_s:g} s",
-        Text("quiet, then final polls" if is_over else "", style="dim"),
+        Text("recovery, then final polls" if is_over else "", style="dim"),
     )
     return row
 
@@ -141,32 +141,34 @@ def _clock(snapshot: Snapshot, settings: Settings) -> RenderableType:
 def _rate(snapshot: Snapshot, settings: Settings) -> Text:
     return Text.assemble(
         (f"{snapshot.rate:,.0f}", "bold"),
-        f" operations a second in the last {WINDOW_S:g} s ({settings.rate:g} wanted)",
+        f" operations per second in the last {WINDOW_S:g} s (target: {settings.rate:g})",
     )
 
 
 def _latency(snapshot: Snapshot) -> Text:
-    shown = [f"{name} {ms:.1f} ms" for name, ms in snapshot.latencies_ms.items()]
-    return Text("  ".join(shown) or "no answer yet")
+    parts = [f"{name} {ms:.1f} ms" for name, ms in snapshot.latencies_ms.items()]
+    return Text("  ".join(parts) or "no replies yet")
 
 
 def _tallies(snapshot: Snapshot) -> Text:
     parts = [f"{snapshot.operations:,} operations"]
     for kind, tally in snapshot.tallies.items():
-        bad = "".join(f", {tally[end]:,} {end}" for end in ("fail", "info") if tally[end])
-        parts.append(f"{kind} {tally['ok']:,}{bad}" if kind != "crash" else f"{kind}{bad[1:]}")
+        failures = "".join(f", {tally[end]:,} {end}" for end in ("fail", "info") if tally[end])
+        parts.append(
+            f"{kind} {tally['ok']:,}{failures}" if kind != "crash" else f"{kind}{failures[1:]}"
+        )
     return Text("  ".join(parts))
 
 
 def _faults(snapshot: Snapshot) -> Text:
     if not snapshot.faults:
         return Text("none now", style="dim")
-    shown = [f"{name} ({target})" if target else name for name, target in snapshot.faults.items()]
-    return Text(", ".join(shown), style="yellow")
+    parts = [f"{name} ({target})" if target else name for name, target in snapshot.faults.items()]
+    return Text(", ".join(parts), style="yellow")
 
 
 def _anomalies(snapshot: Snapshot) -> Text:
     if not snapshot.anomalies:
         return Text("none so far", style="green")
-    found = ", ".join(f"{count:,} {name}" for name, count in snapshot.anomalies.items())
-    return Text(found, style="bold red")
+    summary = ", ".join(f"{count:,} {name}" for name, count in snapshot.anomalies.items())
+    return Text(summary, style="bold red")
