@@ -17,7 +17,7 @@ from tidings.protocol.wire.schema import Entity
 from tidings.testing import broker
 from tidings.testing.faults import Faults
 from tidings.testing.real_broker import RunningBroker
-from tidings.testing.trouble.error_answers import _SHAPES
+from tidings.testing.trouble.error_responses import _SHAPES
 from virtual_time import on_virtual_time
 
 pytestmark = pytest.mark.real
@@ -122,6 +122,8 @@ ASKED: dict[str, tuple[int, dict[str, Any]]] = {
     "sync_group": (5, {"group_id": "g"}),
     "heartbeat": (4, {"group_id": "g"}),
     "leave_group": (4, {"group_id": "g"}),
+    "consumer_group_heartbeat": (1, {"group_id": "g"}),
+    "offset_for_leader_epoch": (4, {"topics": [{"topic": "news", "partitions": [{}]}]}),
     "init_producer_id": (4, {}),
     "add_partitions_to_txn": (
         3,

@@ -1,85 +1,123 @@
-"""`tidings trouble`: runs a command again and again, with other trouble of its broker each time."""
+"""`tidings trouble`: runs a command repeatedly, with different broker trouble each time."""
 
-import os
-import shlex
 import signal
 import sys
 import tempfile
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 import click
+from click.decorators import FC
 
 from tidings.cli.asking import INTERRUPTED
+from tidings.cli.lines import LineReader, read_separator, split_at
 from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
-from tidings.cli.output import counted, say, say_text
+from tidings.cli.output import say
 from tidings.cli.promising import promise_options
 from tidings.cli.settings.values import FilePath, Value
+from tidings.cli.trouble_session import Session
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.testing import broker
-from tidings.testing.trouble.commands import VARIABLES, CommandRuns, Ended, Task
+from tidings.testing.trouble.commands import VARIABLES, CommandRunner, Task
+from tidings.testing.trouble.history.events import content_of
+from tidings.testing.trouble.input_writer import Input
+from tidings.testing.trouble.kinds import excluded_kinds
 from tidings.testing.trouble.plan import Plan, read_plan
+from tidings.testing.trouble.process import STOP_TIMEOUT_S
 from tidings.testing.trouble.promises import Promise
-from tidings.testing.trouble.report import write_report
-from tidings.testing.trouble.search import Run, Search
-from tidings.testing.trouble.telling import describe
+from tidings.testing.trouble.promises.keys import FIELD, key_of
+from tidings.testing.trouble.scope import Scope
+from tidings.testing.trouble.waiting import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
 
-LINES_SHOWN = 20
-"""The last lines of output that the report shows, …"""
+_EXIT_SIGNALS = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
 
-SHOWN_BYTES_MAX = 16 * 1024
-"""… as far as they are in so many bytes."""
-
-FAILED = 1
-
-_ENDING = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
-
-_WORDS = "tidings.trouble.words"
+_ARGUMENTS = "tidings.trouble.arguments"
 
 
-class _Repeatable(click.Command):
-    """Keeps its words, for the command that repeats a run."""
+class _Replayable(click.Command):
+    """Keeps its raw arguments, to print the command line that repeats a run."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        ctx.meta[_WORDS] = list(args)
+        ctx.meta[_ARGUMENTS] = list(args)
         return super().parse_args(ctx, args)
 
 
+def _repeatable(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
+    return click.option(name, multiple=True, metavar=metavar, help=f"{text} Can be repeated.")
+
+
 @click.command(
-    cls=_Repeatable,
-    # The options behind the command are its own, also without `--`.
+    cls=_Replayable,
+    # Options after the command belong to it, even without `--`.
     context_settings={"show_default": True, "allow_interspersed_args": False},
 )
-@click.option("--runs", type=POSITIVE, default=20, help="How often. The first has no trouble.")
-@click.option("--seed", "plan", type=Value("seed", read_plan), help="Repeat this run only.")
+@click.option(
+    "--runs",
+    type=POSITIVE,
+    default=20,
+    help="Number of runs. The first is a baseline without trouble.",
+)
+@click.option("--seed", "plan", type=Value("seed", read_plan), help="Repeat one run from a report.")
 @click.option(
     "--time-limit",
     type=SECONDS_ABOVE_ZERO,
     default=300.0,
-    help="A run that takes longer is stopped, and has failed.",
-)
-@click.option(
-    "--input",
-    "lines",
-    type=FilePath(exists=True, dir_okay=False),
-    help="A file whose lines are the records of --source when a run begins.",
+    help="Stop and fail a run that takes longer.",
 )
 @promise_options
 @click.option(
-    "--variable",
-    "variables",
-    multiple=True,
-    metavar="NAME",
-    help="Another environment variable for the broker's address; can be repeated.",
+    "--input",
+    "input_path",
+    type=FilePath(exists=True, dir_okay=False),
+    help="Write this file's lines to --source before each run, and restart the command when it "
+    "exits with work left.",
 )
-@click.option("--port", type=click.IntRange(0, 65535), default=0, help="0 takes a free one.")
+@click.option(
+    "--input-key",
+    metavar="FIELD",
+    help="Use this JSON field of each input line as its record key. Order is judged per key.",
+)
+@click.option(
+    "--key-separator",
+    metavar="TEXT",
+    help=r"Split each input line into key and value at this separator, such as ':' or '\t'.",
+)
+@click.option(
+    "--idle-timeout",
+    type=SECONDS_ABOVE_ZERO,
+    help=f"Judge the promise after this long without progress. Default: {WORK_TIMEOUT_S:g}s while "
+    f"records are unprocessed, otherwise {COMMIT_TIMEOUT_S:g}s.",
+)
+@click.option(
+    "--stop-timeout",
+    type=SECONDS_ABOVE_ZERO,
+    default=STOP_TIMEOUT_S,
+    help="Grace period between SIGTERM and SIGKILL.",
+)
+@click.option(
+    "--no-restart", is_flag=True, help="Never restart the command: a crash fails the run."
+)
+@_repeatable("--exempt-client", "PATTERN", "Spare clients whose client.id matches, as in 'test-*'.")
+@_repeatable("--exempt-topic", "PATTERN", "Spare topics whose name matches.")
+@_repeatable("--exempt-group", "PATTERN", "Spare consumer groups whose id matches.")
+@_repeatable("--exclude", "KIND", "Leave out this kind of trouble, such as lost-acknowledgement.")
+@_repeatable("--only", "KIND", "Cause only this kind of trouble.")
+@click.option(
+    "--known-bugs",
+    is_flag=True,
+    help="Also cause trouble that hits an open bug in librdkafka, whatever the application does.",
+)
+@_repeatable("--topic", "NAME", "Create this topic before each run.")
+@click.option("--partitions", type=POSITIVE, default=1, help="Partition count of new topics.")
+@_repeatable("--variable", "NAME", "Also put the broker's address in this environment variable.")
+@click.option(
+    "--port", type=click.IntRange(0, 65535), default=0, help="Broker port; 0 picks a free one."
+)
 @click.option(
     "--output",
     type=FilePath(file_okay=False),
-    help="The folder for the output of each run, and the page of one that broke its promise. "
-    "Default: a new one for temporary files.",
+    help="Directory for each run's log and the HTML report. Default: a new temporary directory.",
 )
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 def trouble(
@@ -87,150 +125,128 @@ def trouble(
     runs: int,
     plan: Plan | None,
     time_limit: float,
-    lines: Path | None,
     promised: Promise | None,
-    variables: tuple[str, ...],
+    input_path: Path | None,
+    input_key: str | None,
+    key_separator: str | None,
+    idle_timeout: float | None,
+    stop_timeout: float,
+    no_restart: bool,
+    exempt_client: tuple[str, ...],
+    exempt_topic: tuple[str, ...],
+    exempt_group: tuple[str, ...],
+    exclude: tuple[str, ...],
+    only: tuple[str, ...],
+    known_bugs: bool,
+    topic: tuple[str, ...],
+    partitions: int,
+    variable: tuple[str, ...],
     port: int,
     output: Path | None,
     command: tuple[str, ...],
 ) -> None:
-    """Find the bugs of an application: run COMMAND with trouble that real Kafka clusters cause.
+    """Find an application's bugs: run COMMAND with the trouble that real Kafka clusters cause.
 
-    Write our options before it: tidings trouble --runs 20 -- npm test
+    Options go before the command: tidings trouble --runs 20 -- npm test
 
-    Each run has a new, empty broker. Its address is in KAFKA_BOOTSTRAP_SERVERS,
-    SPRING_KAFKA_BOOTSTRAP_SERVERS, KAFKA_BROKERS and other variables. A run fails by its exit
-    status, by the time limit, or by what --source and --sink promise; an application that made a
-    promise is stopped when it has nothing left to do. A run that fails is repeated with less
-    trouble, until only what it needs is left.
+    Each run gets a new, empty broker, whose address is in KAFKA_BOOTSTRAP_SERVERS,
+    SPRING_KAFKA_BOOTSTRAP_SERVERS, KAFKA_BROKERS and other variables. A run fails if the command
+    fails, exceeds the time limit, or breaks the promise given by --source and --sink. With a
+    promise, the command is stopped when it has nothing left to do. A failing run is repeated with
+    fewer events, until only the necessary ones remain.
 
-    The exit status is 0 if no run fails, and 1 if one does.
+    The exit status is 0 if all runs pass, and 1 if one fails or nothing was tested.
     """
-    if lines is not None and promised is None:
-        raise click.UsageError("--input needs --source and --sink.")
-    folder = output or Path(tempfile.mkdtemp(prefix="tidings-trouble-"))
-    plans = [plan] if plan else [Plan(seed) for seed in range(runs)]
+    if promised is None and (input_path or idle_timeout):
+        option = "--input" if input_path else "--idle-timeout"
+        raise click.UsageError(f"{option} needs --source and --sink.")
+    if input_path is None and (input_key or key_separator):
+        raise click.UsageError("--input-key and --key-separator need --input.")
+    if input_key and key_separator:
+        raise click.UsageError("Use either --input-key or --key-separator, not both.")
     try:
+        excluded = excluded_kinds(exclude, only)
+        scope = Scope(exempt_client, exempt_topic, exempt_group, excluded, known_bugs)
+        source = None
+        if promised is not None and input_path is not None:
+            records = _read_input(input_path, input_key, key_separator)
+            source = Input(promised.source, records, partitions)
+        folder = output or Path(tempfile.mkdtemp(prefix="tidings-trouble-"))
         folder.mkdir(parents=True, exist_ok=True)
-        records = [] if lines is None else list(filter(None, lines.read_bytes().splitlines()))
-        with _ending_as_by_ctrl_c(), broker(port=port) as running:
-
-            def prepare() -> None:
-                if promised is not None and records:
-                    running.create_topic(promised.source)
-                    running.append(promised.source, records)
-
-            names = (*VARIABLES, *variables)
-            task = Task(command, time_limit, folder, names, promised, prepare)
-            search = Search(
-                CommandRuns(task, running, _Telling(promised).say_run).run, time.perf_counter
-            )
-            sys.exit(_search(search, plans, folder, command))
+        task = Task(
+            command,
+            time_limit,
+            folder,
+            (*VARIABLES, *variable),
+            promised,
+            source,
+            scope,
+            idle_timeout,
+            stop_timeout,
+            may_restart=not no_restart,
+            topics=dict.fromkeys(topic, partitions),
+        )
+        options = _replay_options(click.get_current_context().meta[_ARGUMENTS][: -len(command)])
+        with _signals_as_ctrl_c(), broker(port=port, partitions=partitions) as running:
+            session = Session(task, CommandRunner(task, running).run, options)
+            sys.exit(session.replay(plan) if plan else session.explore(runs))
     except KeyboardInterrupt:
         say("interrupted", err=True)
         sys.exit(INTERRUPTED)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
+    except BrokenPipeError:
+        raise  # Click exits quietly when the reader of the output has gone.
     except (TidingsError, OSError) as error:
         raise click.ClickException(str(error)) from error
 
 
+def _read_input(
+    path: Path, key_field: str | None, separator: str | None
+) -> list[tuple[bytes | None, bytes]]:
+    """Return the keys and values in an input file.
+
+    Raises:
+        InvalidRequest: The file has no records, or a line has no key.
+    """
+    split = split_at(read_separator(separator) if separator else None)
+
+    def parse(number: int, line: bytes) -> tuple[bytes | None, bytes] | None:
+        record = split(number, line)
+        if record is None or key_field is None:
+            return record
+        (key,) = key_of(content_of(None, line, ()), (f"{FIELD}{key_field}",))
+        if key is None:
+            raise InvalidRequest(f"--input-key: line {number} has no JSON field {key_field!r}")
+        return key.encode(), line
+
+    with path.open("rb") as file:
+        records = [record for chunk in LineReader(file, parse).read() for record in chunk]
+    if not records:
+        raise InvalidRequest(f"--input: {path} has no records")
+    return records
+
+
+def _replay_options(arguments: Sequence[str]) -> list[str]:
+    """Return the options without --runs and --seed."""
+    remaining = iter(arguments)
+    options = []
+    for argument in remaining:
+        if argument in {"--runs", "--seed"}:
+            next(remaining)
+        elif not argument.startswith(("--runs=", "--seed=")) and argument != "--":
+            options.append(argument)
+    return options
+
+
 @contextmanager
-def _ending_as_by_ctrl_c() -> Iterator[None]:
-    """Let other signals that end this process end the command too."""
-    former = {name: signal.getsignal(name) for name in _ENDING}
-    changed = [name for name, handler in former.items() if handler is signal.SIG_DFL]
-    for name in changed:
-        signal.signal(name, signal.default_int_handler)
+def _signals_as_ctrl_c() -> Iterator[None]:
+    """Treat SIGTERM and SIGHUP like Ctrl-C, so that the command is stopped too."""
+    defaults = [number for number in _EXIT_SIGNALS if signal.getsignal(number) is signal.SIG_DFL]
+    for number in defaults:
+        signal.signal(number, signal.default_int_handler)
     try:
         yield
     finally:
-        for name in changed:
-            signal.signal(name, former[name])
-
-
-def _search(
-    search: Search[Ended], plans: Sequence[Plan], folder: Path, command: Sequence[str]
-) -> int:
-    """Run the command with each plan until one fails; return the exit status."""
-    failed = search.first_failure(plans)
-    if failed is None:
-        say(f"{counted(len(plans), 'run')} passed. Their output is in {folder}.")
-        return 0
-    text = "It fails without trouble."
-    if failed.plan.seed:
-        say("It fails. With how little trouble?")
-        finding = search.make_smaller(failed)
-        failed = finding.smallest
-        text = describe(finding, len(plans), lambda plan: _repeat(plan, command))
-    _say_end(failed.details)
-    say_text(text)
-    if failed.details.verdict is not None and not failed.details.verdict.is_kept:
-        page = folder / "report.html"
-        write_report(page, failed.details.events, [failed.details.verdict])
-        say(f"What happened: {page}")
-    return FAILED
-
-
-def _repeat(plan: Plan, command: Sequence[str]) -> str:
-    """Return the command that repeats a run: this one, with the seed."""
-    words = iter(click.get_current_context().meta[_WORDS][: -len(command)])
-    kept = []
-    for word in words:
-        if word in {"--runs", "--seed"}:
-            next(words)
-        elif not word.startswith(("--runs=", "--seed=")) and word != "--":
-            kept.append(word)
-    return shlex.join(["tidings", "trouble", f"--seed={plan}", *kept, "--", *command])
-
-
-class _Telling:
-    """Prints each run, and advice for a command that cannot be tried like this."""
-
-    def __init__(self, promised: Promise | None) -> None:
-        self._promised = promised
-        self._has_advised = False
-
-    def say_run(self, run: Run[Ended]) -> None:
-        """Print how a run ended."""
-        events = counted(len(run.happened), "event") if run.happened else "no trouble"
-        say(f"seed {run.plan.seed}, {events}, {run.details.seconds:.1f} s: {_outcome(run)}")
-        advice = self.advice(run.details)
-        if advice and not self._has_advised:
-            self._has_advised = True
-            say(advice, err=True)
-
-    def advice(self, ended: Ended) -> str:
-        """Return what to change about a command that cannot be tried like this."""
-        if not ended.has_connected:
-            return (
-                f"No client has connected to the broker. Its address is in {VARIABLES[0]} and "
-                "others: --variable adds one, and --port takes the port that your settings name."
-            )
-        if ended.stopped_after and self._promised is None:
-            return (
-                "A command that does not end by itself needs --source and --sink: then it is "
-                "stopped when it has nothing left to do."
-            )
-        return ""
-
-
-def _outcome(run: Run[Ended]) -> str:
-    ended = run.details
-    if not run.has_failed:
-        return "passed"
-    if ended.stopped_after:
-        return f"stopped after {ended.stopped_after}"
-    return f"failed with exit status {ended.status}" if ended.status else "broke its promise"
-
-
-def _say_end(ended: Ended) -> None:
-    """Print the end of the output, and which promise was broken."""
-    with ended.output.open("rb") as file:
-        file.seek(max(0, file.seek(0, os.SEEK_END) - SHOWN_BYTES_MAX))
-        lines = file.read().decode(errors="replace").splitlines()
-    if lines:
-        say(f"The end of {ended.output}:")
-        say_text("\n".join(f"  {line}" for line in lines[-LINES_SHOWN:]))
-    if ended.verdict is not None:
-        say_text(str(ended.verdict))
+        for number in defaults:
+            signal.signal(number, signal.SIG_DFL)

@@ -39,7 +39,7 @@ from tidings.testing.full_disk import Disk, on_disk
 from tidings.testing.quarantine import Quarantine
 from tidings.testing.registry_of_lives import RegistryOfLives
 from tidings.testing.trouble.history import Event, Recorder, stored_events
-from tidings.testing.trouble.maker import Trouble
+from tidings.testing.trouble.injector import Trouble
 
 if TYPE_CHECKING:
     from tidings.testing.trouble.promises import Promise
@@ -63,10 +63,11 @@ class BrokerThread:
         self.port = 0
         self.disk = Disk()
         self.faults = Faults()
-        self.trouble = Trouble(self._cut_node)
+        self.trouble = Trouble(self._disconnect_node)
         self.faults.inner = self.trouble.request_handler
         self.recorder: Recorder | None = None
         """Records what clients do, from the first call of `record` to the next reset."""
+        self.idle_timeout_s: float | None = None
         self.promises: list[Promise] = []
         """What is expected of the application until then."""
         self._is_ended = False
@@ -158,7 +159,7 @@ class BrokerThread:
         """Whether any client has connected to this life of the broker."""
         return self._servers[-1].connections.arrivals > 0
 
-    def _cut_node(self, port: int) -> None:
+    def _disconnect_node(self, port: int) -> None:
         self._servers[-1].connections.end_at(port)
 
     def renew_certificate(self) -> None:
@@ -237,7 +238,7 @@ class BrokerThread:
         ):
             await broker.log.barrier()
             first = Listening(self._settings.every_listener[0], listening.dup())
-            every = self.trouble.begin_life(broker, first)
+            every = self.trouble.attach(broker, first)
             if self.trouble.is_recorded:
                 self.recorder = Recorder(self._loop.time)
                 self.trouble.record(self.recorder)
@@ -306,9 +307,10 @@ class BrokerThread:
         self._forgets = False
         self.disk.is_full = False
         self.faults.clear()
-        self.trouble.begin_again()
+        self.trouble.reset()
         self.recorder = None
         self.promises.clear()
+        self.idle_timeout_s = None
         if self._data is None:
             self._memory = new_memory(self._memory.cluster_id)
             return

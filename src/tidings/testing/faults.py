@@ -24,7 +24,7 @@ from tidings.kafka.server.request_handler import (
     RequestHandler,
 )
 from tidings.protocol.wire.codec import Buffers
-from tidings.testing.trouble.error_answers import check_answerable, refuse
+from tidings.testing.trouble.error_responses import check_has_errors, refuse
 
 _MODULES = {api.module.replace("_", ""): api.module for api in APIS}
 
@@ -65,7 +65,7 @@ class Fault:
         self.kind = kind
         self.module = module_of(api)
         if kind is Kind.ERROR:
-            check_answerable(self.module)
+            check_has_errors(self.module)
         self.times_left = times
         self.seconds = seconds
         self.code = code

@@ -16,14 +16,18 @@ from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.security.acls import Permission
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.faults import Fault, Kind, code_of_name
-from tidings.testing.trouble.history import Event, Recorder
-from tidings.testing.trouble.maker import Happened
+from tidings.testing.trouble.active_brokers import ACTIVE_BROKERS
+from tidings.testing.trouble.history import Event, Recorder, stored_events
+from tidings.testing.trouble.injector import Setup, TroubleEvent
+from tidings.testing.trouble.input_writer import Input, write_input
+from tidings.testing.trouble.members import expire_clients
 from tidings.testing.trouble.plan import Plan
-from tidings.testing.trouble.started import STARTED
+from tidings.testing.trouble.scope import UNLIMITED, Scope
+from tidings.testing.trouble.seeds import Opportunity
 
 if TYPE_CHECKING:
     from tidings.testing.security import ClientSettings, SecureBroker, Security
-    from tidings.testing.trouble.kinds import End
+    from tidings.testing.trouble.cluster import ShutDown
 
 _NODE_ID_MAX = 2**31 - 1
 
@@ -79,7 +83,7 @@ def running_broker(
         thread.start()
         stack.callback(thread.stop)
         running = RunningBroker(thread, reachable, secure)
-        stack.enter_context(STARTED.running(running))
+        stack.enter_context(ACTIVE_BROKERS.running(running))
         yield running
         running.judge()
 
@@ -317,6 +321,7 @@ class RunningBroker:
         ordered: bool = True,
         group: str | None = None,
         offsets: bool = True,
+        idle_timeout_s: float | None = None,
     ) -> None:
         """Expect an application to write an output for each record of a topic.
 
@@ -334,6 +339,7 @@ class RunningBroker:
             group: The application's consumer group; None: the only one that commits offsets.
             offsets: Whether offsets are committed only after the output. Say no if several
                 applications work one after the other between the two topics.
+            idle_timeout_s: How long `judge` waits for an application that makes no progress.
 
         Raises:
             InvalidRequest: It cannot be judged.
@@ -353,36 +359,41 @@ class RunningBroker:
         )
         self._thread.record().note_expected(msgspec.to_builtins(promised))
         self._thread.promises.append(promised)
+        if idle_timeout_s is not None:
+            self._thread.idle_timeout_s = idle_timeout_s
 
     def judge(self, *, patience_s: float | None = None) -> None:
-        """Judge what was expected since the last reset, and expect it no more.
+        """Judge the promises made since the last reset, and discard them.
 
-        It waits until the application has done all that it had to do, or has gone. An application
-        that does nothing for `patience_s` (10 s) is not waited for any longer.
+        This first waits until the application has finished its work or has disconnected.
+
+        Args:
+            patience_s: Overrides `idle_timeout_s` of `expect`. By default the judge waits 60 s
+                without progress while records are unprocessed, and otherwise 10 s.
 
         Raises:
             PromiseBroken: An `AssertionError` that names the records.
-            InvalidRequest: Something cannot be judged, such as a key that no record has.
+            InvalidRequest: Nothing can be judged, for example because the source is empty.
         """
         if not self._thread.promises:
             return
-        from tidings.testing.judging import judge_when_done  # noqa: PLC0415
-        from tidings.testing.trouble.promises import PATIENCE_S  # noqa: PLC0415
+        from tidings.testing.judging import check_promises, wait_until_done  # noqa: PLC0415
 
         promises = list(self._thread.promises)
         self._thread.promises.clear()
         topics = self._thread.call(lambda log: log.topics())
-        for each in promises:
-            if each.source not in topics:
-                there = ", ".join(topics) or "none"
-                raise InvalidRequest(f"there is no topic {each.source}; there are: {there}")
-        judge_when_done(
-            promises,
-            self._thread.record(),
-            self.history,
-            PATIENCE_S if patience_s is None else patience_s,
-            self._thread.has_clients,
+        for promised in promises:
+            if promised.source not in topics:
+                names = ", ".join(topics) or "none"
+                raise InvalidRequest(f"there is no topic {promised.source}; there are: {names}")
+        recorder = self._thread.record()
+        timeout_s = self._thread.idle_timeout_s if patience_s is None else patience_s
+        expired_s = wait_until_done(
+            promises, recorder, timeout_s, self.has_clients, self.is_rebalancing
         )
+        if recorder.is_full:
+            raise InvalidRequest("the history is too long to judge: use fewer records in one test")
+        check_promises(promises, self.history(), expired_s)
 
     # Starting again -----------------------------------------------------------------------------
 
@@ -402,32 +413,65 @@ class RunningBroker:
 
     # Trouble ------------------------------------------------------------------------------------
 
-    def begin_trouble(self, plan: Plan | None, *, records: bool = False) -> None:
-        """Cause the trouble of a plan from the next reset on; None: no more of it.
+    def begin_trouble(
+        self, plan: Plan | None, *, records: bool = False, scope: Scope = UNLIMITED
+    ) -> None:
+        """Inject the trouble of a plan from the next reset on. None ends the trouble.
 
-        With `records`, all that clients do from then on is in the `history`.
+        With `records`, the history is recorded from that reset on.
         """
-        self._thread.do(lambda: self._thread.trouble.begin(plan, is_recorded=records))
+        self._thread.do(lambda: self._thread.trouble.configure(Setup(plan, scope, records)))
 
-    def add_restarts(self, end: "End") -> None:
-        """Let the trouble end the application as well, until the next reset.
+    @contextmanager
+    def without_trouble(self) -> Iterator[None]:
+        """Exempt all clients from new trouble inside the block, for a test's setup or checks."""
+        trouble = self._thread.trouble
+        previous = trouble.is_suspended
+        self._thread.do(lambda: trouble.suspend(is_suspended=True))
+        try:
+            yield
+        finally:
+            self._thread.do(lambda: trouble.suspend(is_suspended=previous))
 
-        `end` does so. The broker's thread calls it, so it must not wait. Then call
-        `expire_clients()`, and start the application again.
+    def write_input(self, source: Input) -> None:
+        """Create a topic with an application's input, in the layout that the plan draws."""
+        self.create_topic(source.topic, source.partition_count)
+        trouble = self._thread.trouble
+        self._thread.ask(
+            lambda broker: write_input(broker, source, trouble.draw_input(broker, source))
+        )
+        recorder = self._thread.recorder
+        if recorder is not None:
+            recorder.note(*self._thread.call(lambda log: stored_events(log, recorder.events)))
+
+    def allow_restarts(self, shut_down: "ShutDown") -> None:
+        """Let trouble end the application's process with `shut_down`, until the next reset.
+
+        Afterwards call `expire_clients`, and start the application again.
         """
-        self._thread.do(lambda: self._thread.trouble.add_restarts(end))
+        self._thread.do(lambda: self._thread.trouble.allow_restarts(shut_down))
 
     def expire_clients(self) -> None:
-        """Let the sessions and transactions of clients that have gone time out now."""
-        from tidings.testing.trouble.expiry import expire_clients  # noqa: PLC0415
-
-        gone = self._thread.ask(expire_clients)
+        """Time out all group members and open transactions now."""
+        expired = self._thread.ask(expire_clients)
         if self._thread.recorder is not None:
-            self._thread.recorder.note_expired(gone)
+            self._thread.recorder.note_expired(expired)
 
-    def trouble(self) -> list[Happened]:
-        """Return the trouble since then."""
-        return list(self._thread.trouble.happened)
+    def trouble(self) -> list[TroubleEvent]:
+        """Return the events of trouble since the last reset."""
+        return list(self._thread.trouble.events)
+
+    def opportunities(self) -> list[Opportunity]:
+        """Return what trouble could have happened since the last reset, in a baseline run."""
+
+        async def read(_: Broker) -> list[Opportunity]:
+            return self._thread.trouble.opportunities
+
+        return self._thread.ask(read)
+
+    def is_rebalancing(self) -> bool:
+        """Whether trouble's second member is visiting a group."""
+        return self._thread.trouble.is_rebalancing
 
     def has_clients(self) -> bool:
         """Whether any client is connected."""

@@ -14,7 +14,7 @@ from broker_in_memory import read_response, request_frame
 from copying import ORDERS
 
 from tidings.kafka.apis import API_OF_KEY
-from tidings.protocol.wire.codec import decode
+from tidings.protocol.wire.codec import PRODUCE_KEY, decode
 from tidings.protocol.wire.schema import Entity
 
 HIT = 2
@@ -153,7 +153,7 @@ CAUSES: dict[str, Callable[[], Cause]] = {
     "unconfirmed commit": lambda: Cause("offset_commit", 1, loses=True),
     "moved coordinator": lambda: MovesLeader("offset_commit", "__consumer_offsets", 1),
 }
-"""The kinds after which an application is compared. `compare_with_kafka` shows two more."""
+"""The kinds after which an application is compared. `scenarios` has more."""
 
 
 class Stage:
@@ -185,6 +185,7 @@ class Proxy:
         """`port` is where clients connect, `server` where the node listens."""
         self.address = f"127.0.0.1:{port}"
         self.other_id = 3 - node_id
+        self.server = server
         host, _, behind = server.partition(":")
         self._server = host, int(behind)
         self._stage = stage
@@ -217,6 +218,8 @@ class Proxy:
                     if cause.cuts:
                         break
                 ahead.write(_sized(frame))
+                if _has_no_response(frame):
+                    continue
                 answer = await _read(behind)
                 if cause is not None:
                     await cause.after(self)
@@ -226,6 +229,11 @@ class Proxy:
         del self._clients[writer]
         writer.close()
         ahead.close()
+
+
+def _has_no_response(frame: bytes) -> bool:
+    key, version = struct.unpack_from(">hh", frame)
+    return key == PRODUCE_KEY and decode("produce", version, frame).body.acks == 0
 
 
 def _sized(frame: bytes) -> bytes:

@@ -2,7 +2,7 @@
 
 `make clients` does it too. An application copies records with each kind of trouble in `causes`, and
 must leave the same ones as with Tidings, also the same ones twice. Two kinds only change what a
-consumer gets, and must change it in the same way.
+consumer gets, and must change it in the same way. `scenarios` has five more.
 """
 
 import asyncio
@@ -10,8 +10,8 @@ import subprocess
 import sys
 import tempfile
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import AsyncExitStack, contextmanager, suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from itertools import chain
 from pathlib import Path
 
@@ -24,13 +24,14 @@ import fetched  # noqa: E402 -- as above
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic  # noqa: E402 -- as above
 from causes import CAUSES, CONFIG_PAUSE_S, Proxy, Stage  # noqa: E402 -- as above
 from copying import ORDERS, copy, run  # noqa: E402 -- as above
+from forcing import forced, kind_named  # noqa: E402 -- as above
 from ports import free_port  # noqa: E402 -- as above
+from scenarios import SCENARIOS, KafkaCluster, read_invoices  # noqa: E402 -- as above
 
 from tidings.embedded import NewRecord  # noqa: E402 -- as above
 from tidings.testing import broker  # noqa: E402 -- as above
 from tidings.testing.real_broker import RunningBroker  # noqa: E402 -- as above
-from tidings.testing.trouble import drawing  # noqa: E402 -- as above
-from tidings.testing.trouble.kinds import KINDS  # noqa: E402 -- as above
+from tidings.testing.trouble.moments import At  # noqa: E402 -- as above
 from tidings.testing.trouble.plan import Plan  # noqa: E402 -- as above
 
 PRICES = [(b"apples", b"1"), (b"apples", b"2"), (b"apples", b"3"), (b"pears", b"4")]
@@ -68,55 +69,47 @@ async def _polls(address: str, **limits: int) -> list[list[int]]:
 
 def with_tidings(kafka: RunningBroker) -> Iterator[tuple[str, Counts]]:
     """Yield how often each invoice is there after each kind of trouble."""
-    for kind in KINDS:
-        if kind.name in CAUSES:
-            drawing.KINDS = (kind,)
-            cause = CAUSES[kind.name]()
-            position = cause.position or cause.hit
-            drawing._positions = lambda *_, at=position, **__: iter([at])
-            assert len(run(kafka, Plan(1), **_settings(kind.name))) == 1, kind.name
-            yield (
-                kind.name,
-                Counter(each.value for each in kafka.records("invoices", committed=False)),
-            )
+    for name, make_cause in CAUSES.items():
+        cause = make_cause()
+        at = At.COMMIT if cause.module == "offset_commit" else None
+        with forced(kind_named(name, at=at), position=cause.position or cause.hit):
+            assert len(run(kafka, Plan(1), **_settings(name))) == 1, name
+        yield name, Counter(record.value for record in kafka.records("invoices", committed=False))
 
 
 def _reading_from_tidings(
     kafka: RunningBroker, name: str, configs: dict[str, str]
 ) -> list[list[int]]:
     """Return what a consumer gets with a kind of trouble."""
-    drawing.KINDS = tuple(kind for kind in KINDS if kind.name == name)
-    drawing._positions = lambda *_, **__: iter([1])
-    kafka.begin_trouble(Plan(1))
-    kafka.reset()
-    kafka.create_topic("prices", configs=configs)
-    for key, value in PRICES:
-        kafka.append("prices", [NewRecord(value, key=key)])
-    return asyncio.run(_polls(kafka.bootstrap_servers))
+    with forced(kind_named(name)):
+        kafka.begin_trouble(Plan(1))
+        kafka.reset()
+        kafka.create_topic("prices", configs=configs)
+        for key, value in PRICES:
+            kafka.append("prices", [NewRecord(value, key=key)])
+        return asyncio.run(_polls(kafka.bootstrap_servers))
 
 
 # Apache Kafka -----------------------------------------------------------------------------------
 
 
-async def with_kafka(name: str, stage: Stage, address: str) -> Counts:
-    """Return the same for one kind."""
-    stage.begin(None)
-    await _create(address, {"orders": {}, "invoices": {}})
-    async with aiokafka.AIOKafkaProducer(bootstrap_servers=address) as producer:
+async def prepare(cluster: KafkaCluster) -> None:
+    """Write the orders to a new topic."""
+    cluster.stage.begin(None)
+    await _create(cluster.address, {"orders": {}, "invoices": {}})
+    async with aiokafka.AIOKafkaProducer(bootstrap_servers=cluster.address) as producer:
         for order in ORDERS:
             await producer.send_and_wait("orders", order)
-    stage.begin(CAUSES[name]())
-    await copy(address, **_settings(name))
-    assert stage.hits == 1, f"{name} did not happen"
-    stage.begin(None)
-    consumer = aiokafka.AIOKafkaConsumer(
-        "invoices", bootstrap_servers=address, auto_offset_reset="earliest"
-    )
-    found: Counts = Counter()
-    async with consumer:
-        while records := await consumer.getmany(timeout_ms=1000):
-            found.update(each.value for some in records.values() for each in some)
-    return found
+
+
+async def with_kafka(name: str, cluster: KafkaCluster) -> Counts:
+    """Return how often each invoice is written with one kind of trouble."""
+    await prepare(cluster)
+    cluster.stage.begin(CAUSES[name]())
+    await copy(cluster.address, **_settings(name))
+    assert cluster.stage.hits == 1, f"{name} did not happen"
+    cluster.stage.begin(None)
+    return await read_invoices(cluster.address)
 
 
 async def _fill(address: str, configs: dict[str, str]) -> None:
@@ -184,11 +177,12 @@ def _second_node(first: Path, advertise: str) -> Iterator[brokers.Broker]:
             yield node
 
 
-async def compare(ours: dict[str, Counts], read: dict[str, list[list[int]]]) -> int:
-    """Do the same with two nodes of Kafka; return the exit status."""
+@asynccontextmanager
+async def kafka_cluster() -> AsyncIterator[KafkaCluster]:
+    """Run two nodes of Apache Kafka, each behind a proxy."""
     ports = free_port(), free_port()
     addresses = [f"127.0.0.1:{port}" for port in ports]
-    stage, outcomes = Stage(), []
+    stage = Stage()
     with (
         tempfile.TemporaryDirectory(prefix="tidings-kafka-") as folder,
         brokers.kafka(
@@ -207,19 +201,33 @@ async def compare(ours: dict[str, Counts], read: dict[str, list[list[int]]]) -> 
             for port, proxy in zip(ports, proxies, strict=True):
                 server = await asyncio.start_server(proxy.serve, "127.0.0.1", port)
                 await stack.enter_async_context(server)
-            for name, counts in ours.items():
-                theirs = await with_kafka(name, stage, addresses[0])
-                twice = sorted(value.decode() for value, count in theirs.items() if count > 1)
-                said = f"written twice: {', '.join(twice) or 'none'}"
-                outcomes.append(_say(name, said, theirs, counts))
-            stage.begin(None)
-            await _fill(addresses[0], {})
-            polls = await _polls(addresses[0], **SMALLEST)
-            outcomes.append(_say("small batches", f"polls: {polls}", polls, read["small batches"]))
-            await _fill(addresses[0], COMPACTED)
-            left = await _once_compacted(addresses[0])
-            here = list(chain.from_iterable(read["just compacted"]))
-            outcomes.append(_say("just compacted", f"offsets left: {left}", left, here))
+            yield KafkaCluster(proxies, stage)
+
+
+async def compare(
+    counts: dict[str, Counts], polls: dict[str, list[list[int]]], results: dict[str, object]
+) -> int:
+    """Compare the results from Tidings with those from Kafka; return the exit status."""
+    outcomes = []
+    async with kafka_cluster() as cluster:
+        for name, ours in counts.items():
+            theirs = await with_kafka(name, cluster)
+            twice = sorted(value.decode() for value, count in theirs.items() if count > 1)
+            outcomes.append(
+                _say(name, f"written twice: {', '.join(twice) or 'none'}", theirs, ours)
+            )
+        for name, result in results.items():
+            await prepare(cluster)
+            theirs = await SCENARIOS[name].with_kafka(cluster)
+            outcomes.append(_say(name, str(theirs), theirs, result))
+        cluster.stage.begin(None)
+        await _fill(cluster.address, {})
+        batches = await _polls(cluster.address, **SMALLEST)
+        outcomes.append(_say("small batches", f"polls: {batches}", batches, polls["small batches"]))
+        await _fill(cluster.address, COMPACTED)
+        left = await _once_compacted(cluster.address)
+        here = list(chain.from_iterable(polls["just compacted"]))
+        outcomes.append(_say("just compacted", f"offsets left: {left}", left, here))
     return 0 if all(outcomes) else 1
 
 
@@ -240,7 +248,8 @@ def main() -> int:
                 kafka, "just compacted", {"cleanup.policy": "compact"}
             ),
         }
-    return asyncio.run(compare(ours, read))
+        results = {name: scenario.with_tidings(kafka) for name, scenario in SCENARIOS.items()}
+    return asyncio.run(compare(ours, read, results))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""A right application: copies `orders` to `invoices`, each record at least once."""
+"""A correct application: copies `orders` to `invoices`, each record at least once."""
 
 import asyncio
 from collections.abc import Sequence
@@ -7,17 +7,17 @@ import aiokafka
 from aiokafka.errors import KafkaError
 
 from tidings.testing.real_broker import RunningBroker
-from tidings.testing.trouble.maker import Happened
+from tidings.testing.trouble.injector import TroubleEvent
 from tidings.testing.trouble.plan import Plan
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 ORDERS = [b"%d" % number for number in range(6)]
 
 
 async def copy(servers: str, count: int = len(ORDERS), **producer: object) -> None:
     """Copy until so many different records are copied and committed."""
     async with (
-        asyncio.timeout(PATIENCE_S),
+        asyncio.timeout(TIMEOUT_S),
         aiokafka.AIOKafkaProducer(bootstrap_servers=servers, **producer) as writer,
         aiokafka.AIOKafkaConsumer(
             "orders",
@@ -25,6 +25,7 @@ async def copy(servers: str, count: int = len(ORDERS), **producer: object) -> No
             group_id="billing",
             auto_offset_reset="earliest",
             enable_auto_commit=False,
+            heartbeat_interval_ms=100,
         ) as reader,
     ):
         done: set[bytes] = set()
@@ -48,7 +49,7 @@ async def write(writer: aiokafka.AIOKafkaProducer, values: Sequence[bytes]) -> N
             await writer.send_and_wait("invoices", value)
 
 
-def run(kafka: RunningBroker, plan: Plan, **producer: object) -> list[Happened]:
+def run(kafka: RunningBroker, plan: Plan, **producer: object) -> list[TroubleEvent]:
     """Copy the orders with the trouble of a plan; return what happened."""
     kafka.begin_trouble(plan)
     kafka.reset()

@@ -1,49 +1,42 @@
-"""Each kind of trouble happens to real clients, and a right application gets over it."""
+"""Each kind of trouble happens to real clients, and a correct application survives it."""
 
-import socket
 from collections.abc import Iterator
+from itertools import combinations
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from copying import ORDERS, PATIENCE_S, run
-from kio.schema.errors import ErrorCode
-from request_bytes import frame_of
+from copying import ORDERS, TIMEOUT_S, run
+from forcing import forced, kind_named
 
-from tidings.embedded import NewRecord
-from tidings.protocol.wire.decoding import Cursor, reader_of
-from tidings.protocol.wire.schema import response_class
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
-from tidings.testing.trouble import drawing
 from tidings.testing.trouble.history import What
-from tidings.testing.trouble.kinds import KINDS, Kind
-from tidings.testing.trouble.kinds.grouping import JoinCut, RebalancedAmid
-from tidings.testing.trouble.kinds.reading import JustCompacted
-from tidings.testing.trouble.kinds.writing import LostAcknowledgement
-from tidings.testing.trouble.plan import Plan, read_plan
+from tidings.testing.trouble.input_writer import Input
+from tidings.testing.trouble.kinds import INPUT_KINDS, KIND_NAMES
+from tidings.testing.trouble.moments import At
+from tidings.testing.trouble.plan import BASELINE, Plan, read_plan
+from tidings.testing.trouble.seeds import choose_seeds
 
 pytestmark = pytest.mark.real
 
-DOUBLES = {"lost acknowledgement", "restarted broker"}
-"""After these, a producer without idempotence writes a record twice."""
+DUPLICATING = {
+    "lost acknowledgement",
+    "restarted broker",
+    "unconfirmed write",
+    "rebalance",
+    "lost commit",
+}
+"""After these, an application without idempotence or transactions writes a record twice."""
 
-REPEATS = {"rebalance", "lost commit"}
-"""After these, records come again."""
-
-OTHERS = {"just compacted", "rebalance amid records", "unnoticed loss"}
-"""They have tests of their own."""
-
-OF_TRANSACTIONS = {"aborted transaction", "unconfirmed transaction"}
-
-JOIN_GROUP = 11
-RESPONSE_HEAD_BYTES = 8
-JOINING = {
-    "group_id": "billing",
-    "group_instance_id": None,
-    "protocol_type": "consumer",
-    "session_timeout": 30_000,
-    "rebalance_timeout": 60_000,
-    "protocols": [{"name": "range", "metadata": b""}],
+TESTED_SEPARATELY = {
+    *(kind.name for kind in INPUT_KINDS),
+    "just compacted",
+    "rebalance amid records",
+    "second member",
+    "unnoticed loss",
+    "transaction timeout",
+    "killed application",
+    "stopped application",
 }
 
 
@@ -53,148 +46,187 @@ def kafka() -> Iterator[RunningBroker]:
         yield running
 
 
-@pytest.mark.parametrize(
-    "kind", [kind for kind in KINDS if kind.name not in OTHERS], ids=lambda kind: kind.name
-)
-def test_right_application_gets_over_each_kind_of_trouble(
-    kafka: RunningBroker, kind: Kind, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(drawing, "KINDS", (kind,))
-    producer = {"transactional_id": "billing"} if kind.name in OF_TRANSACTIONS else {}
-    happened = run(kafka, Plan(1), **producer)
-    assert {event.kind for event in happened} == {kind.name}
-    count = len(kafka.records("invoices"))
-    assert (count > len(ORDERS)) == (kind.name in DOUBLES | REPEATS)
-    assert ("again" in happened[0].words) == (kind.name in DOUBLES | REPEATS)
-    if kind.name == "aborted transaction":
-        assert len(kafka.records("invoices", committed=False)) > len(ORDERS)
-
-
-def test_reader_of_a_topic_that_was_just_compacted_gets_the_last_record_of_each_key(
-    kafka: RunningBroker, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(drawing, "KINDS", (JustCompacted(),))
+def restart(kafka: RunningBroker) -> None:
     kafka.begin_trouble(Plan(1))
     kafka.reset()
-    kafka.create_topic("prices", configs={"cleanup.policy": "compact"})
-    for number in range(4):
-        kafka.append("prices", [NewRecord(b"%d" % number, key=b"apples")])
-    consumer = Consumer(
-        {
-            "bootstrap.servers": kafka.bootstrap_servers,
-            "group.id": "shop",
-            "auto.offset.reset": "earliest",
-        }
-    )
-    consumer.subscribe(["prices"])
-    (price,) = consumer.consume(1, PATIENCE_S)
-    consumer.close()
-    assert (price.offset(), price.value()) == (3, b"3")
-    assert [event.kind for event in kafka.trouble()] == ["just compacted"]
 
 
-def test_member_of_the_new_protocol_loses_its_partitions_amid_records(
-    kafka: RunningBroker, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(drawing, "KINDS", (RebalancedAmid(),))
-    kafka.begin_trouble(Plan(1))
-    kafka.reset()
-    kafka.create_topic("orders")
-    kafka.append("orders", ORDERS)
-    consumer = Consumer(
+def consumer_of(kafka: RunningBroker, **settings: object) -> Consumer:
+    return Consumer(
         {
             "bootstrap.servers": kafka.bootstrap_servers,
             "group.id": "billing",
-            "group.protocol": "consumer",
             "auto.offset.reset": "earliest",
+            **{name.replace("_", "."): value for name, value in settings.items()},
         }
     )
-    lost: list[TopicPartition] = []
-    consumer.subscribe(["orders"], on_lost=lambda _, partitions: lost.extend(partitions))
-    offsets: list[int] = []
-    while offsets.count(0) < 2 and (record := consumer.poll(PATIENCE_S)) is not None:
-        offsets.append(record.offset())
-    consumer.close()
-    assert offsets.count(0) == 2, "the first record did not come again"
+
+
+@pytest.mark.parametrize("name", [name for name in KIND_NAMES if name not in TESTED_SEPARATELY])
+def test_correct_application_survives_each_kind(kafka: RunningBroker, name: str) -> None:
+    producer = {"transactional_id": "billing"} if "transaction" in name else {"acks": "all"}
+    with forced(kind_named(name)):
+        events = run(kafka, Plan(1), **producer)
+    assert {event.kind for event in events} == {name}
+    assert (len(kafka.records("invoices")) > len(ORDERS)) == (name in DUPLICATING)
+    assert ("again" in events[0].words) == (name in DUPLICATING)
+    if name == "aborted transaction":
+        assert len(kafka.records("invoices", committed=False)) > len(ORDERS)
+
+
+@pytest.mark.parametrize(
+    ("settings", "revoked_count"),
+    [
+        ({"partition_assignment_strategy": "range", "heartbeat_interval_ms": 50}, 2),
+        ({"partition_assignment_strategy": "cooperative-sticky", "heartbeat_interval_ms": 50}, 1),
+        ({"group_protocol": "consumer"}, 1),
+    ],
+    ids=["eager", "cooperative", "broker-side"],
+)
+def test_second_member_takes_a_partition_and_returns_it(kafka, settings, revoked_count) -> None:
+    with forced(kind_named("second member", at=At.COMMIT)):
+        restart(kafka)
+        kafka.create_topic("orders", partitions=2)
+        kafka.append("orders", ORDERS, partition=0)
+        recorder = kafka.record()
+        consumer = consumer_of(kafka, **settings)
+        revocations, losses = [], []
+        consumer.subscribe(
+            ["orders"],
+            on_revoke=lambda _, partitions: revocations.append(len(partitions)),
+            on_lost=lambda _, partitions: losses.append(partitions),
+        )
+        consumer.commit(consumer.poll(TIMEOUT_S), asynchronous=False)
+        counts = [len(consumer.assignment())]
+        while 1 not in counts or counts[-1] != 2:
+            consumer.poll(0.02)
+            counts.append(len(consumer.assignment()))
+            assert recorder.now() < TIMEOUT_S, counts[-1]
+        assert (revocations[0], losses) == (revoked_count, [])
+        consumer.close()
+    visit = [event.what for event in recorder.events if event.client == "second member"]
+    assert visit == [What.JOINED, What.LEFT]
+
+
+def test_member_of_the_new_protocol_loses_its_partitions_amid_records(kafka) -> None:
+    with forced(kind_named("rebalance amid records")):
+        restart(kafka)
+        kafka.create_topic("orders")
+        kafka.append("orders", ORDERS)
+        consumer = consumer_of(kafka, group_protocol="consumer")
+        lost: list[TopicPartition] = []
+        consumer.subscribe(["orders"], on_lost=lambda _, partitions: lost.extend(partitions))
+        offsets: list[int] = []
+        while offsets.count(0) < 2 and (record := consumer.poll(TIMEOUT_S)) is not None:
+            offsets.append(record.offset())
+        consumer.close()
+    assert offsets.count(0) == 2, "the first record was not delivered again"
     assert [partition.topic for partition in lost] == ["orders"]
     assert [event.kind for event in kafka.trouble()] == ["rebalance amid records"]
 
 
-def test_producer_that_asks_for_no_acknowledgements_does_not_notice_a_loss(
-    kafka: RunningBroker,
-) -> None:
-    kafka.begin_trouble(Plan(1))
-    kafka.reset()
-    recorder = kafka.record()
-    producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "acks": 0})
-    for order in ORDERS:
-        producer.produce("orders", order)
-        producer.flush()
-    moves = recorder.moves
-    while not kafka.records("end"):  # The client may not know yet that its connection has ended.
-        producer.produce("end", b"")
-        producer.flush()
-        recorder.wait(moves, timeout_s=0.1)
+def test_transaction_that_timed_out_cannot_commit(kafka: RunningBroker) -> None:
+    with forced(kind_named("transaction timeout", at=At.END)):
+        restart(kafka)
+        settings = {"transactional.id": "billing", "log_level": 0}
+        producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, **settings})
+        producer.init_transactions(TIMEOUT_S)
+        producer.begin_transaction()
+        producer.produce("invoices", b"1")
+        with pytest.raises(Exception, match=r"(?i)fenced|epoch"):
+            producer.commit_transaction(TIMEOUT_S)
+    assert kafka.records("invoices") == []
+    assert kafka.transactions() == {"billing": "CompleteAbort"}
+
+
+@pytest.mark.parametrize(
+    "layout",
+    [layout for count in (1, 3) for layout in combinations(INPUT_KINDS, count)],
+    ids=lambda layout: " + ".join(kind.name for kind in layout),
+)
+def test_every_input_layout_has_the_same_committed_records(kafka, layout) -> None:
+    records = [(b"%d" % (number % 3), b"%d" % number) for number in range(10)]
+    with forced(*layout, kind_named("small batches")):
+        restart(kafka)
+        kafka.write_input(Input("orders", records))
+        consumer = consumer_of(kafka)
+        consumer.assign([TopicPartition("orders", 0, 0)])
+        received = consumer.consume(len(records), TIMEOUT_S)
+        consumer.close()
+    assert [(record.key(), record.value()) for record in received] == records
+    assert received[-1].offset() >= len(records), "there are no gaps"
+    names = [kind.name for kind in layout]
+    assert [event.kind for event in kafka.trouble()] == [*names, "small batches"]
+    has_aborted = len(kafka.records("orders", committed=False)) > len(records)
+    assert has_aborted == ("aborted input" in names)
+
+
+def test_input_without_keys_is_never_compacted(kafka: RunningBroker) -> None:
+    with forced(kind_named("compacted input")):
+        restart(kafka)
+        kafka.write_input(Input("orders", [(None, order) for order in ORDERS], 2))
+    assert [record.offset for record in kafka.records("orders")] == [0, 1, 2] * 2
+
+
+def test_producer_with_acks_0_does_not_notice_a_loss(kafka: RunningBroker) -> None:
+    with forced(kind_named("unnoticed loss"), position=2):
+        restart(kafka)
+        recorder = kafka.record()
+        producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "acks": 0})
+        for order in ORDERS:
+            producer.produce("orders", order)
+            producer.flush()
+        while not kafka.records("end"):  # The client may not have noticed the disconnect yet.
+            producer.produce("end", b"")
+            producer.flush()
+            recorder.wait(recorder.steps, timeout_s=0.1)
     assert len(kafka.records("orders")) < len(ORDERS)
-    assert {event.kind for event in kafka.trouble()} == {"unnoticed loss"}
+    assert "acks=all" in kafka.trouble()[0].advice
     written = [event for event in recorder.events if event.what is What.PRODUCED]
+    assert written
     assert all("acks=0" in event.words for event in written)
 
 
-def test_group_does_not_wait_for_a_member_that_lost_its_connection_when_it_joined(
-    kafka: RunningBroker, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(drawing, "KINDS", (JoinCut(),))
-    monkeypatch.setattr(drawing, "_positions", lambda *_, **__: iter([1]))
-    kafka.begin_trouble(Plan(1))
-    kafka.reset()
-    host, _, port = kafka.bootstrap_servers.partition(":")
-
-    def error_of_join(member_id: str) -> tuple[int, str]:
-        """Join; return the error and the member id."""
-        frame = frame_of(JOIN_GROUP, 5, "client", {**JOINING, "member_id": member_id})
-        with socket.create_connection((host, int(port)), PATIENCE_S) as connection:
-            connection.sendall(len(frame).to_bytes(4, "big") + frame)
-            answer = connection.recv(1000)
-        if not answer:
-            raise EOFError
-        found = reader_of(response_class("join_group", 5))(Cursor(answer, RESPONSE_HEAD_BYTES))
-        return found.error_code, found.member_id
-
-    error, member_id = error_of_join("")
-    assert error == ErrorCode.member_id_required
-    with pytest.raises(EOFError):
-        error_of_join(member_id)
-    error, _ = error_of_join("")
-    assert error == ErrorCode.member_id_required
-    error, _ = error_of_join(member_id)
-    assert error == ErrorCode.unknown_member_id
-
-
-def test_fault_of_a_test_counts_though_trouble_was_first(
-    kafka: RunningBroker, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(drawing, "KINDS", (LostAcknowledgement(),))
-    kafka.begin_trouble(Plan(1))
-    kafka.reset()
-    lost = kafka.cut_before_reply("Produce", times=4)
-    producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
-    for _ in range(4):
-        producer.produce("orders", b"apples")
-        producer.flush()
+def test_fault_of_a_test_counts_even_if_trouble_came_first(kafka: RunningBroker) -> None:
+    with forced(kind_named("lost acknowledgement")):
+        restart(kafka)
+        lost = kafka.cut_before_reply("Produce", times=4)
+        producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
+        for _ in range(4):
+            producer.produce("orders", b"apples")
+            producer.flush()
     assert lost.hits == 4
     assert kafka.trouble()
 
 
-def test_same_seed_causes_the_same_trouble_again(kafka: RunningBroker) -> None:
-    seeds = (2, 5, 40)
-    first, second = ([run(kafka, Plan(seed)) for seed in seeds] for _ in range(2))
-    assert first == second
-    assert len({tuple(event.name for event in run) for run in first}) == len(seeds)
+def write_three(kafka: RunningBroker, plan: Plan) -> list:
+    """Run a program that only produces; return its events."""
+    kafka.begin_trouble(plan)
+    kafka.reset()
+    backoffs = {"reconnect.backoff.ms": 1, "retry.backoff.ms": 1, "log_level": 0}
+    producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, **backoffs})
+    producer.list_topics("orders", TIMEOUT_S)
+    for order in ORDERS[:3]:
+        producer.produce("orders", order)
+        producer.flush()
+    return kafka.trouble()
 
 
-def test_plan_with_names_causes_only_these_events(kafka: RunningBroker) -> None:
-    happened = run(kafka, Plan(1))
-    assert len(happened) > 1
-    only = run(kafka, read_plan(f"1:{happened[0].name}"))
-    assert [event.name for event in only] == [happened[0].name]
+def test_every_seed_chosen_from_the_baseline_causes_trouble_and_together_all_kinds(kafka) -> None:
+    assert write_three(kafka, BASELINE) == []
+    possible = {kind.name for entry in kafka.opportunities() for kind in entry.kinds}
+    runs = [write_three(kafka, Plan(seed)) for seed in choose_seeds(kafka.opportunities(), 8)]
+    assert len(runs) == 8
+    assert all(runs)
+    assert {event.kind for events in runs for event in events} == possible
+
+
+def test_seed_repeats_its_events_and_a_plan_selects_among_them(kafka: RunningBroker) -> None:
+    seed, events = next(
+        (seed, events) for seed in range(1, 9) if len(events := write_three(kafka, Plan(seed))) > 1
+    )
+    assert [event[:2] for event in write_three(kafka, Plan(seed))] == [
+        event[:2] for event in events
+    ]
+    (only,) = write_three(kafka, read_plan(f"{seed}:{events[-1].name}"))
+    assert only[:2] == events[-1][:2]

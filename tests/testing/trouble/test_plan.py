@@ -3,11 +3,11 @@
 import pytest
 
 from tidings.errors import InvalidRequest
-from tidings.testing.trouble.plan import CALM, Plan, read_plan
+from tidings.testing.trouble.plan import BASELINE, Plan, read_plan
 
 
 @pytest.mark.parametrize(
-    "plan", [CALM, Plan(7), Plan(7, frozenset()), Plan(7, frozenset({"4f0a", "c21e"}))]
+    "plan", [BASELINE, Plan(7), Plan(7, frozenset()), Plan(7, frozenset({"4f0a", "c21e"}))]
 )
 def test_plan_is_read_as_it_is_written(plan: Plan) -> None:
     assert read_plan(str(plan)) == plan

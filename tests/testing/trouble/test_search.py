@@ -1,75 +1,78 @@
-"""A failing run is made smaller, until only the events are left that it needs."""
+"""A failure is repeated, and shrunk to the events that it needs."""
 
 import itertools
 from collections.abc import Callable, Sequence
 
 import pytest
 
-from tidings.testing.trouble.maker import Happened
+from tidings.testing.trouble.consequences import ENABLE_IDEMPOTENCE
+from tidings.testing.trouble.injector import TroubleEvent
 from tidings.testing.trouble.plan import Plan
-from tidings.testing.trouble.search import (
-    SMALLER_PATIENCE_S,
-    SMALLER_TRIES_MAX,
-    SMALLER_TRIES_MIN,
-    Finding,
-    Run,
-    Search,
-)
-from tidings.testing.trouble.telling import describe
+from tidings.testing.trouble.promises import Verdict
+from tidings.testing.trouble.promises.verdict import Breach
+from tidings.testing.trouble.search import SHRINK_TIME_S, Finding, Run, Search, Tally
+from tidings.testing.trouble.summary import describe_finding
 
 NAMES = [f"000{digit}" for digit in range(8)]
 
 
-def search_of(
-    fails: Callable[[Sequence[str]], bool], plans: list[Plan], *, run_s: float = 0.1
-) -> Search[None]:
-    """Return a search in which a run fails by the names of its events; `plans` gets each run."""
-    clock = itertools.count(step=run_s)
+def shrink(fails: Callable[[Sequence[str]], bool], *, passing_run_s: float = 0.1) -> Finding[None]:
+    """Search for a failure that depends on the names of the events, and shrink it."""
+    durations = []
 
     def run(plan: Plan) -> Run[None]:
-        plans.append(plan)
         names = [name for name in NAMES if plan.seed and plan.allows(name)]
-        happened = [Happened(name, "kind", f"event {name}") for name in names]
-        return Run(plan, fails(names), happened, None)
+        events = [TroubleEvent(name, "kind", f"event {name}", ENABLE_IDEMPOTENCE) for name in names]
+        has_failed = fails(names)
+        durations.append(0.1 if has_failed else passing_run_s)
+        return Run(plan, has_failed, events, None)
 
-    return Search(run, lambda: float(next(clock)))
-
-
-def found(search: Search[None]) -> Finding[None]:
+    search = Search(run, lambda: sum(durations))
     first = search.first_failure(Plan(seed) for seed in range(5))
     assert first is not None
-    return search.make_smaller(first)
+    return search.shrink(first)
 
 
 @pytest.mark.parametrize("needed", [{"0000"}, {"0007"}, {"0001", "0006"}, {"0000", "0003", "0004"}])
-def test_failing_run_keeps_only_the_events_that_it_needs(needed: set[str]) -> None:
-    plans: list[Plan] = []
-    finding = found(search_of(lambda names: needed <= set(names), plans))
-    assert finding.smallest.names == sorted(needed)
+def test_failure_keeps_only_the_events_that_it_needs(needed: set[str]) -> None:
+    finding = shrink(lambda names: needed <= set(names))
     assert finding.smallest.plan == Plan(1, frozenset(needed))
-    assert finding.failures == finding.repeats == 4
-    assert plans[:2] == [Plan(0), Plan(1)]
-    assert len(plans) <= 2 + SMALLER_TRIES_MAX
+    assert (finding.tally, finding.is_minimal) == (Tally(4, 4), True)
+    assert "it failed in 4 of 4 runs." in describe_finding(finding, str)
 
 
-def test_run_that_fails_only_sometimes_is_reported_as_such() -> None:
+@pytest.mark.parametrize("period", [2, 3])
+def test_unreliable_failure_is_shrunk_too_and_reported_with_its_rate(period: int) -> None:
     turns = itertools.count()
-    finding = found(search_of(lambda names: "0003" in names and next(turns) % 2 == 0, []))
-    assert "0003" in finding.smallest.names
-    assert finding.smallest.has_failed
-    assert 0 < finding.failures < finding.repeats
-    text = describe(finding, 5, str)
-    assert f"failed in {finding.failures} of {finding.repeats} runs" in text
+    finding = shrink(lambda names: "0003" in names and next(turns) % period == 0)
+    assert finding.smallest.names == ["0003"]
+    assert 1 < finding.tally.failures < finding.tally.runs
+    rate = f"failed in {finding.tally.failures} of {finding.tally.runs} runs"
+    assert rate in describe_finding(finding, str)
 
 
-def test_test_that_fails_without_trouble_as_well_is_not_blamed_on_it() -> None:
+def test_failure_that_never_repeats_is_not_blamed_on_events() -> None:
     turns = itertools.count()
-    finding = found(search_of(lambda _: next(turns) > 0, []))
-    assert "also fails without any trouble" in describe(finding, 5, str)
+    text = describe_finding(shrink(lambda _: next(turns) == 1), str)
+    assert "It failed only once" in text
+    assert "enough" not in text
+    assert "What helps" not in text
 
 
-def test_search_ends_when_its_time_is_over_and_gives_slow_runs_more() -> None:
-    plans: list[Plan] = []
-    finding = found(search_of(lambda names: "0003" in names, plans, run_s=SMALLER_PATIENCE_S / 3))
-    assert finding.smallest.has_failed
-    assert 8 < len(plans) <= 2 + SMALLER_TRIES_MIN
+def test_failure_that_also_happens_without_trouble_is_not_blamed_on_events() -> None:
+    turns = itertools.count()
+    text = describe_finding(shrink(lambda _: next(turns) > 0), str)
+    assert "also fails without any trouble" in text
+
+
+def test_shrinking_that_runs_out_of_time_says_so_and_still_repeats() -> None:
+    finding = shrink(lambda names: "0007" in names, passing_run_s=2 * SHRINK_TIME_S)
+    assert (len(finding.smallest.events), finding.tally) == (8, Tally(4, 4))
+    assert "some of them may not be needed" in describe_finding(finding, str)
+
+
+@pytest.mark.parametrize(("breach", "is_advised"), [(Breach.REPEATED, True), (Breach.LOST, False)])
+def test_advice_on_duplicates_is_given_only_for_duplicates(breach, is_advised) -> None:
+    verdict = Verdict(source="orders", sink="invoices", counts={breach: 1})
+    text = describe_finding(shrink(bool), str, [verdict])
+    assert (ENABLE_IDEMPOTENCE in text) == is_advised

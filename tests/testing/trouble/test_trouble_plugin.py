@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tidings.testing.trouble.kinds import KINDS
+from tidings.testing.trouble.kinds import KIND_NAMES
 
 pytestmark = pytest.mark.real
 
@@ -60,7 +60,9 @@ class OldStyle(unittest.TestCase):
 def test_fixtures_of_the_module_stay():
     assert STARTS == ["wide", "narrow", "narrow", "narrow"]
 
-@pytest.mark.kafka_trouble(runs=5)
+LOST = {"only": "lost acknowledgement"}
+
+@pytest.mark.kafka_trouble(runs=5, **LOST)
 def test_wrong(fresh_kafka):
     print("sends")
     assert send(fresh_kafka) == [b"0", b"1", b"2"]
@@ -69,7 +71,7 @@ def test_wrong(fresh_kafka):
 def test_plain(fresh_kafka):
     assert fresh_kafka.records("orders")
 
-@pytest.mark.kafka_trouble(runs=2)
+@pytest.mark.kafka_trouble(runs=2, **LOST)
 def test_own_broker():
     with tidings.testing.broker() as kafka:
         assert len(send(kafka)) == 3
@@ -84,6 +86,15 @@ def test_hangs(fresh_kafka):
     send(fresh_kafka)
     while fresh_kafka.trouble():
         time.sleep(0.01)
+
+@pytest.mark.kafka_trouble(runs=3, **LOST)
+def test_subtests(fresh_kafka, subtests):
+    with subtests.test("count"):
+        assert len(send(fresh_kafka)) == 3
+
+@pytest.mark.kafka_trouble(exempt_clients="aiokafka-*")
+def test_untried(fresh_kafka):
+    send(fresh_kafka)
 
 def test_unmarked(fresh_kafka):
     assert set(send(fresh_kafka)) == {b"0", b"1", b"2"}
@@ -107,18 +118,22 @@ def run_pytest(folder: Path, *options: str, tests: str = TESTS, name: str = "tes
 
 def test_report_names_the_least_trouble_and_its_command_repeats_it(tmp_path: Path) -> None:
     report = run_pytest(tmp_path, "test_it.py")
-    assert "4 failed, 4 passed, 1 skipped" in report
+    assert "7 failed, 4 passed, 1 skipped" in report
+    assert report.count("SUBFAILED[count]") == 1
+    assert "test_subtests --kafka-trouble-seed=1:" in report
+    assert "No trouble could happen in this test" in report
+    assert re.search(r"Kafka trouble that occurred: .*lost acknowledgement \(\d+\)", report)
     # The plain bug has no such section; each run of the one that hangs has its own time limit.
-    assert report.count(" Kafka trouble ") == 3
+    assert report.count("- Kafka trouble -") == 4
     assert report.count("sends\n") == 1  # Only the last run is shown.
-    assert report.count("It passes without trouble, and fails with that of seed 1.") == 3
+    assert report.count("It passes without trouble, and fails with seed 1.") == 4
     assert re.search(r"1\. record \d of orders was written, .* the producer wrote it again", report)
     command = re.search(
         r"pytest (test_it.py::test_wrong) (--kafka-trouble-seed=1:\w{4})$", report, re.MULTILINE
     )
     assert command is not None, report
     again = run_pytest(tmp_path, *command.groups())
-    assert "This is enough:" in again
+    assert "This event is enough:" in again
     assert "1 failed" in again
 
 
@@ -126,10 +141,13 @@ def test_options_cause_trouble_in_unmarked_tests_and_workers_share_the_runs(tmp_
     report = run_pytest(tmp_path, "-v", "-n", "2", "--kafka-trouble=3", "-k", "unmarked")
     assert "PASSED test_it.py::test_unmarked[trouble 1 of 2]" in report
     assert "PASSED test_it.py::test_unmarked[trouble 2 of 2]" in report
+    assert "Kafka trouble that occurred: " in report
 
 
 def test_wrong_seed_or_mark_is_refused(tmp_path: Path) -> None:
-    assert "--kafka-trouble-seed: 'x' is no seed" in run_pytest(tmp_path, "--kafka-trouble-seed=x")
+    assert "--kafka-trouble-seed: 'x' is not a valid seed" in run_pytest(
+        tmp_path, "--kafka-trouble-seed=x"
+    )
     wrong = "import pytest\n@pytest.mark.kafka_trouble(times=3)\ndef test_it(): pass\n"
     report = run_pytest(tmp_path, tests=wrong)
     assert "ERROR: test_it.py::test_it: @pytest.mark.kafka_trouble(runs=N)" in report
@@ -139,11 +157,14 @@ def test_example_of_the_guide_fails_with_the_report_beside_it(tmp_path: Path) ->
     blocks = dict(
         re.findall(r"^```(python|text)\n(.*?)^```", GUIDE.read_text(), re.MULTILINE | re.DOTALL)[:2]
     )
-    report = run_pytest(tmp_path, tests=blocks["python"], name="test_invoices.py")
-    assert blocks["text"] in report
+    (option,) = re.findall(r"--kafka-trouble-seed=\S+", blocks["text"])
+    report = run_pytest(tmp_path, option, tests=blocks["python"], name="test_invoices.py")
+    first_line, _, details = blocks["text"].split("\n", 2)
+    assert first_line in report
+    assert details in report
 
 
 def test_page_names_every_kind_of_trouble() -> None:
     page = (GUIDE.parent / "trouble.md").read_text()
     named = re.findall(r"^\| ([a-z ,]+) \|", page, re.MULTILINE)
-    assert {kind.name for kind in KINDS} <= set(", ".join(named).split(", "))
+    assert set(KIND_NAMES) <= set(", ".join(named).split(", "))

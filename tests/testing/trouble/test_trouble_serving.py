@@ -12,9 +12,9 @@ from tidings.kafka.serve import serving
 from tidings.kafka.server.listening import listen_as_told
 from tidings.kafka.settings import BrokerSettings
 from tidings.storage.standalone import in_memory
-from tidings.testing.trouble.drawing import EVENTS_MAX
 from tidings.testing.trouble.moments import At
 from tidings.testing.trouble.plan import Plan
+from tidings.testing.trouble.schedule import RATES
 from tidings.testing.trouble.serving import EndlessTrouble
 
 pytestmark = pytest.mark.real
@@ -37,7 +37,7 @@ def test_trouble_of_a_served_broker_does_not_end(caplog: pytest.LogCaptureFixtur
                 bootstrap_servers=f"127.0.0.1:{at_work.listening[0].told.port}"
             ) as producer,
         ):
-            while count() <= 2 * EVENTS_MAX[At.PRODUCE]:
+            while count() <= 2 * RATES[At.PRODUCE].events_max:
                 await producer.send_and_wait("orders", b"apples")
 
     def count() -> int:
@@ -50,5 +50,5 @@ def test_trouble_of_a_served_broker_does_not_end(caplog: pytest.LogCaptureFixtur
 def test_trouble_of_a_cluster_is_refused() -> None:
     words = ["serve", "--trouble", "3", "--store", "postgresql://127.0.0.1/tidings"]
     done = CliRunner().invoke(main, words)
-    assert "--trouble is for a broker that is alone" in done.output
+    assert "--trouble works only with a single broker" in done.output
     assert done.exit_code == 2

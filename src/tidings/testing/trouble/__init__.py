@@ -1,17 +1,17 @@
-"""Finds the bugs of applications by trouble that real Kafka clusters cause.
+"""Finds bugs in applications by injecting the trouble that real Kafka clusters cause.
 
-**Trouble.** A `plan` is a seed, perhaps with a choice of its events. `moments` finds the requests
-by which an application makes progress, `drawing` draws from the seed what happens to which of them,
-and `kinds` has the kinds of trouble. `maker` stands between a broker's connections and its handlers
-and carries them out; each gets a `scene`, on which it can end connections or answer with an error
-(`error_answers`). `nodes` makes one broker look like three, `fetches` shortens the waiting of
-clients that read, `frames` changes their requests for that, `expiry` ends the sessions of an
-application that has gone, and `consequences` notices records that come or go twice.
+**Injection.** `injector` sits between a broker's connections and its handlers. For each request,
+`moments` finds where it makes progress, and `schedule` draws from the seed of the `plan` whether an
+event happens there, within the limits of a `scope` and of `known_bugs`. The event is one of the
+`kinds`. It acts on the `exchange`, using `messages`, `error_responses` and `fetches`, and on the
+simulated `cluster`: its `nodes`, leader `epochs`, group `members` and `second_member`.
+`input_writer` and `transaction_writer` write to the log directly. `consequences` observes how
+clients react.
 
-**Runs.** `search` runs a test with many plans and makes a failing run smaller, and `telling` says
-what it needs. `started` has the brokers of the test that runs. `pytest_plugin` runs tests, and
-`commands` runs commands. `serving` is for a broker that runs all day.
+**Runs.** `seeds` chooses seeds from a baseline run, `search` runs them and shrinks a failure, and
+`summary` reports it. `pytest_plugin` and `pytest_runner` run tests on the `active_brokers`.
+`commands` runs and restarts a `process`, and `waiting` decides when it is done. `serving` is for a
+broker that runs all day.
 
-**What happened**: `history` has what clients did, as the broker saw it. `promises` judges by it
-what an application promised, and `report` shows it as a page.
+**Results.** `history` records what clients did, `promises` judges it, and `report` renders it.
 """

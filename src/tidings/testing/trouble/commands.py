@@ -1,23 +1,25 @@
-"""Runs a command, such as the tests of a project in any language, once for each seed."""
+"""Runs a command with the trouble of a plan: a project's tests, or the application itself."""
 
-import os
-import signal
-import subprocess
-import sys
-import threading
 import time
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
+from enum import Enum
 from pathlib import Path
-from typing import IO, NamedTuple, Protocol
+from typing import IO, TYPE_CHECKING, NamedTuple
 
-from tidings.errors import InvalidRequest
-from tidings.testing.trouble.history import Event, Recorder
-from tidings.testing.trouble.kinds import End, Ending
-from tidings.testing.trouble.maker import Happened
+from tidings.testing.trouble.cluster import Shutdown
+from tidings.testing.trouble.history import Event, Recorder, What
+from tidings.testing.trouble.input_writer import Input
 from tidings.testing.trouble.plan import Plan
-from tidings.testing.trouble.promises import PATIENCE_S, Promise, Verdict, is_done, judge
+from tidings.testing.trouble.process import STOP_TIMEOUT_S, Process
+from tidings.testing.trouble.promises import Promise, Verdict, judge
+from tidings.testing.trouble.promises.progress import Progress, progress_of
+from tidings.testing.trouble.promises.verdict import Breach
+from tidings.testing.trouble.scope import UNLIMITED, Scope
 from tidings.testing.trouble.search import Run
+from tidings.testing.trouble.waiting import Waiter
+
+if TYPE_CHECKING:
+    from tidings.testing.real_broker import RunningBroker
 
 VARIABLES = (
     "KAFKA_BOOTSTRAP_SERVERS",
@@ -29,266 +31,262 @@ VARIABLES = (
     "KAFKA_BROKER",
     "BOOTSTRAP_SERVERS",
 )
-"""The environment variables that get the broker's address: Quarkus, Micronaut and many others read
-the first, Spring Boot and Spring Cloud Stream the next two, examples of KafkaJS, Sarama and
-Confluent's clients the rest."""
+"""The environment variables that get the broker's address. Quarkus, Micronaut and many others read
+the first, and Spring the next two. The rest are common in examples."""
 
-LOOK_S = 0.2
-"""How often a command is looked at."""
+POLL_S = 0.1
+"""How often a running command is checked."""
 
-SETTLED_S = 1.0
-"""How long an application with nothing left to do must have done nothing until it is stopped."""
+QUIET_S = 1.0
+"""An application that has finished its work is stopped after it has been idle for this long."""
 
-END_PATIENCE_S = 5.0
-"""How long a command that is stopped may take to end by itself."""
+START_S = 10.0
+"""How long after it connected an application with no work left may take to fetch."""
 
-END_LOOK_S = 0.02
-"""How often it is looked at meanwhile."""
+FUTILE_EXITS_MAX = 3
+"""Restarts end after this many consecutive exits without a new commit or new trouble."""
+
+RESTARTS_MAX = 100
+"""The most restarts in one run."""
+
+DISCONNECT_TIMEOUT_S = 5.0
+"""How long the broker may take to finish the requests of a process that has ended."""
 
 OUTPUT_BYTES_MAX = 1024 * 1024 * 1024
 """How much a command may print in one run."""
 
-_LATE = "the time limit"
-_TALKATIVE = "1 GiB of output"
-
-
-class CommandBroker(Protocol):
-    """What is needed of a `tidings.testing.real_broker.RunningBroker`."""
-
-    @property
-    def bootstrap_servers(self) -> str:
-        """Where clients connect."""
-
-    def begin_trouble(self, plan: Plan | None) -> None:
-        """Cause the trouble of a plan from the next reset on."""
-
-    def add_restarts(self, end: End) -> None:
-        """Let the trouble end the application as well, until the next reset."""
-
-    def expire_clients(self) -> None:
-        """Let the sessions and transactions of clients that have gone time out now."""
-
-    def trouble(self) -> list[Happened]:
-        """Return the trouble since then."""
-
-    def reset(self) -> None:
-        """Become a new, empty broker."""
-
-    def record(self) -> Recorder:
-        """Begin to record what clients do."""
-
-    def history(self) -> Sequence[Event]:
-        """Return what clients did since then."""
-
-    def has_clients(self) -> bool:
-        """Whether any client is connected."""
-
-    def has_had_clients(self) -> bool:
-        """Whether any client has connected since the last reset."""
-
 
 class Task(NamedTuple):
-    """What is run again and again."""
+    """A command, and how to run it."""
 
     command: Sequence[str]
     time_limit_s: float
-    """A run that takes longer has failed."""
     folder: Path
-    """For the output of each run."""
+    """Receives the output of each run."""
     variables: Sequence[str] = VARIABLES
     promise: Promise | None = None
-    """What the application promises. It is stopped when it has nothing left to do."""
-    prepare: Callable[[], object] = lambda: None
-    """Writes what the application finds when it starts."""
+    """With a promise, the command is stopped when it has nothing left to do."""
+    input: Input | None = None
+    """With input, the command is restarted. One that writes its own input would write it twice."""
+    scope: Scope = UNLIMITED
+    idle_timeout_s: float | None = None
+    stop_timeout_s: float = STOP_TIMEOUT_S
+    may_restart: bool = True
+    topics: Mapping[str, int] = {}
+    """Topics to create before each run, with their partition counts."""
 
 
-class Ended(NamedTuple):
-    """How a run ended."""
+class End(Enum):
+    """Why a process, or a run, ended."""
 
+    EXITED = "exited"
+    """By itself."""
+    FINISHED = "finished"
+    """It had nothing left to do."""
+    IDLE = "idle"
+    """It made no progress for too long."""
+    SHUT_DOWN = "shut down"
+    """By trouble."""
+    TIME_LIMIT = "the time limit"
+    OUTPUT_LIMIT = "1 GiB of output"
+
+
+class Result(NamedTuple):
+    """The result of a run."""
+
+    end: End
     status: int | None
-    """The exit status; None if the command was stopped."""
-    stopped_after: str
-    """What the run did not get past; empty if it was not too much for us."""
+    """The exit status, if the last process exited by itself."""
     seconds: float
     output: Path
+    exits: int = 0
+    """How often the application exited by itself and was restarted."""
+    was_killed: bool = False
+    """Whether a process outlasted the grace period after SIGTERM."""
     verdict: Verdict | None = None
-    events: Sequence[Event] = ()
-    """The history, if something was promised."""
-    has_connected: bool = True
-    """Whether any client has used the broker."""
+    history: Sequence[Event] = ()
+    """Recorded only if there is a promise."""
+    had_clients: bool = True
 
     @property
-    def has_failed(self) -> bool:
-        """Whether something is wrong with the application."""
-        is_kept = self.verdict is None or self.verdict.is_kept
-        return bool(self.stopped_after or self.status) or not is_kept
+    def failure(self) -> str:
+        """How the application failed; empty if it did not."""
+        breaches = set(self.verdict.counts) if self.verdict else set()
+        if self.end in (End.TIME_LIMIT, End.OUTPUT_LIMIT):
+            return f"stopped after {self.end.value}"
+        if self.status:
+            cause = f"signal {-self.status}" if self.status < 0 else f"exit status {self.status}"
+            return f"crashed with {cause}" if self.verdict else f"failed with {cause}"
+        if breaches == {Breach.UNPROCESSED}:
+            return "hung" if self.end is End.IDLE else "exited with records unprocessed"
+        return "broke its promise" if breaches else ""
 
 
-class CommandRuns:
-    """Runs a command against a broker."""
+class CommandRunner:
+    """Runs a command against a broker, once for each plan."""
 
-    def __init__(
-        self, task: Task, broker: CommandBroker, note: Callable[[Run[Ended]], None]
-    ) -> None:
-        """Tell `note` of each run."""
+    def __init__(self, task: Task, broker: "RunningBroker") -> None:
         self._task = task
         self._broker = broker
-        self._note = note
-        self._count = 0
-        self._process: subprocess.Popen[bytes] | None = None
-        # Set when trouble has ended the process.
-        self._is_ended = threading.Event()
+        self._run_count = 0
 
-    def run(self, plan: Plan) -> Run[Ended]:
-        """Run the command with the trouble of a plan.
+    def run(self, plan: Plan) -> Run[Result]:
+        """Run the command on an empty broker, with the trouble of a plan.
 
         Raises:
-            InvalidRequest: It cannot be run, or its promise cannot be judged.
+            InvalidRequest: The command cannot be started, or its promise cannot be judged.
         """
-        promise = self._task.promise
-        self._broker.begin_trouble(plan)
-        self._broker.reset()
-        recorder = self._broker.record() if promise else None
-        self._task.prepare()
-        if recorder is not None and recorder.moves:
-            # It has its records. A test that writes them itself could not be started again.
-            self._broker.add_restarts(self._end_by_trouble)
-        self._count += 1
-        ended = self._end_of(self._task.folder / f"run-{self._count}.log", recorder)
-        ended = ended._replace(has_connected=self._broker.has_had_clients())
-        if promise is not None:
-            events = self._broker.history()
-            ended = ended._replace(verdict=judge(promise, events), events=events)
-        done = Run(plan, ended.has_failed, self._broker.trouble(), ended)
-        self._note(done)
-        return done
-
-    def _end_by_trouble(self, how: Ending) -> None:
-        """End the command if it still runs. The broker's thread calls this."""
-        process = self._process
-        if process is not None and process.poll() is None:
-            self._is_ended.set()
-            _end(process, is_forced=how is Ending.KILLED)
-
-    def _end_of(self, output: Path, recorder: Recorder | None) -> Ended:
-        """Run the command, again if trouble ends it, and return how it ended."""
-        begun_s = time.perf_counter()
-        has_clients = _never
+        task, broker = self._task, self._broker
+        broker.begin_trouble(plan, scope=task.scope)
+        broker.reset()
+        recorder = broker.record() if task.promise else None
+        for topic, partition_count in task.topics.items():
+            broker.create_topic(topic, partition_count)
+        if task.input is not None:
+            broker.write_input(task.input)
+        self._run_count += 1
+        output = task.folder / f"run-{self._run_count}.log"
         with output.open("wb") as file:
-            while True:
-                self._is_ended.clear()
-                process = self._process = self._begin(file)
-                watched = None
-                if self._task.promise is not None and recorder is not None:
-                    watched = _Watched(self._task.promise, recorder, has_clients)
-                try:
-                    status, stopped_after = self._wait(process, begun_s, watched, output)
-                finally:
-                    _stop(process, self._broker.has_clients)
-                if stopped_after or not self._is_ended.is_set():
-                    break
-                self._broker.expire_clients()
-                has_clients = self._broker.has_clients
-        return Ended(status, stopped_after, time.perf_counter() - begun_s, output)
-
-    def _begin(self, output: IO[bytes]) -> "subprocess.Popen[bytes]":
-        command, address = self._task.command, self._broker.bootstrap_servers
-        try:
-            return subprocess.Popen(  # noqa: S603 -- to run it is the purpose
-                command,
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=subprocess.STDOUT,
-                env={**os.environ, **dict.fromkeys(self._task.variables, address)},
-                # So that whatever it starts can be stopped with it.
-                start_new_session=True,
-            )
-        except OSError as error:
-            raise InvalidRequest(f"{command[0]} cannot be run: {error.strerror}") from error
-
-    def _wait(
-        self,
-        process: "subprocess.Popen[bytes]",
-        begun_s: float,
-        watched: "_Watched | None",
-        output: Path,
-    ) -> tuple[int | None, str]:
-        """Wait for the end; return the exit status, if any, and the limit that was reached."""
-        while time.perf_counter() - begun_s < self._task.time_limit_s:
-            with suppress(subprocess.TimeoutExpired):
-                return process.wait(LOOK_S), ""
-            if output.stat().st_size > OUTPUT_BYTES_MAX:
-                return None, _TALKATIVE
-            if self._is_ended.is_set() or (watched is not None and watched.is_over()):
-                return None, ""
-        return None, _LATE
+            supervisor = _Supervisor(task, broker, recorder, file)
+            result = supervisor.run(output)
+        if task.promise is not None:
+            history = broker.history()
+            verdict = judge(task.promise, history)
+            if supervisor.timed_out_after_s is not None:
+                verdict.note_timeout(supervisor.timed_out_after_s, "--idle-timeout")
+            result = result._replace(verdict=verdict, history=history)
+        return Run(plan, bool(result.failure), broker.trouble(), result, broker.opportunities())
 
 
-def _never() -> bool:
-    return False
-
-
-class _Watched:
-    """An application that made a promise, and does not end by itself."""
+class _Supervisor:
+    """Keeps the application running for one run, as its deployment would."""
 
     def __init__(
-        self, promise: Promise, recorder: Recorder, has_clients: Callable[[], bool]
+        self, task: Task, broker: "RunningBroker", recorder: Recorder | None, output: IO[bytes]
     ) -> None:
-        """`has_clients` tells when an application has begun that may have nothing left to do."""
-        self._has_clients = has_clients
-        self._promise = promise
+        self._task = task
+        self._broker = broker
         self._recorder = recorder
-        self._moves = recorder.moves
-        # Since when it has done nothing, from its first move on; it may take long to start.
-        self._idle_since_s: float | None = None
-        self._is_judged = False
+        self._output = output
+        self._started_s = time.perf_counter()
+        self._is_restarting = task.input is not None and task.may_restart
+        self._process: Process | None = None
+        self._shutdown: tuple[Process, Shutdown] | None = None
+        self.timed_out_after_s: float | None = None
 
-    def is_over(self) -> bool:
-        """Whether it has done all that it had to do, or nothing for too long."""
-        moves, now_s = self._recorder.moves, self._recorder.now()
-        if moves != self._moves:
-            self._moves, self._idle_since_s, self._is_judged = moves, now_s, False
-        if self._idle_since_s is None:
-            self._idle_since_s = now_s if self._has_clients() else None
+    def run(self, path: Path) -> Result:
+        """Run the command, and restart it as often as needed."""
+        if self._is_restarting:
+            self._broker.allow_restarts(self._shut_down)
+        exits = futile_exits = 0
+        was_killed = False
+        for restarts in range(RESTARTS_MAX + 1):
+            achievements = self._achievements()
+            end, status, is_graceful = self._run_once(path)
+            was_killed |= not is_graceful
+            if end is End.EXITED:
+                futile_exits = futile_exits + 1 if achievements == self._achievements() else 0
+                is_futile = futile_exits >= FUTILE_EXITS_MAX or restarts == RESTARTS_MAX
+                if is_futile or not self._needs_restart(status):
+                    break
+                exits += 1
+            elif end is not End.SHUT_DOWN:
+                break
+            self._note_exit(status)
+            self._broker.expire_clients()
+        seconds = time.perf_counter() - self._started_s
+        had_clients = self._broker.has_had_clients()
+        return Result(end, status, seconds, path, exits, was_killed, had_clients=had_clients)
+
+    def _achievements(self) -> tuple[int, int]:
+        """Return counts that rise when the application commits further, or meets trouble."""
+        events = self._recorder.events if self._recorder else ()
+        commits = {
+            (event.group, event.topic, event.partition, event.first)
+            for event in events
+            if event.what is What.COMMITTED
+        }
+        return len(commits), len(self._broker.trouble())
+
+    def _needs_restart(self, status: int | None) -> bool:
+        """Whether to restart an application that exited by itself."""
+        promise, recorder = self._task.promise, self._recorder
+        if not self._is_restarting or promise is None or recorder is None:
             return False
-        idle_s = now_s - self._idle_since_s
-        if idle_s > SETTLED_S and not self._is_judged:
-            self._is_judged = True
-            return is_done(self._promise, self._recorder.events)
-        return idle_s > PATIENCE_S
+        if not self._broker.has_had_clients():
+            return False
+        progress = progress_of(promise, recorder.events)
+        has_trouble = bool(self._broker.trouble())
+        if status:
+            # With the work done and no trouble to blame, the failure is the command's own.
+            return has_trouble or progress is not Progress.DONE
+        return progress is Progress.WORKING
 
+    def _note_exit(self, status: int | None) -> None:
+        words = "was shut down" if status is None else f"exited with status {status}"
+        self._output.write(f"--- tidings: the application {words}; restarting it ---\n".encode())
+        self._output.flush()
+        if self._recorder is not None:
+            self._recorder.note(Event(at=self._recorder.now(), what=What.RESTARTED, words=words))
 
-def _stop(process: "subprocess.Popen[bytes]", has_clients: Callable[[], bool]) -> None:
-    """End a command, and what it has left running: the next run must not meet its clients."""
-    _end(process, is_forced=False)
-    until_s = time.perf_counter() + END_PATIENCE_S
-    while process.poll() is None or has_clients() or _has_processes(process.pid):
-        if time.perf_counter() > until_s:
-            _end(process, is_forced=True)
-            process.wait()
-            return
-        time.sleep(END_LOOK_S)
+    def _shut_down(self, how: Shutdown) -> None:
+        """End the current process on behalf of trouble. Runs in the broker's thread."""
+        process = self._process
+        if process is not None:
+            self._shutdown = process, how
+            if how is Shutdown.KILL:
+                process.kill()
+            else:
+                process.terminate()
 
-
-def _has_processes(group: int) -> bool:
-    """Whether a process group has any left, once its first process has ended."""
-    if sys.platform == "win32":
-        return False  # Windows has no process groups.
-    else:  # noqa: RET505 -- so that types are checked for both
-        with suppress(ChildProcessError):
-            # In a container, what a command leaves behind may become our child.
-            while os.waitpid(-group, os.WNOHANG)[0]:
-                pass
+    def _run_once(self, path: Path) -> tuple[End, int | None, bool]:
+        """Run one process; return its end, its exit status, and whether it stopped gracefully."""
+        address = self._broker.bootstrap_servers
+        variables = dict.fromkeys(self._task.variables, address)
+        process = self._process = Process(self._task.command, variables, self._output)
         try:
-            os.killpg(group, 0)
-        except ProcessLookupError:
-            return False
-        return True
+            end, status = self._watch(process, path)
+        finally:
+            # From here on trouble must not interrupt the process: nothing would restart it.
+            self._process = None
+            is_graceful = process.stop(self._task.stop_timeout_s)
+        deadline_s = time.perf_counter() + DISCONNECT_TIMEOUT_S
+        while self._broker.has_clients() and time.perf_counter() < deadline_s:
+            time.sleep(POLL_S / 5)
+        return end, status, is_graceful
 
+    def _watch(self, process: Process, path: Path) -> tuple[End, int | None]:
+        promise, recorder = self._task.promise, self._recorder
+        first_event = len(recorder.events) if recorder else 0
+        waiter, connected_s = None, None
+        while time.perf_counter() - self._started_s < self._task.time_limit_s:
+            status = process.wait(POLL_S)
+            if self._shutdown is not None and self._shutdown[0] is process:
+                return End.SHUT_DOWN, None
+            if status is not None:
+                return End.EXITED, status
+            if path.stat().st_size > OUTPUT_BYTES_MAX:
+                return End.OUTPUT_LIMIT, None
+            if promise is None or recorder is None:
+                continue
+            if waiter is None and self._broker.has_clients():
+                # The idle timer starts only now, since an application may take long to start.
+                waiter, connected_s = self._waiter(promise, recorder), recorder.now()
+            if waiter is None or connected_s is None or not waiter.is_over():
+                continue
+            # After a restart all outputs may exist already. It must get the chance to repeat them.
+            has_fetched = any(event.what is What.FETCHED for event in recorder.events[first_event:])
+            if has_fetched or waiter.timed_out_after_s or recorder.now() > connected_s + START_S:
+                self.timed_out_after_s = waiter.timed_out_after_s
+                return End.FINISHED if self.timed_out_after_s is None else End.IDLE, None
+        return End.TIME_LIMIT, None
 
-def _end(process: "subprocess.Popen[bytes]", *, is_forced: bool) -> None:
-    with suppress(ProcessLookupError, PermissionError):
-        if sys.platform == "win32":
-            process.terminate()  # Windows has no gentler way
-        else:
-            os.killpg(process.pid, signal.SIGKILL if is_forced else signal.SIGTERM)
+    def _waiter(self, promise: Promise, recorder: Recorder) -> Waiter:
+        return Waiter(
+            [promise],
+            recorder,
+            self._broker.is_rebalancing,
+            idle_timeout_s=self._task.idle_timeout_s,
+            quiet_s=QUIET_S,
+            is_running=True,
+        )

@@ -1,53 +1,56 @@
-"""Fetch requests: where they read, and how long they wait.
+"""Fetch requests: the offsets that they read, and how long they wait.
 
-A client that waits for records asks for nothing else on that connection, also not for those of a
-partition that it gets meanwhile. `fetch.max.wait.ms` is an upper bound, so with trouble the broker
-answers sooner.
+A client that waits for records sends nothing else on that connection, not even a fetch for a newly
+assigned partition. `fetch.max.wait.ms` is an upper bound, so under trouble the broker responds
+sooner, which keeps runs short.
 """
 
 import asyncio
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any
 
 from tidings.core.state import State
 from tidings.engine.log import Log
-from tidings.kafka.partitions import named_topic
 from tidings.protocol.wire.codec import field
+from tidings.protocol.wire.schema import Entity
+from tidings.testing.trouble.messages import REQUEST_LAYOUTS, partitions_of
 from tidings.types import Offset, TopicPartition
 
 WAIT_MAX_S = 0.05
-"""The longest time for which a client waits for records."""
+"""The longest that a fetch waits for records."""
 
 _READ_COMMITTED = 1
 
 
-def places(state: State, request: Any) -> Iterator[tuple[TopicPartition, Offset]]:  # noqa: ANN401
-    """Yield the partitions in a request that exist, and from where they are read."""
-    for topic in request.topics:
-        known = named_topic(state, topic, "topic").name
-        for data in topic.partitions:
-            name = TopicPartition(known, data.partition)
-            if state.has_partition(name):
-                yield name, data.fetch_offset
+def fetch_offsets(state: State, body: Entity) -> Iterator[tuple[TopicPartition, Offset]]:
+    """Yield the existing partitions of a request, each with its fetch offset."""
+    for partition, entry in partitions_of(state, body, REQUEST_LAYOUTS["fetch"]):
+        if state.has_partition(partition):
+            yield partition, entry.fetch_offset
 
 
-def end_of(state: State, request: Any, name: TopicPartition) -> Offset:  # noqa: ANN401
-    """Return the offset up to which a client may read: transactions may be open behind it."""
-    sees_stable = field(request, "isolation_level", 0) == _READ_COMMITTED
-    return state.stable_offset(name) if sees_stable else state.end_offset(name)
+def is_read_committed(body: Entity) -> bool:
+    """Whether the client has `isolation.level=read_committed`."""
+    return field(body, "isolation_level", 0) == _READ_COMMITTED
 
 
-async def wait_for_records(log: Log, request: Any) -> bool:  # noqa: ANN401 -- as above
-    """Wait until there is something to read, as long as the client wants to, or nearly.
+def readable_end(state: State, body: Entity, partition: TopicPartition) -> Offset:
+    """Return the last stable offset or the end offset, depending on the isolation level."""
+    if is_read_committed(body):
+        return state.stable_offset(partition)
+    return state.end_offset(partition)
 
-    Return whether there is.
-    """
-    asked = dict(places(log.state, request))
-    wait_s = min(WAIT_MAX_S, request.max_wait.total_seconds())
-    with suppress(TimeoutError), log.watch(list(asked)) as watch:
+
+async def wait_for_records(log: Log, body: Entity) -> bool:
+    """Wait up to `WAIT_MAX_S` for records to read; return whether there are any."""
+    offsets = dict(fetch_offsets(log.state, body))
+    wait_s = min(WAIT_MAX_S, body.max_wait.total_seconds())
+    with suppress(TimeoutError), log.watch(list(offsets)) as watch:
         async with asyncio.timeout(wait_s):
-            while all(end_of(log.state, request, name) <= at for name, at in asked.items()):
+            while all(
+                readable_end(log.state, body, partition) <= offset
+                for partition, offset in offsets.items()
+            ):
                 await watch.wait()
             return True
     return False

@@ -1,79 +1,65 @@
-"""The moments at which trouble can happen: requests by which an application makes progress.
+"""Finds the moments at which trouble can happen: requests by which an application makes progress.
 
-Trouble is tied to records, not to time nor to the number of requests: a moment covers a range of
-positions, and an event that was drawn for position 3 happens to the request that reaches it. So the
-same event meets the same record, however many records a client puts into one request, and a request
-that is sent again is no new moment.
+Trouble is tied to records rather than to time. A moment covers a range of positions, and an event
+that was drawn for position 3 hits the request that reaches it. The same event therefore hits the
+same record however the client batches, and a retried write, fetch or commit is not a new moment.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from enum import Enum
 from itertools import groupby
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from tidings.core.membership.messages import JOINS
 from tidings.core.state import State
-from tidings.kafka.partitions import named_topic
-from tidings.kafka.server.request_handler import Pending
 from tidings.protocol.batches.record_batch import HEADER_BYTES, read_header
-from tidings.protocol.wire.codec import decode, field
+from tidings.protocol.wire.codec import field
 from tidings.testing.trouble import fetches
+from tidings.testing.trouble.messages import ClientRequest, requested
 from tidings.types import TopicPartition
 
 SUBJECTS_MAX = 10_000
-"""Topics, groups and transactional ids whose progress is remembered. With more, nothing happens."""
+"""The most topics, groups and transactional ids that are tracked. Beyond that, trouble stops."""
 
-BATCHES_MAX = 1000
-"""The last batches that are remembered, to know those that are sent again."""
+RECENT_MAX = 1000
+"""The number of recent batches and group generations that are kept, to recognize repeats."""
 
 STEP_MAX = 100_000
-"""The most positions that one request covers: clients may commit any offset."""
+"""The most positions that one request covers. Clients can commit any offset."""
 
-_MODULES = (
-    "produce",
-    "fetch",
-    "join_group",
-    "offset_commit",
-    "txn_offset_commit",
-    "end_txn",
-)
-"""The APIs with moments."""
+_MEMBER_ID_REQUIRED_VERSION = 4
+"""From this version of JoinGroup on, a new member's first request only obtains a member id."""
+
+Filter = Callable[[TopicPartition], bool]
 
 
 class At(Enum):
-    """What a client does at a moment. The comment says what is counted."""
+    """The client's action at a moment. Positions count requests, unless stated otherwise."""
 
+    INPUT = "input"
+    """No client is involved: the runner writes the application's input."""
+    FIRST_FETCH = "first fetch"
+    """The first fetch of a run that has records to return."""
     PRODUCE = "produce"
-    """It writes to a topic: the records written."""
+    """A write to a topic. Positions count records."""
     FETCH = "fetch"
-    """It reads from a partition, for the first time: the records there."""
+    """A fetch of records that no client has read yet. Positions count records."""
+    FIND_COORDINATOR = "find coordinator"
     JOIN = "join"
-    """It joins a group: the requests."""
+    SYNC = "sync"
+    HEARTBEAT = "heartbeat"
+    """A member's first heartbeat in a generation."""
+    OFFSET_FETCH = "offset fetch"
     COMMIT = "commit"
-    """It commits offsets of a group, for the first time: the records passed."""
+    """A commit of higher offsets than before. Positions count the records passed."""
+    TRANSACTION = "transaction"
+    """InitProducerId, AddPartitionsToTxn or AddOffsetsToTxn of a transactional producer."""
     END = "end"
-    """It commits a transaction: the requests."""
+    """The commit of a transaction."""
 
 
-class Asked(NamedTuple):
-    """A request that can be a moment."""
-
-    module: str
-    """kio's name of the API."""
-    client_id: str
-    request: Any
-
-
-def read_request(pending: Pending) -> Asked | None:
-    """Return a request; None if its API is never a moment.
-
-    Raises:
-        InvalidRequest: The bytes are no such request.
-    """
-    module = pending.api.module
-    if module not in _MODULES or not pending.api.serves(pending.prefix.api_version):
-        return None
-    found = decode(module, pending.prefix.api_version, pending.frame)
-    return Asked(module, found.client_id or "", found.body)
+NO_PARTITION = TopicPartition("", 0)
+NO_REQUEST = ClientRequest("", 0, "", None)
 
 
 class Moment(NamedTuple):
@@ -81,153 +67,205 @@ class Moment(NamedTuple):
 
     at: At
     subject: str
-    """The topic, group or transactional id."""
+    """The topic, partition, group or transactional id."""
     first: int
     last: int
-    """The positions that the request covers, from 1 on."""
-    asked: Asked
-    partition: TopicPartition = TopicPartition("", 0)
-    """The partition that is written, read or committed; the first one of several."""
+    """The range of positions that the request covers. The first position is 1."""
+    request: ClientRequest = NO_REQUEST
+    partition: TopicPartition = NO_PARTITION
+    """The partition that is written, read or committed; the first, if there are several."""
     offset: int = 0
-    """The offset of the first record there that the request is about …"""
+    """The offset of the first record concerned."""
     end: int = 0
-    """… and the offset after the last one."""
+    """The offset after the last record concerned."""
 
     @property
     def records(self) -> str:
-        """The records that the request is about, for people."""
-        if self.is_one:
-            return self.record_from
-        return f"records {self.offset} to {self.end - 1} of {self.place}"
+        """The records concerned, as a phrase."""
+        if self.is_single:
+            return self.first_record
+        return f"records {self.offset} to {self.end - 1} of {self.partition_name}"
 
     @property
-    def record_from(self) -> str:
-        """The first of them."""
-        return f"record {self.offset} of {self.place}"
+    def first_record(self) -> str:
+        """The first record concerned, as a phrase."""
+        return f"record {self.offset} of {self.partition_name}"
 
     @property
-    def place(self) -> str:
-        """The partition, for people: the first one is not named."""
-        name = self.partition
-        return f"{name.topic}-{name.partition}" if name.partition else name.topic
+    def partition_name(self) -> str:
+        """The topic, with the partition number unless that is 0."""
+        topic, number = self.partition
+        return f"{topic}-{number}" if number else topic
 
     @property
-    def is_one(self) -> bool:
-        """Whether it is about one record."""
+    def is_single(self) -> bool:
+        """Whether only one record is concerned."""
         return self.end - self.offset <= 1
 
     @property
     def was(self) -> str:
-        """The verb behind `records`."""
-        return "was" if self.is_one else "were"
+        """The verb that agrees with `records`."""
+        return "was" if self.is_single else "were"
+
+    def batch(self, state: State) -> bytes:
+        """Return the record batch that a Produce request has for `partition`."""
+        return dict(batches(state, self.request))[self.partition]
 
 
 class Moments:
     """Finds the moments of one run."""
 
     def __init__(self) -> None:
-        # How far each subject has come.
-        self._reached: dict[tuple[At, str], int] = {}
-        # The furthest offset of each partition that was fetched, or committed by a group.
-        self._furthest: dict[tuple[str, TopicPartition], int] = {}
-        # Where each partition was read first.
-        self._begun: dict[TopicPartition, int] = {}
-        # The checksums of batches that producers have sent.
-        self._sent: dict[tuple[TopicPartition, int], None] = {}
+        self.small_fetches = False
+        """Whether a fetch returns one batch only, so that it is a moment for few records."""
+        self._positions: dict[tuple[At, str], int] = {}
+        # The highest offset of each partition that was fetched (group ""), or committed by a group.
+        self._highest: dict[tuple[str, TopicPartition], int] = {}
+        self._first_fetched: dict[TopicPartition, int] = {}
+        self._recent: dict[object, None] = {}
 
-    def find(self, state: State, asked: Asked) -> Iterator[Moment]:
-        """Yield the moments that a request is: one for each topic, partition or group."""
-        if len(self._reached) + len(self._furthest) > SUBJECTS_MAX:
-            return iter(())
-        match asked.module:
+    def find(self, state: State, request: ClientRequest, is_open: Filter) -> Iterator[Moment]:
+        """Yield the moments of a request, ignoring partitions for which `is_open` is false.
+
+        A moment is computed only when it is taken from the iterator, after earlier ones have had
+        their effect.
+        """
+        if len(self._positions) + len(self._highest) > SUBJECTS_MAX:
+            return
+        match request.module:
             case "produce":
-                return self._produce(state, asked)
+                yield from self._produce(state, request, is_open)
             case "fetch":
-                return self._fetch(state, asked)
-            case "join_group":
-                return self._join(asked)
-            case "end_txn":
-                return self._end(asked)
+                yield from self._fetch(state, request, is_open)
+            case "offset_commit" | "txn_offset_commit":
+                yield from self._commit(state, request, is_open)
             case _:
-                return self._commit(state, asked)
+                at, subject = self._classify(request)
+                if at is not None and subject:
+                    yield Moment(at, subject, *self._step(at, subject, 1), request)
+
+    def _classify(self, request: ClientRequest) -> tuple[At | None, str]:
+        """Return the action and subject of a request that concerns no partition."""
+        body = request.body
+        at = None
+        match request.module:
+            case "find_coordinator":
+                return At.FIND_COORDINATOR, coordinator_key(request)
+            case "init_producer_id" | "add_offsets_to_txn":
+                return At.TRANSACTION, body.transactional_id or ""
+            case "add_partitions_to_txn":
+                return At.TRANSACTION, body.v3_and_below_transactional_id
+            case "end_txn" if body.committed:
+                return At.END, body.transactional_id
+            case "offset_fetch" if (At.JOIN, group_of(request)) in self._positions:
+                at = At.OFFSET_FETCH
+            case "join_group" if (
+                body.member_id
+                or field(body, "group_instance_id", None)
+                or request.version < _MEMBER_ID_REQUIRED_VERSION
+            ):
+                at = At.JOIN
+            case "sync_group":
+                at = At.SYNC
+            case "heartbeat" if self._is_new((body.member_id, body.generation_id)):
+                at = At.HEARTBEAT
+            case "consumer_group_heartbeat" if body.member_epoch == JOINS:
+                at = At.JOIN
+            case "consumer_group_heartbeat" if body.member_epoch > JOINS:
+                at = At.HEARTBEAT if self._is_new((body.member_id, body.member_epoch)) else None
+        return at, group_of(request)
 
     def _step(self, at: At, subject: str, count: int) -> tuple[int, int]:
-        """Let a subject advance; return the positions that this covers."""
-        first = self._reached.get((at, subject), 0) + 1
-        last = self._reached[at, subject] = first + min(count, STEP_MAX) - 1
+        """Advance a subject by `count` positions; return the first and the last of them."""
+        first = self._positions.get((at, subject), 0) + 1
+        last = self._positions[at, subject] = first + min(count, STEP_MAX) - 1
         return first, last
 
-    def _advance(self, subject: str, name: TopicPartition, offset: int) -> int:
-        """Return how much further than ever before an offset is."""
-        former = self._furthest.get((subject, name), 0)
-        self._furthest[subject, name] = max(former, offset)
-        return max(0, offset - former)
+    def _advance(self, group_id: str, partition: TopicPartition, offset: int) -> int:
+        """Return how far an offset is above the highest one so far."""
+        highest = self._highest.get((group_id, partition), 0)
+        self._highest[group_id, partition] = max(highest, offset)
+        return max(0, offset - highest)
 
-    def _produce(self, state: State, asked: Asked) -> Iterator[Moment]:
-        found = ((name, self._new_records(name, batch)) for name, batch in sent(state, asked))
-        new = (each for each in found if each[1])
-        for topic, group in groupby(new, lambda each: each[0].topic):
+    def _is_new(self, key: object) -> bool:
+        """Remember a key; return whether it was not among the recent ones."""
+        if key in self._recent:
+            return False
+        if len(self._recent) >= RECENT_MAX:
+            del self._recent[next(iter(self._recent))]
+        self._recent[key] = None
+        return True
+
+    def _produce(self, state: State, request: ClientRequest, is_open: Filter) -> Iterator[Moment]:
+        headers = [
+            (partition, read_header(batch))
+            for partition, batch in batches(state, request)
+            if is_open(partition)
+        ]
+        new = [
+            (partition, header.record_count)
+            for partition, header in headers
+            if header.record_count > 0 and self._is_new((partition, header.crc))
+        ]
+        for topic, group in groupby(new, lambda pair: pair[0].topic):
             counts = list(group)
-            name, count = counts[0]
-            end = state.end_offset(name)
-            steps = self._step(At.PRODUCE, topic, sum(count for _, count in counts))
-            yield Moment(At.PRODUCE, topic, *steps, asked, name, end, end + count)
+            partition, count = counts[0]
+            end = state.end_offset(partition)
+            positions = self._step(At.PRODUCE, topic, sum(count for _, count in counts))
+            yield Moment(At.PRODUCE, topic, *positions, request, partition, end, end + count)
 
-    def _new_records(self, name: TopicPartition, batch: bytes) -> int:
-        """Return how many records a batch has; none if it was sent before."""
-        header = read_header(batch)
-        if (name, header.crc) in self._sent:
-            return 0
-        if len(self._sent) >= BATCHES_MAX:
-            del self._sent[next(iter(self._sent))]
-        self._sent[name, header.crc] = None
-        return max(0, header.record_count)
-
-    def _fetch(self, state: State, asked: Asked) -> Iterator[Moment]:
-        for name, offset in fetches.places(state, asked.request):
-            end = fetches.end_of(state, asked.request, name)
-            self._begun.setdefault(name, offset)
-            count = self._advance("", name, end) if end > offset else 0
+    def _fetch(self, state: State, request: ClientRequest, is_open: Filter) -> Iterator[Moment]:
+        for partition, offset in fetches.fetch_offsets(state, request.body):
+            if not is_open(partition):
+                continue
+            self._first_fetched.setdefault(partition, offset)
+            end = fetches.readable_end(state, request.body, partition)
+            if end <= offset:
+                continue
+            if (At.FIRST_FETCH, "") not in self._positions:
+                positions = self._step(At.FIRST_FETCH, "", 1)
+                yield Moment(At.FIRST_FETCH, "", *positions, request, partition, offset, end)
+            end_read = offset + 1 if self.small_fetches else end
+            count = self._advance("", partition, end_read)
             if count:
-                subject = f"{name.topic}-{name.partition}"
-                steps = self._step(At.FETCH, subject, count)
-                yield Moment(At.FETCH, subject, *steps, asked, name, offset, end)
+                subject = f"{partition.topic}-{partition.partition}"
+                positions = self._step(At.FETCH, subject, count)
+                yield Moment(At.FETCH, subject, *positions, request, partition, offset, end_read)
 
-    def _join(self, asked: Asked) -> Iterator[Moment]:
-        request = asked.request
-        if request.group_id and request.member_id:  # else it only asks for a member id
-            steps = self._step(At.JOIN, request.group_id, 1)
-            yield Moment(At.JOIN, request.group_id, *steps, asked)
-
-    def _commit(self, state: State, asked: Asked) -> Iterator[Moment]:
-        request, count = asked.request, 0
-        first: tuple[TopicPartition, int, int] | None = None
-        for topic in request.topics:
-            known = named_topic(state, topic, "name").name
-            for data in topic.partitions:
-                name, offset = TopicPartition(known, data.partition_index), data.committed_offset
-                group = f"group {request.group_id}"
-                self._furthest.setdefault((group, name), self._begun.get(name, 0))
-                passed = self._advance(group, name, offset)
-                count += passed
-                if passed and first is None:
-                    first = name, offset - passed, offset
-        if first is not None:
-            name, begin, end = first
-            steps = self._step(At.COMMIT, request.group_id, count)
-            yield Moment(At.COMMIT, request.group_id, *steps, asked, name, begin, end)
-
-    def _end(self, asked: Asked) -> Iterator[Moment]:
-        request = asked.request
-        if field(request, "committed", default=True):
-            steps = self._step(At.END, request.transactional_id, 1)
-            yield Moment(At.END, request.transactional_id, *steps, asked)
+    def _commit(self, state: State, request: ClientRequest, is_open: Filter) -> Iterator[Moment]:
+        group_id = request.body.group_id
+        spans: list[tuple[TopicPartition, int, int]] = []
+        for partition, entry in requested(state, request):
+            if is_open(partition):
+                start = self._first_fetched.get(partition, 0)
+                self._highest.setdefault((group_id, partition), start)
+                offset = entry.committed_offset
+                passed = self._advance(group_id, partition, offset)
+                if passed:
+                    spans.append((partition, offset - passed, offset))
+        if spans:
+            positions = self._step(At.COMMIT, group_id, sum(end - start for _, start, end in spans))
+            yield Moment(At.COMMIT, group_id, *positions, request, *spans[0])
 
 
-def sent(state: State, asked: Asked) -> Iterator[tuple[TopicPartition, bytes]]:
-    """Yield the batches in a Produce request, with where they belong."""
-    for topic in asked.request.topic_data:
-        known = named_topic(state, topic, "name").name
-        for data in topic.partition_data:
-            if data.records and len(data.records) >= HEADER_BYTES:
-                yield TopicPartition(known, data.index), bytes(data.records)
+def batches(state: State, request: ClientRequest) -> Iterator[tuple[TopicPartition, bytes]]:
+    """Yield the record batches of a Produce request, each with its partition."""
+    for partition, entry in requested(state, request):
+        if entry.records and len(entry.records) >= HEADER_BYTES:
+            yield partition, bytes(entry.records)
+
+
+def coordinator_key(request: ClientRequest) -> str:
+    """Return the key of a FindCoordinator request; empty unless there is exactly one."""
+    body = request.body
+    keys: tuple[str, ...] = body.coordinator_keys if not hasattr(body, "key") else (body.key,)
+    return keys[0] if len(keys) == 1 else ""
+
+
+def group_of(request: ClientRequest) -> str:
+    """Return the consumer group of a request; empty unless it has exactly one."""
+    body = request.body
+    if request.module == "find_coordinator":
+        return "" if field(body, "key_type", 0) else coordinator_key(request)
+    groups = field(body, "groups", (body,))
+    return field(groups[0], "group_id", "") if len(groups) == 1 else ""

@@ -1,8 +1,7 @@
-"""Lets one broker look like a cluster of three, so that leaders and coordinators can move.
+"""Makes one broker look like a cluster of three, so that leaders and coordinators can move.
 
-Each has a port: some clients take brokers with the same address for one. Clients also treat the
-loss of their only broker as an outage of the whole cluster, which is another thing than the loss of
-a connection.
+Each node has its own port, because some clients identify brokers by address. Clients also treat the
+loss of their only broker as an outage of the whole cluster, rather than as one lost connection.
 """
 
 import zlib
@@ -17,59 +16,73 @@ NODES = 3
 
 
 def with_nodes(first: Listening) -> Sequence[Listening]:
-    """Return a listener, and one on a free port for each other node.
+    """Return `first`, followed by a listener on a free port for each other node.
 
     Raises:
         OSError: There is no free port.
     """
-    more = [listen(first.settings.host, 0) for _ in range(NODES - 1)]
-    return [first, *(first._replace(socket=each) for each in more)]
+    sockets = [listen(first.settings.host, 0) for _ in range(NODES - 1)]
+    return [first, *(first._replace(socket=socket) for socket in sockets)]
 
 
 class ThreeNodes:
-    """The `KnownBrokers` of a broker that also plays two others."""
+    """The `KnownBrokers` of a broker that also acts as two others."""
 
     absent_ids = ()
     may_count_as_dead = False
     lowest_level = NEWEST_LEVEL
 
-    def __init__(self, node_id: int, ports: Sequence[int]) -> None:
-        """Be `node_id` and those after it, at these ports."""
-        self._node_id = node_id
-        self._ports = ports
-        # How often the leader of a partition, or the coordinator of a group, has changed.
+    def __init__(self) -> None:
+        self._first_id = 0
+        self._ports: Sequence[int] = ()
+        # The number of times that each leader or coordinator has moved.
         self._moves: dict[str | TopicPartition, int] = {}
+
+    def bind(self, first_id: int, ports: Sequence[int]) -> None:
+        """Assign consecutive node ids to these ports. Leaders and coordinators stay in place."""
+        self._first_id, self._ports = first_id, ports
 
     @property
     def node_ids(self) -> Sequence[int]:
         """See `KnownBrokers`."""
-        return range(self._node_id, self._node_id + NODES)
+        return range(self._first_id, self._first_id + NODES)
 
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         """See `KnownBrokers`."""
-        # Clients of a listener with a name reach all at its port.
+        # On a named listener, all nodes share its port.
         ports = self._ports if listener.port in self._ports else [listener.port] * NODES
         return [
             KnownBroker(node_id, listener.host, port)
             for node_id, port in zip(self.node_ids, ports, strict=True)
         ]
 
+    def absent(self, listener: Listener) -> Sequence[KnownBroker]:
+        """See `KnownBrokers`."""
+        del listener
+        return ()
+
     def preferred(self, thing: str | TopicPartition, listener: Listener | None = None) -> int:
         """See `KnownBrokers`."""
         del listener
         if isinstance(thing, str) and thing.startswith(transaction_key("")):
-            # The broker itself asks as well, to know whose time-outs are its own.
-            return self._node_id
-        first = zlib.crc32(str(thing).encode())
-        return self.node_ids[(first + self._moves.get(thing, 0)) % NODES]
+            # The broker times out only the transactions that it coordinates itself.
+            return self._first_id
+        start = zlib.crc32(str(thing).encode())
+        return self.node_ids[(start + self._moves.get(thing, 0)) % NODES]
 
-    def move(self, thing: str | TopicPartition) -> None:
-        """Let another broker lead a partition, or coordinate a group."""
-        self._moves[thing] = self._moves.get(thing, 0) + 1
+    def move(self, key: str | TopicPartition) -> None:
+        """Move a partition's leader, or a group's coordinator, to the next node."""
+        self._moves[key] = self._moves.get(key, 0) + 1
+
+    def has_moved_from(self, key: str | TopicPartition, port: int) -> bool:
+        """Whether a leader or coordinator has moved, and is not at this port now."""
+        if key not in self._moves or port not in self._ports:
+            return False
+        return self._ports[self.preferred(key) - self._first_id] != port
 
     async def unregister(self, node_id: int) -> None:
         """See `KnownBrokers`."""
-        raise AssertionError(f"broker {node_id} is not absent: all of them are this one")
+        raise AssertionError(f"broker {node_id} cannot be absent: all nodes are one broker")
 
 
 _three_nodes: type[KnownBrokers] = ThreeNodes

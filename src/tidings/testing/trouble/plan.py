@@ -1,7 +1,7 @@
-"""Which trouble a run has: all that a seed draws, or some of it.
+"""The plan of a run: a seed, and optionally a subset of the seed's events.
 
-A plan is written as its seed, such as `7`, and, if only some of the seed's events happen, their
-names: `7:4f0a,c21e`. It is all that is needed to repeat a run.
+A plan is written as its seed, such as `7`, or as the seed and the names of events, such as
+`7:4f0a,c21e`.
 """
 
 import re
@@ -12,7 +12,7 @@ from tidings.errors import InvalidRequest
 
 SEED_MAX = 2**32 - 1
 
-_WRITTEN = re.compile(r"(?P<seed>[0-9]{1,10})(?P<only>:(?:[0-9a-f]{4}(?:,[0-9a-f]{4})*)?)?")
+_SYNTAX = re.compile(r"(?P<seed>[0-9]{1,10})(?P<only>:(?:[0-9a-f]{4}(?:,[0-9a-f]{4})*)?)?")
 
 
 class Plan(NamedTuple):
@@ -20,38 +20,38 @@ class Plan(NamedTuple):
 
     seed: int
     only: frozenset[str] | None = None
-    """The names of the events that happen; None: all."""
+    """The names of the events that happen; None for all."""
 
     def __str__(self) -> str:
         return str(self.seed) if self.only is None else f"{self.seed}:{','.join(sorted(self.only))}"
 
     def allows(self, name: str) -> bool:
-        """Whether an event happens that the seed has drawn."""
+        """Whether one of the seed's events happens."""
         return self.only is None or name in self.only
 
     def with_only(self, names: Iterable[str]) -> "Plan":
-        """Return the plan with these events only."""
+        """Return the plan restricted to these events."""
         return self._replace(only=frozenset(names))
 
 
-CALM = Plan(0)
-"""No trouble."""
+BASELINE = Plan(0)
+"""A run without trouble."""
 
 
 def read_plan(text: str) -> Plan:
-    """Return the plan that was written so.
+    """Parse a plan.
 
     Raises:
-        InvalidRequest: Nothing is written so.
+        InvalidRequest: The text is not a valid plan.
     """
-    found = _WRITTEN.fullmatch(text.strip())
-    if found is None:
+    match = _SYNTAX.fullmatch(text.strip())
+    if match is None:
         raise InvalidRequest(
-            f"{text!r} is no seed of trouble: give a number such as 7, or copy the whole text from "
-            "a report, such as 7:4f0a,c21e"
+            f"{text!r} is not a valid seed: give a number such as 7, or copy the whole seed from a "
+            "report, such as 7:4f0a,c21e"
         )
-    seed = int(found["seed"])
+    seed = int(match["seed"])
     if seed > SEED_MAX:
-        raise InvalidRequest(f"the seed {seed} is too large: {SEED_MAX} is the largest")
-    only = None if found["only"] is None else frozenset(filter(None, found["only"][1:].split(",")))
+        raise InvalidRequest(f"the seed {seed} is too large (limit: {SEED_MAX})")
+    only = None if match["only"] is None else frozenset(filter(None, match["only"][1:].split(",")))
     return Plan(seed, only)

@@ -1,121 +1,166 @@
-"""Runs a test again and again, with other trouble each time, and makes a run that fails smaller."""
+"""Runs a test with many plans, and shrinks a failing run to the events that it needs.
 
+A failure may depend on timing, so one run proves little. A failure is repeated before any event is
+blamed, and a result is repeated before it is reported.
+"""
+
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Generic, NamedTuple, TypeVar
 
-from tidings.testing.trouble.maker import Happened
+from tidings.testing.trouble.injector import TroubleEvent
 from tidings.testing.trouble.plan import Plan
+from tidings.testing.trouble.seeds import Opportunity, choose_seeds
 
 T = TypeVar("T")
 
-SMALLER_TRIES_MAX = 24
-"""The most runs to make a failing one smaller."""
-
-SMALLER_PATIENCE_S = 30.0
-"""After this time no further run begins that would only make a failing one smaller, …"""
-
-SMALLER_TRIES_MIN = 10
-"""… but slow runs get the time of so many: a run with six events needs them."""
-
 REPEATS = 3
-"""How often the smallest failing run is repeated, to see whether it always fails."""
+"""How often a failing run is repeated, to measure how reliably it fails."""
 
-FORMER_MAX = 3
-"""How many of the smallest failing runs are repeated, if the smallest fails only sometimes."""
+SHRINK_RUNS_MAX = 40
+"""The most runs that shrinking takes, not counting repeats."""
+
+SHRINK_TIME_S = 60.0
+"""Shrinking starts no run after this time, …"""
+
+SHRINK_RUNS_MIN = 12
+"""… or after the time that this many failing runs take, whichever is longer."""
 
 
 class Run(NamedTuple, Generic[T]):
-    """What came of one run."""
+    """The result of one run."""
 
     plan: Plan
     has_failed: bool
-    happened: Sequence[Happened]
-    """The trouble, in order."""
+    events: Sequence[TroubleEvent]
     details: T
-    """What the runner wants to keep."""
+    """Whatever the runner wants to keep."""
+    opportunities: Sequence[Opportunity] = ()
+    """What trouble could have happened, if this is a baseline run."""
 
     @property
     def names(self) -> list[str]:
         """The names of the events."""
-        return [event.name for event in self.happened]
+        return [event.name for event in self.events]
+
+
+class Tally(NamedTuple):
+    """How often a plan failed."""
+
+    failures: int
+    runs: int
 
 
 @dataclass(frozen=True, slots=True)
 class Finding(Generic[T]):
-    """A failing run, as small as it was found."""
+    """A failure, shrunk as far as possible."""
 
     first: Run[T]
     """The run that failed first."""
     smallest: Run[T]
-    """A failing run with the fewest events. With none: the test fails without trouble too."""
-    repeats: int = 1
-    """How often it ran with these events, …"""
-    failures: int = 1
-    """… and how often it failed."""
+    """The failing run with the fewest events."""
+    tally: Tally
+    """The runs with the events of `smallest`, including that one."""
+    control: Tally
+    """Further runs without any trouble."""
+    is_minimal: bool = False
+    """Whether the run passed without each one of the events."""
+
+
+def plans_after(baseline: Run[T], count: int) -> list[Plan]:
+    """Return `count` plans that suit the baseline run; none if no trouble can happen to it."""
+    return [Plan(seed) for seed in choose_seeds(baseline.opportunities, count)]
 
 
 class Search(Generic[T]):
-    """Looks for the fewest events that still make a run fail."""
+    """Looks for a failure, and for the fewest events that cause it."""
 
     def __init__(self, run: Callable[[Plan], Run[T]], now_s: Callable[[], float]) -> None:
         self._run = run
         self._now_s = now_s
-        self._tries = 0
-        self._until_s = 0.0
+        self.kinds: Counter[str] = Counter()
+        """How often each kind of trouble occurred in `first_failure`."""
+        self._runs_left = 0
+        self._deadline_s = 0.0
+        self._is_cut_short = False
 
     def first_failure(self, plans: Iterable[Plan]) -> Run[T] | None:
-        """Return the first run that fails; None if none does."""
-        return next((run for run in map(self._run, plans) if run.has_failed), None)
+        """Run plans until one fails, and return that run."""
+        for plan in plans:
+            run = self._run(plan)
+            self.kinds.update(event.kind for event in run.events)
+            if run.has_failed:
+                return run
+        return None
 
-    def make_smaller(self, first: Run[T]) -> Finding[T]:
-        """Return the smallest run found that fails as well."""
-        begun_s = self._now_s()
-        self._tries, self._until_s = 0, begun_s + SMALLER_PATIENCE_S
-        calm = self._try(first.plan, [])
-        run_s = self._now_s() - begun_s
-        self._until_s = begun_s + max(SMALLER_PATIENCE_S, SMALLER_TRIES_MIN * run_s)
-        if calm is not None and calm.has_failed:
-            return Finding(first, calm)
-        # Each has failed once, the last with the fewest events. If that fails only sometimes, it
-        # may have lost an event by chance.
-        failing = self._ever_smaller(first)
-        findings = []
-        for run in reversed(failing[-FORMER_MAX:]):
-            findings.append(self._repeated(first, run))
-            if findings[-1].failures == findings[-1].repeats:
-                return findings[-1]
-        return max(findings, key=lambda found: found.failures / found.repeats)
+    def shrink(self, first: Run[T]) -> Finding[T]:
+        """Find out which events a failure needs, and how reliably they cause it."""
+        control = self._run(first.plan.with_only(()))
+        if control.has_failed:
+            return Finding(first, control, Tally(1, 1), Tally(1, 1))
+        started_s = self._now_s()
+        repeated, tally = self._repeat(first, until_failure=True)
+        if tally.failures == 1:
+            return Finding(first, first, tally, Tally(0, 1))
+        run_s = (self._now_s() - started_s) / (tally.runs - 1)
+        self._deadline_s = self._now_s() + max(SHRINK_TIME_S, SHRINK_RUNS_MIN * run_s)
+        self._runs_left, self._is_cut_short = SHRINK_RUNS_MAX, False
+        attempts = 1 if tally.failures == tally.runs else REPEATS
+        smallest, tally = self._repeat(self._remove_events(repeated, attempts))
+        if tally.failures == tally.runs:
+            return Finding(first, smallest, tally, Tally(0, 1), not self._is_cut_short)
+        if attempts == 1 and len(smallest.events) > 1:
+            # The failure is unreliable after all, so an event may have seemed necessary by chance.
+            smaller = self._remove_events(smallest, REPEATS)
+            if smaller is not smallest:
+                smallest, tally = self._repeat(smaller)
+        if tally.failures == 1:
+            # The smaller run has failed only by chance; the original one failed at least twice.
+            smallest, tally = self._repeat(repeated)
+            tally, self._is_cut_short = Tally(tally.failures + 1, tally.runs + 1), True
+        controls = [self._run(control.plan).has_failed for _ in range(REPEATS)]
+        control_tally = Tally(sum(controls), 1 + REPEATS)
+        return Finding(first, smallest, tally, control_tally, not self._is_cut_short)
 
-    def _ever_smaller(self, first: Run[T]) -> list[Run[T]]:
-        """Leave out events, first many at a time, until each one that is left is needed."""
-        failing = [first]
-        size = max(1, len(first.happened) // 2)
-        while size:
-            names = failing[-1].names
-            # The latest first: what happened first is the simplest to follow.
-            for start in reversed(range(0, len(names), size)) if len(names) > 1 else ():
-                found = self._try(first.plan, names[:start] + names[start + size :])
-                if found is None:
-                    return failing
-                if found.has_failed:
-                    failing.append(found)
-                    size = max(1, min(size, len(found.happened) // 2))
-                    break
-            else:
+    def _repeat(self, run: Run[T], *, until_failure: bool = False) -> tuple[Run[T], Tally]:
+        """Repeat a failing run; return the last run that failed, and the tally."""
+        plan = run.plan.with_only(run.names)
+        failures = runs = 1
+        while runs <= REPEATS and not (until_failure and failures > 1):
+            repeat = self._run(plan)
+            runs += 1
+            if repeat.has_failed:
+                run, failures = repeat, failures + 1
+        return run, Tally(failures, runs)
+
+    def _remove_events(self, run: Run[T], attempts: int) -> Run[T]:
+        """Remove events, first many at a time, until none can be removed (delta debugging)."""
+        size = max(1, len(run.events) // 2)
+        while size and len(run.events) > 1:
+            names = run.names
+            # Remove late events first: early ones are easier to follow in a report.
+            subsets = (
+                names[:start] + names[start + size :]
+                for start in reversed(range(0, len(names), size))
+            )
+            failures = (self._try(run.plan.with_only(subset), attempts) for subset in subsets)
+            smaller = next((failure for failure in failures if failure is not None), None)
+            if smaller is None:
                 size //= 2
-        return failing
+            else:
+                run = smaller
+                size = max(1, min(size, len(run.events) // 2))
+        return run
 
-    def _repeated(self, first: Run[T], run: Run[T]) -> Finding[T]:
-        """Repeat a failing run."""
-        tries = (self._try(run.plan, run.names) for _ in range(REPEATS))
-        done = [run, *(each for each in tries if each is not None)]
-        failed = [each for each in done if each.has_failed]
-        return Finding(first, failed[-1], len(done), len(failed))
-
-    def _try(self, plan: Plan, names: Iterable[str]) -> Run[T] | None:
-        """Run with these events only; None if there were enough runs."""
-        if self._tries >= SMALLER_TRIES_MAX or self._now_s() > self._until_s:
-            return None
-        self._tries += 1
-        return self._run(plan.with_only(names))
+    def _try(self, plan: Plan, attempts: int) -> Run[T] | None:
+        """Return a run of the plan that fails; None if all pass, or the budget is spent."""
+        for _ in range(attempts):
+            if self._runs_left <= 0 or self._now_s() > self._deadline_s:
+                self._is_cut_short = True
+                return None
+            self._runs_left -= 1
+            run = self._run(plan)
+            if run.has_failed:
+                return run
+        return None

@@ -1,4 +1,4 @@
-"""Trouble of a broker that runs all day, for `tidings serve --trouble`."""
+"""Endless trouble for a broker that runs all day: `tidings serve --trouble`."""
 
 from collections.abc import Sequence
 
@@ -6,34 +6,34 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.server.listening import Listening
 from tidings.kafka.server.request_handler import RequestHandler
-from tidings.testing.trouble.maker import Trouble
+from tidings.testing.trouble.injector import Setup, Trouble
 from tidings.testing.trouble.plan import Plan
 
 
 class EndlessTrouble:
-    """Causes the trouble of a seed, again and again."""
+    """Injects the trouble of a seed for as long as the broker runs."""
 
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
         self._connections: Connections | None = None
 
     def surround(self, handler: RequestHandler) -> RequestHandler:
-        """Stand between the connections and what answers their requests."""
-        self._trouble = Trouble(self._cut_node, handler)
-        self._trouble.begin(self._plan, is_endless=True)
+        """Wrap the broker's request handler."""
+        self._trouble = Trouble(self._disconnect_node, handler)
+        self._trouble.configure(Setup(self._plan, is_endless=True))
         return self._trouble.request_handler
 
     def begin(
         self, broker: Broker, connections: Connections, listening: Sequence[Listening]
     ) -> Sequence[Listening]:
-        """Begin with a broker; return where it listens."""
+        """Prepare the broker before clients connect; return its listeners."""
         self._connections = connections
         first, *others = listening
         if first.settings.advertised_port is not None:
-            # Clients would not find the other nodes.
+            # Clients could not reach the ports of the other nodes.
             return listening
-        return [*self._trouble.begin_life(broker, first), *others]
+        return [*self._trouble.attach(broker, first), *others]
 
-    def _cut_node(self, port: int) -> None:
+    def _disconnect_node(self, port: int) -> None:
         if self._connections is not None:
             self._connections.end_at(port)

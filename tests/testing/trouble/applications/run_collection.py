@@ -1,4 +1,4 @@
-"""Runs the collection: make trouble. Writes its table into docs/promises.md.
+"""Runs the collection: make trouble. Writes its table into docs/trouble-results.md.
 
 The table has the newest figures of each application, so that they can be run one by one.
 """
@@ -25,8 +25,9 @@ from trying import Application  # noqa: E402
 import tidings.testing  # noqa: E402
 from tidings.testing.trouble.history import save_events  # noqa: E402
 from tidings.testing.trouble.plan import Plan  # noqa: E402
+from tidings.testing.trouble.seeds import choose_seeds  # noqa: E402
 
-PAGE = ROOT / "docs" / "promises.md"
+PAGE = ROOT / "docs" / "trouble-results.md"
 BEGIN, END = "<!-- collection -->\n", "<!-- end of collection -->\n"
 
 
@@ -49,7 +50,8 @@ def try_out(place: int, runs_if_right: int, runs_if_wrong: int, failures: Path) 
     runs = runs_if_wrong if application.mistake else runs_if_right
     begun_s = time.perf_counter()
     with tidings.testing.broker() as kafka:
-        for seed in range(runs):
+        seeds = [0]
+        for number, seed in enumerate(seeds, 1):
             try:
                 verdict = trying.run(kafka, application, Plan(seed))
             except Missing as missing:
@@ -58,7 +60,9 @@ def try_out(place: int, runs_if_right: int, runs_if_wrong: int, failures: Path) 
                 name = f"{application.client}-{application.name}-{seed}.jsonl"
                 save_events(failures / name, kafka.history())
                 kinds = ", ".join(kind.value for kind in verdict.counts)
-                return Tried(place, seed + 1, time.perf_counter() - begun_s, kinds)
+                return Tried(place, number, time.perf_counter() - begun_s, kinds)
+            if not seed:
+                seeds += choose_seeds(kafka.opportunities(), runs - 1)
     return Tried(place, runs, time.perf_counter() - begun_s)
 
 
@@ -69,16 +73,15 @@ def name_of(application: Application) -> str:
 
 def table(all_tried: Iterable[Tried]) -> str:
     """Return the rows for the docs."""
-    right = ["| right application | promise | runs |", "|---|---|---|"]
-    wrong = ["| mistake | application | broken | in run | after |", "|---|---|---|---|---|"]
+    right = ["| correct application | promise | runs |", "|---|---|---|"]
+    wrong = ["| mistake | application | broken | in run |", "|---|---|---|---|"]
     for tried in sorted(all_tried):
         application = collection.ALL[tried.place]
         name = name_of(application)
         if not application.mistake:
             right.append(f"| {name} | {tried.kinds or tried.problem or 'kept'} | {tried.runs} |")
             continue
-        after = f"{tried.seconds:.0f} s"
-        found = (tried.kinds or "not found", str(tried.runs), after)
+        found = (tried.kinds or tried.problem or "not found", str(tried.runs))
         wrong.append(f"| {application.mistake} | {name} | {' | '.join(found)} |")
     return "\n".join([*wrong, "", *right]) + "\n"
 
@@ -86,7 +89,7 @@ def table(all_tried: Iterable[Tried]) -> str:
 def main() -> int:
     """Run it; the exit status is 1 if something did not come out as it should."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--runs", type=int, default=200, help="of right applications")
+    parser.add_argument("--runs", type=int, default=200, help="of correct applications")
     parser.add_argument("--mistake-runs", type=int, default=20, help="at most, of the others")
     parser.add_argument("--jobs", type=int, default=2, help="how many run side by side")
     parser.add_argument("--only", default="", help="a part of their names")
@@ -113,7 +116,7 @@ def main() -> int:
         for place, each in enumerate(collection.ALL)
         if name_of(each) in newest
     ]
-    if len(all_tried) == len(collection.ALL):
+    if all_tried:
         before, _, rest = PAGE.read_text().partition(BEGIN)
         _, _, after = rest.partition(END)
         PAGE.write_text(f"{before}{BEGIN}\n{table(all_tried)}\n{END}{after}")

@@ -17,12 +17,13 @@ from tidings.testing.judging import wait_until_done
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.trouble.plan import Plan
 from tidings.testing.trouble.promises import Verdict, judge, promise
+from tidings.testing.trouble.scope import Scope
 
 logger = logging.getLogger(__name__)
 
 ORDERS = 24
 CUSTOMERS = 5
-FIRST_MOVES = 5
+FIRST_STEPS = 5
 """How much the application does before more orders come: it joins, receives and writes."""
 
 PATIENCE_S = 10.0
@@ -171,7 +172,7 @@ def run(
     kafka: RunningBroker, application: Application, plan: Plan, patience_s: float = PATIENCE_S
 ) -> Verdict:
     """Run an application once, with the trouble of a plan."""
-    kafka.begin_trouble(plan)
+    kafka.begin_trouble(plan, scope=Scope(exempt_clients=("shop",)))
     kafka.reset()
     kafka.create_topic("orders", partitions=2)
     kafka.create_topic("invoices", partitions=2)
@@ -179,12 +180,12 @@ def run(
     promised = promise("orders", "invoices", "order_id", once=application.once)
     shop = Shop(kafka.bootstrap_servers, in_transactions=application.once)
     shop.order(0, ORDERS // 2)
-    moves = recorder.moves
+    steps = recorder.steps
     running = application.start(kafka.bootstrap_servers)
     try:
-        recorder.wait(moves + FIRST_MOVES, START_PATIENCE_S)
+        recorder.wait(steps + FIRST_STEPS, START_PATIENCE_S)
         shop.order(ORDERS // 2, ORDERS)
-        wait_until_done([promised], recorder, patience_s)
+        wait_until_done([promised], recorder, patience_s, is_rebalancing=kafka.is_rebalancing)
     finally:
         running.stop()
     return judge(promised, kafka.history())

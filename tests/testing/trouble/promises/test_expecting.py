@@ -41,7 +41,7 @@ def test_judge_names_the_lost_record_when_the_application_does_nothing_more(fres
     _orders(fresh_kafka)
     fresh_kafka.expect("orders", "invoices", "id")
     with _billing(fresh_kafka.bootstrap_servers):
-        with pytest.raises(PromiseBroken, match=r"id 3 \(orders/0 offset 2\) has no output"):
+        with pytest.raises(PromiseBroken, match=r"id 3 .* no output(?s:.*)gave up waiting"):
             fresh_kafka.judge(patience_s=0)
         fresh_kafka.judge()  # it was judged
 
@@ -57,6 +57,13 @@ def _run_in_block():
 def test_promise_is_judged_when_the_block_of_a_broker_ends():
     with pytest.raises(PromiseBroken, match="id 3"):
         _run_in_block()
+
+
+def test_empty_source_is_refused(fresh_kafka):
+    fresh_kafka.create_topic("orders")
+    fresh_kafka.expect("orders", "invoices")
+    with pytest.raises(InvalidRequest, match="nothing was judged"):
+        fresh_kafka.judge()
 
 
 def test_a_source_that_is_its_own_sink_is_refused(fresh_kafka):
@@ -82,4 +89,6 @@ def test_pytest_fails_a_test_whose_application_breaks_its_promise(pytester):
     )
     result = pytester.runpytest_inprocess()
     result.assert_outcomes(failed=1)
-    result.stdout.fnmatch_lines(["*lost: id 1 (orders/0 offset 0) has no output in invoices*"])
+    result.stdout.fnmatch_lines(
+        ["*unprocessed: id 1 (orders/0 offset 0) has no output in invoices*"]
+    )

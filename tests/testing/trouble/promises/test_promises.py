@@ -5,15 +5,20 @@ from histories import SINK, SOURCE, History
 
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history import Content, What
-from tidings.testing.trouble.promises import is_done, judge, promise
+from tidings.testing.trouble.promises import judge, promise
+from tidings.testing.trouble.promises.progress import Progress, progress_of
 
 ONCE = promise(SOURCE, SINK, "order_id", once=True)
+
+
+def is_done(promised, events) -> bool:
+    return progress_of(promised, events) is Progress.DONE
 
 
 def _found(history: History, **fields: object) -> list[tuple[str, int]]:
     """Return how an order's invoice is broken, and the offset of the first record named."""
     verdict = judge(promise(SOURCE, SINK, "order_id", **{"once": True, **fields}), history.events)  # type: ignore[arg-type]
-    return [(each.kind.value, each.places[0][2]) for each in verdict.broken]
+    return [(each.kind.value, each.locations[0][2]) for each in verdict.violations]
 
 
 KEPT = {
@@ -45,6 +50,12 @@ KEPT = {
     .add(What.ENDED, transaction="billing"),
     "other writers of invoices": History().ask(1).answer(1, 99),
     "two partitions": History().ask(1).ask(2, partition=1).answer(2, 1).commit(1, 1).commit(1),
+    "the last commit was refused": History()
+    .ask(1, 2)
+    .answer(1, 2)
+    .commit(1)
+    .add(What.REFUSED, group="billing", topic=SOURCE, first=2, last=2),
+    "killed before the last commit": History().ask(1, 2).answer(1, 2).commit(1).add(What.RESTARTED),
     "stopped amid records that had come again": History()
     .ask(1, 2)
     .fetch(0, 1)
@@ -60,14 +71,32 @@ def test_promise_is_kept(name):
 
 
 BROKEN = {
-    "lost": (History().ask(1, 2, 3).answer(1, 3), [("lost", 1)]),
-    "lost among equal ids": (History().ask(1, 1, 1).answer(1, 1), [("lost", 2)]),
-    "lost without an id": (History().ask(1, {"n": 2}).answer(1), [("lost", 1)]),
+    "lost": (History().ask(1, 2, 3).answer(1, 3).commit(3), [("lost", 1)]),
+    "not yet committed": (History().ask(1, 2).answer(1).commit(1), [("unprocessed", 1)]),
+    "rewound": (History().ask(1).commit(1).commit(0), [("unprocessed", 0)]),
+    "passed in an aborted transaction": (
+        History().ask(1).commit(1, transaction="a").add(What.ABORTED, transaction="a"),
+        [("unprocessed", 0)],
+    ),
+    "passed by another group only": (
+        History().ask(1, 2).answer(1).commit(1).commit(2, group="audit"),
+        [("unprocessed", 1)],
+    ),
+    "passed before recording began": (
+        History().ask(1).add(What.POSITION, group="billing", topic=SOURCE, first=1),
+        [("lost", 0)],
+    ),
+    "accepted by a share group": (
+        History().ask(1, 2).add(What.ACKNOWLEDGED, topic=SOURCE, first=0, last=0, words="accept"),
+        [("lost", 0), ("unprocessed", 1)],
+    ),
+    "lost among equal ids": (History().ask(1, 1, 1).answer(1, 1).commit(3), [("lost", 2)]),
+    "lost without an id": (History().ask(1, {"n": 2}).answer(1).commit(2), [("lost", 1)]),
     "one lost and another repeated": (
         History()
         .ask({"order_id": 1, "n": 1}, {"order_id": 1, "n": 2})
         .answer({"order_id": 1, "n": 1}, {"order_id": 1, "n": 1}),
-        [("lost", 1), ("repeated", 0)],
+        [("unprocessed", 1), ("repeated", 0)],
     ),
     "repeated": (History().ask(1, 2).answer(1, 2, 2), [("repeated", 1)]),
     "repeated among equal ids": (History().ask(1, 1).answer(1, 1, 1), [("repeated", 0)]),
@@ -98,7 +127,7 @@ BROKEN = {
         .add(What.ABORTED, transaction="shop")
         .ask(1)
         .answer(1, 1),
-        [("aborted", 0)],
+        [("repeated", 1)],
     ),
     "committed before processing": (
         History().ask(1, 2).commit(1).answer(1).answer(2).commit(2),
@@ -124,6 +153,13 @@ BROKEN = {
 def test_broken_promise_is_found_with_its_record(name):
     history, expected = BROKEN[name]
     assert _found(history) == expected
+
+
+def test_misspelled_source_and_dropped_output_are_explained():
+    history = History().ask(1).add(What.FETCHED, topic="order", first=0)
+    assert "No client read orders. Clients read order." in str(judge(ONCE, history.events))
+    history.add(What.DEDUPLICATED, topic=SINK, records=(Content(value='{"order_id": 1}'),))
+    assert "had reused a sequence number" in str(judge(ONCE, history.events))
 
 
 def test_repeated_outputs_are_allowed_unless_exactly_one_is_promised():
@@ -155,7 +191,7 @@ def test_compacted_order_needs_no_invoice_unless_it_is_the_newest():
     history = History().ask(1, 2, 3, key="ada").answer(3, key="ada")
     history.add(What.COMPACTED, topic=SOURCE)
     assert _found(history) == []
-    assert _found(history.ask(4, key="ada")) == [("lost", 3)]
+    assert _found(history.ask(4, key="ada").commit(4)) == [("lost", 3)]
 
 
 def test_offsets_of_several_groups_need_a_name():

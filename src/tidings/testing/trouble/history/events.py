@@ -1,11 +1,11 @@
 """The events of a history.
 
-On disk an event is one line of JSON, without the fields that have their default:
+On disk an event is one line of JSON, without the fields that have their default value:
 
     {"at": 0.0312, "what": "committed", "client": "rdkafka", "group": "billing", "topic": "orders",
      "partition": 0, "first": 12, "last": 12}
 
-Keys, values and headers are text, as `Data` says.
+Keys, values and headers are strings where possible: see `Data`.
 """
 
 import base64
@@ -15,27 +15,29 @@ from typing import TypeAlias
 
 import msgspec
 
-from tidings.errors import InvalidRequest
 from tidings.types import Json
 
 NO_OFFSET = -1
 
 
 class What(Enum):
-    """What happened. The comments say what `first` and `last` are."""
+    """The type of an event. Unless stated otherwise, `first` and `last` are its offset range."""
 
     PRODUCED = "produced"
-    """Records were appended: the offsets of the first and of the last. `words` says if the producer
-    asked for no acknowledgement."""
+    """Records were appended. `words` is set if the producer had acks=0."""
+    DEDUPLICATED = "deduplicated"
+    """The broker acknowledged a batch but dropped it, because its producer had already used the
+    sequence number. The offsets are those of the earlier batch; `words` says if the records differ.
+    """
     FETCHED = "fetched"
-    """A client received records: the offsets of the first and of the last. If `last` is below
-    `first` there were none: the client waits for the offset `first`."""
+    """A client received records. If `last` is below `first`, it is waiting for offset `first`."""
     COMMITTED = "committed"
-    """A group's offset was set: both are that offset, the next one to be read. With a
-    `transaction`, that happens when the transaction is committed."""
+    """A group committed the offset `first`, the next one to read. With a `transaction`, this takes
+    effect when the transaction commits."""
+    POSITION = "position"
+    """A group has the offset `first`, which it committed before recording began."""
     ACKNOWLEDGED = "acknowledged"
-    """A member of a share group has dealt with records: the offsets of the first and of the last.
-    `words` says how: accept, release, reject or renew."""
+    """A share consumer acknowledged records. `words` says how: accept, release, reject or renew."""
     JOINED = "joined"
     """A member joined its group."""
     LEFT = "left"
@@ -44,30 +46,32 @@ class What(Enum):
     ENDED = "transaction committed"
     ABORTED = "transaction aborted"
     WITHDRAWN = "withdrawn"
-    """Records of a transaction that was aborted, or never ended: the offsets of the first and of
-    the last, in between also those of others; `producer` tells them apart."""
+    """The range of a transaction that was aborted or never ended. It may contain records of other
+    producers; `producer` tells them apart."""
     COMPACTED = "compacted"
-    """The topic is compacted: a record may be gone once there is a newer one of its key."""
+    """The topic is compacted, so a record may disappear once its key has a newer one."""
     REFUSED = "refused"
-    """A request was answered with an error, which `words` names."""
+    """A request failed with the error in `words`. For a commit, `first` is the offset."""
+    RESTARTED = "restarted"
+    """The application's process ended as `words` says, and was restarted."""
     TROUBLE = "trouble"
     """The broker caused trouble of this `kind`."""
     EXPECTED = "expected"
-    """The test said what the application promises: `promise`."""
+    """The test stated a `promise`."""
 
 
 class Binary(msgspec.Struct, frozen=True, gc=False):
-    """Bytes that are no text."""
+    """Bytes that are not valid UTF-8."""
 
     base64: str
 
 
 Data: TypeAlias = str | Binary | None
-"""Bytes: as text if they are UTF-8. None: null."""
+"""Bytes, as a string if they are valid UTF-8. None stands for null."""
 
 
 class Content(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
-    """What is in a record."""
+    """The key, value and headers of a record."""
 
     key: Data = None
     value: Data = None
@@ -75,16 +79,16 @@ class Content(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
 
 
 class Event(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """One thing that happened. A field that does not concern it has its default."""
+    """One entry of a history. Fields that do not apply have their default value."""
 
     at: float
     """Seconds since the run began."""
     what: What
     client: str = ""
-    """The client id. Empty: the test itself, or a client without one."""
+    """The client id. Empty for the test itself, or for a client without an id."""
     group: str = ""
     member: str = ""
-    """The member id, in events of a group."""
+    """The member id."""
     transaction: str = ""
     """The transactional id."""
     topic: str = ""
@@ -94,22 +98,21 @@ class Event(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     producer: int = -1
     """The producer id; -1 if the producer is neither idempotent nor transactional."""
     records: tuple[Content, ...] = ()
-    """What was produced."""
+    """The records that were produced."""
     kind: str = ""
     """The kind of trouble."""
     words: str = ""
-    """What happened, for people."""
+    """A human-readable detail."""
     promise: dict[str, Json] = {}
-    """What is expected of the application."""
 
 
-def is_move(event: Event) -> bool:
-    """Whether an event shows that an application goes on: it does more than wait for records."""
-    return event.what is not What.FETCHED or event.last >= event.first
+def is_empty_fetch(event: Event) -> bool:
+    """Whether an event only shows a client waiting for records."""
+    return event.what is What.FETCHED and event.last < event.first
 
 
 def data_of(content: bytes | None) -> Data:
-    """Return bytes as an event has them."""
+    """Convert bytes to their form in an event."""
     if content is None:
         return None
     try:
@@ -121,22 +124,6 @@ def data_of(content: bytes | None) -> Data:
 def content_of(
     key: bytes | None, value: bytes | None, headers: Iterable[tuple[str, bytes | None]]
 ) -> Content:
-    """Return what is in a record."""
-    told = tuple((name, data_of(each)) for name, each in headers)
-    return Content(data_of(key), data_of(value), told)
-
-
-def bytes_of(data: Data) -> bytes | None:
-    """Return the bytes that an event has.
-
-    Raises:
-        InvalidRequest: They are not valid.
-    """
-    if data is None:
-        return None
-    if isinstance(data, str):
-        return data.encode()
-    try:
-        return base64.b64decode(data.base64, validate=True)
-    except ValueError as error:
-        raise InvalidRequest(f"not base64: {data.base64:.40}") from error
+    """Convert a record to its form in an event."""
+    converted = tuple((name, data_of(header)) for name, header in headers)
+    return Content(data_of(key), data_of(value), converted)

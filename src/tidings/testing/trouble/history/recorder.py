@@ -1,7 +1,9 @@
-"""Records what clients do, between the connections of a broker and its handlers."""
+"""Records what clients do, between a broker's connections and its request handlers."""
 
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
+
+import msgspec
 
 from tidings.core.state import State
 from tidings.embedded import EmbeddedLog, Record
@@ -13,80 +15,100 @@ from tidings.kafka.server.request_handler import (
     Pending,
     RequestHandler,
 )
-from tidings.protocol.wire.codec import Buffers, decode, is_flexible
-from tidings.protocol.wire.decoding import Cursor, reader_of
-from tidings.protocol.wire.schema import Entity, response_class
-from tidings.testing.trouble import frames
-from tidings.testing.trouble.history.events import Event, What, is_move
-from tidings.testing.trouble.history.requests import Asked, events_of, is_told, waiting
-from tidings.testing.trouble.history.stored import event_of, stored_events
+from tidings.protocol.wire.codec import Buffers
+from tidings.testing.trouble import messages
+from tidings.testing.trouble.history.events import Event, What, is_empty_fetch
+from tidings.testing.trouble.history.requests import Call, empty_fetches, events_of, is_recorded
+from tidings.testing.trouble.history.stored import event_of, final_state, stored_events
 from tidings.types import Json
 
 EVENTS_MAX = 2_000_000
-"""How many events are kept. What comes later is not recorded, and `is_full` says so."""
+"""The most events in a history. Later ones are dropped, and `is_full` is set."""
 
-_HEAD_BYTES = 8
-"""The size and correlation id before a response; a flexible one has a byte of tags too."""
+SAME_RECORDS = "a retry of records that were already written"
+OTHER_RECORDS = "its producer reused a sequence number, so these different records are lost"
+
+_LEADER_ONLY = 1
 
 
 class Recorder:
-    """The history of one run.
+    """The history of one run. Any thread may add and read events."""
 
-    Events are noted in the broker's thread, or in any other; `events` can be read meanwhile.
-    """
-
-    def __init__(
-        self,
-        now_s: Callable[[], float],
-        inner: RequestHandler = REQUEST_HANDLER,
-    ) -> None:
-        """Record what `inner` carries out; `now_s` is a clock that any thread may read."""
+    def __init__(self, now_s: Callable[[], float], inner: RequestHandler = REQUEST_HANDLER) -> None:
+        """Record the requests that `inner` handles. `now_s` must be thread-safe."""
         self._inner = inner
         self._now_s = now_s
-        self._began_s = now_s()
+        self._started_s = now_s()
         self._events: list[Event] = []
         self.is_full = False
-        # The events that show that an application goes on.
-        self._moves = 0
+        self._steps = 0
+        # The offsets of the latest fetch or commit, by type, client or group, topic and partition.
+        self._latest: dict[tuple[What, str, str, int], tuple[int, int]] = {}
+        # Writes by topic, partition and first offset.
+        self._writes: dict[tuple[str, int, int], Event] = {}
         self._changed = threading.Condition()
 
     @property
     def request_handler(self) -> RequestHandler:
-        """`inner`, recorded."""
+        """`inner`, with recording."""
         return RequestHandler(self._answer, lambda _broker, _peer, _pending: None)
 
     @property
     def events(self) -> Sequence[Event]:
-        """What has happened so far, the oldest first."""
+        """The events so far, the oldest first."""
         with self._changed:
             return tuple(self._events)
 
     def now(self) -> float:
         """Return the seconds since the run began, for `Event.at`."""
-        return self._now_s() - self._began_s
+        return self._now_s() - self._started_s
 
     def note(self, *events: Event) -> None:
-        """Add events that happened now."""
+        """Add events."""
         with self._changed:
             if len(self._events) + len(events) > EVENTS_MAX:
                 self.is_full = True
                 return
-            self._events += events
-            self._moves += sum(map(is_move, events))
+            for event in map(self._mark_duplicate, events):
+                self._events.append(event)
+                self._steps += self._is_step(event)
             self._changed.notify_all()
 
-    @property
-    def moves(self) -> int:
-        """How many events show that an application goes on; see `is_move`."""
-        return self._moves
+    def _mark_duplicate(self, event: Event) -> Event:
+        """Recognize a write that the broker acknowledged with the offsets of an earlier one."""
+        if event.what is not What.PRODUCED:
+            return event
+        key = event.topic, event.partition, event.first
+        earlier = self._writes.get(key)
+        # The producer of a record is unknown (-1) if it was stored before recording began.
+        if earlier is None or event.producer < 0 or earlier.producer not in (-1, event.producer):
+            self._writes[key] = event
+            return event
+        is_retry = event.records[: len(earlier.records)] == earlier.records
+        words = SAME_RECORDS if is_retry else OTHER_RECORDS
+        return msgspec.structs.replace(event, what=What.DEDUPLICATED, words=words)
 
-    def wait(self, moves: int, timeout_s: float) -> bool:
-        """Wait until there are more such events than `moves`; return whether there are."""
+    def _is_step(self, event: Event) -> bool:
+        if event.what in (What.REFUSED, What.DEDUPLICATED) or is_empty_fetch(event):
+            return False
+        if event.what not in (What.FETCHED, What.COMMITTED):
+            return True
+        key = event.what, event.group or event.client, event.topic, event.partition
+        previous, self._latest[key] = self._latest.get(key), (event.first, event.last)
+        return previous != self._latest[key]
+
+    @property
+    def steps(self) -> int:
+        """The number of events that show progress, rather than waiting, failing or repeating."""
+        return self._steps
+
+    def wait(self, steps: int, timeout_s: float) -> bool:
+        """Wait until there are more than `steps` steps; return whether there are."""
         with self._changed:
-            return self._changed.wait_for(lambda: self._moves > moves, timeout_s)
+            return self._changed.wait_for(lambda: self._steps > steps, timeout_s)
 
     def note_expected(self, promise: dict[str, Json]) -> None:
-        """Add what the application promises."""
+        """Add a promise of the application."""
         self.note(Event(at=self.now(), what=What.EXPECTED, promise=promise))
 
     def note_appended(self, records: Sequence[Record]) -> None:
@@ -94,7 +116,7 @@ class Recorder:
         self.note(*(event_of(self.now(), record) for record in records))
 
     def note_expired(self, members: Iterable[tuple[str, str, str]]) -> None:
-        """Add members whose sessions timed out: group, member id and client id of each."""
+        """Add members whose sessions timed out, each as group id, member id and client id."""
         for group, member, client in members:
             self.note(
                 Event(
@@ -107,66 +129,43 @@ class Recorder:
                 )
             )
 
-    async def complete(self, log: EmbeddedLog, state: Callable[[], State]) -> list[Event]:
-        """Return the events with what no request told, but the log knows."""
-        events = self.events
-        return [*await stored_events(log, events), *events, *self._withdrawn(state())]
+    def note_response(
+        self, state: State, request: messages.ClientRequest, pending: Pending, response: Buffers
+    ) -> list[Event]:
+        """Add and return the events of a request and its response."""
+        if not is_recorded(request.module):
+            return []
+        body = messages.read_response(pending, response)
+        call = Call(self.now(), state, request.client_id, request.body, body)
+        events = list(events_of(request.module, call))
+        self.note(*events)
+        return events
 
-    def _withdrawn(self, state: State) -> Iterator[Event]:
-        """Yield what only the log knows: uncommitted records of transactions, compacted topics."""
-        for topic, known in state.topics.items():
-            if "compact" in known.configs.get("cleanup.policy", ""):
-                yield Event(at=self.now(), what=What.COMPACTED, topic=topic)
-        for name, partition in state.partitions.items():
-            isolation = partition.isolation
-            ended = [
-                (each.first_offset, each.marker_offset, each.producer_id)
-                for each in isolation.aborted
-            ]
-            open_ones = [
-                (first, partition.end_offset, producer)
-                for producer, first in isolation.open_since.items()
-            ]
-            for first, end, producer in (*ended, *open_ones):
-                yield Event(
-                    at=self.now(),
-                    what=What.WITHDRAWN,
-                    topic=name.topic,
-                    partition=name.partition,
-                    first=first,
-                    last=end - 1,
-                    producer=producer,
-                )
+    async def complete(self, log: EmbeddedLog, state: Callable[[], State]) -> list[Event]:
+        """Return the events, supplemented with facts from the log that no request showed."""
+        events = self.events
+        earlier = await stored_events(log, events)
+        return [*earlier, *events, *final_state(self.now(), state(), events)]
 
     async def _answer(
         self, broker: Broker, peer: Peer, pending: Pending, answer_bytes_max: int
     ) -> Buffers:
-        api, prefix = pending.api, pending.prefix
-        if not is_told(api.module) or not api.serves(prefix.api_version):
+        api = pending.api
+        if not is_recorded(api.module) or not api.serves(pending.prefix.api_version):
             return await self._inner.answer(broker, peer, pending, answer_bytes_max)
-        request = decode(api.module, prefix.api_version, pending.frame)
-        client = request.client_id or ""
+        request = messages.read_request(pending)
         if api.module == "fetch":
-            self.note(*waiting(self.now(), broker.log.state, client, request.body))
-        wants_answer = api.module != "produce" or bool(request.body.acks)
-        if not wants_answer:
-            # Only an answer tells at which offsets records are.
-            pending = frames.with_acknowledgement(pending)
-        buffers = await self._inner.answer(broker, peer, pending, answer_bytes_max)
-        if not buffers:
-            return buffers
-        response = _decoded(api.module, prefix.api_version, buffers)
-        asked = Asked(self.now(), broker.log.state, client, request.body, response)
-        events = list(events_of(api.module, asked))
-        self.note(*events)
-        if wants_answer:
-            return buffers
+            self.note(*empty_fetches(self.now(), broker.log.state, request.client_id, request.body))
+        expects_response = api.module != "produce" or bool(request.body.acks)
+        if not expects_response:
+            # Only a response reveals the offsets of the records.
+            pending = messages.with_body(pending, messages.replace(request.body, acks=_LEADER_ONLY))
+        response = await self._inner.answer(broker, peer, pending, answer_bytes_max)
+        if not response:
+            return response
+        events = self.note_response(broker.log.state, request, pending, response)
+        if expects_response:
+            return response
         if any(event.what is What.REFUSED for event in events):
-            raise InvalidRequest("a batch without acknowledgement was not appended")
+            raise InvalidRequest("a batch with acks=0 was rejected")
         return ()
-
-
-def _decoded(module: str, version: int, buffers: Buffers) -> Entity:
-    head_bytes = _HEAD_BYTES + is_flexible(module, version)
-    cursor = Cursor(b"".join(buffers), head_bytes)
-    return reader_of(response_class(module, version))(cursor)

@@ -1,9 +1,10 @@
-"""Turns the requests of clients, and the answers, into events."""
+"""Turns requests and their responses into events."""
 
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any, NamedTuple
 
+import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.sharing import Verdict
@@ -14,18 +15,18 @@ from tidings.protocol.batches.records import decode_batch
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
 from tidings.testing.trouble import fetches
-from tidings.testing.trouble.history.events import Content, Event, What, content_of
+from tidings.testing.trouble.history.events import NO_OFFSET, Content, Event, What, content_of
 from tidings.types import TopicPartition
 
 _LENGTH_PREFIX_BYTES = 12
 _JOINING_EPOCH = 0
 
-UNACKNOWLEDGED = "without acknowledgement (acks=0), so that the producer did not wait for it"
-"""Why a write may be lost, or come later than what the application did next."""
+UNACKNOWLEDGED = "with acks=0, so the producer did not wait for it"
+"""Explains why a write may arrive after the application's next request."""
 
 
-class Asked(NamedTuple):
-    """A request that was carried out, and its answer."""
+class Call(NamedTuple):
+    """A request and its response."""
 
     at: float
     state: State
@@ -34,20 +35,20 @@ class Asked(NamedTuple):
     response: Entity
 
 
-def events_of(module: str, asked: Asked) -> Iterator[Event]:
-    """Yield what a request of an API did; nothing for an API that concerns no topic or group."""
-    return _READERS[module](asked)
+def events_of(module: str, call: Call) -> Iterator[Event]:
+    """Yield the events of a request for which `is_recorded` is true."""
+    return _READERS[module](call)
 
 
-def is_told(module: str) -> bool:
-    """Whether requests of this API are events."""
+def is_recorded(module: str) -> bool:
+    """Whether requests of this API produce events."""
     return module in _READERS
 
 
-def waiting(at: float, state: State, client: str, request: Entity) -> Iterator[Event]:
-    """Yield the partitions of a Fetch request in which there is nothing to read yet."""
-    for name, position in fetches.places(state, request):
-        if position >= fetches.end_of(state, request, name):
+def empty_fetches(at: float, state: State, client: str, request: Entity) -> Iterator[Event]:
+    """Yield an event for each partition of a Fetch request that has nothing to read yet."""
+    for name, position in fetches.fetch_offsets(state, request):
+        if position >= fetches.readable_end(state, request, name):
             yield Event(
                 at=at,
                 what=What.FETCHED,
@@ -60,16 +61,16 @@ def waiting(at: float, state: State, client: str, request: Entity) -> Iterator[E
 
 
 class _Part(NamedTuple):
-    """What a response says of one partition."""
+    """A partition's entry in a response."""
 
     name: TopicPartition
-    answer: Entity
+    entry: Entity
     event: Callable[..., Event]
-    """Makes an event there."""
+    """Creates an event for the partition."""
 
 
 def _parts(
-    asked: Asked,
+    call: Call,
     api: str,
     topics: Iterable[Entity],
     *,
@@ -80,72 +81,72 @@ def _parts(
     member: str = "",
     transaction: str = "",
 ) -> Iterator[_Part | Event]:
-    """Yield what a response says of each partition; an event if it is an error."""
+    """Yield each partition's entry in a response, or an event if the entry is an error."""
     for topic in topics:
-        known = named_topic(asked.state, topic, name_field).name
-        for answer in getattr(topic, partitions):
-            name = TopicPartition(known, getattr(answer, index))
+        topic_name = named_topic(call.state, topic, name_field).name
+        for entry in getattr(topic, partitions):
+            name = TopicPartition(topic_name, getattr(entry, index))
             event = partial(
                 Event,
-                at=asked.at,
-                client=asked.client,
+                at=call.at,
+                client=call.client,
                 group=group,
                 member=member,
                 transaction=transaction,
                 topic=name.topic,
                 partition=name.partition,
             )
-            if answer.error_code:
-                yield event(what=What.REFUSED, words=_refusal(api, answer.error_code))
+            if entry.error_code:
+                yield event(what=What.REFUSED, words=_refusal(api, entry.error_code))
             else:
-                yield _Part(name, answer, event)
+                yield _Part(name, entry, event)
 
 
-def _produce(asked: Asked) -> Iterator[Event]:
+def _produce(call: Call) -> Iterator[Event]:
     sent = {
-        (named_topic(asked.state, topic, "name").name, data.index): data.records
-        for topic in asked.request.topic_data
+        (named_topic(call.state, topic, "name").name, data.index): data.records
+        for topic in call.request.topic_data
         for data in topic.partition_data
     }
     for part in _parts(
-        asked,
+        call,
         "Produce",
-        asked.response.responses,
+        call.response.responses,
         partitions="partition_responses",
         index="index",
-        transaction=asked.request.transactional_id or "",
+        transaction=call.request.transactional_id or "",
     ):
         if isinstance(part, Event):
             yield part
-        elif part.answer.base_offset >= 0:
+        elif part.entry.base_offset >= 0:
             batch = bytes(sent[part.name])
             header = read_header(batch)
             yield part.event(
                 what=What.PRODUCED,
-                first=part.answer.base_offset,
-                last=part.answer.base_offset + header.last_offset_delta,
+                first=part.entry.base_offset,
+                last=part.entry.base_offset + header.last_offset_delta,
                 producer=header.producer_id,
                 records=contents_of(batch),
-                words="" if asked.request.acks else UNACKNOWLEDGED,
+                words="" if call.request.acks else UNACKNOWLEDGED,
             )
 
 
 def contents_of(batch: bytes) -> tuple[Content, ...]:
-    """Return what is in the records of a valid batch."""
+    """Return the contents of the records in a valid batch."""
     return tuple(
         content_of(record.fields.key, record.fields.value, record.fields.headers)
         for record in decode_batch(batch)
     )
 
 
-def _fetch(asked: Asked) -> Iterator[Event]:
-    # A batch comes whole, also if the client asks for its end only.
-    positions = dict(fetches.places(asked.state, asked.request))
-    for part in _parts(asked, "Fetch", asked.response.responses, name_field="topic"):
+def _fetch(call: Call) -> Iterator[Event]:
+    # A batch is returned whole, even if the fetch offset is in its middle.
+    positions = dict(fetches.fetch_offsets(call.state, call.request))
+    for part in _parts(call, "Fetch", call.response.responses, name_field="topic"):
         if isinstance(part, Event):
             yield part
             continue
-        batches = [each for each in _headers(part.answer.records) if not each.is_control]
+        batches = [header for header in _headers(part.entry.records) if not header.is_control]
         if batches:
             last = batches[-1]
             yield part.event(
@@ -163,42 +164,43 @@ def _headers(records: Any) -> Iterator[BatchHeader]:  # noqa: ANN401 -- as kio h
         data = data[_LENGTH_PREFIX_BYTES + header.length_bytes :]
 
 
-def _commit(asked: Asked, api: str) -> Iterator[Event]:
-    request = asked.request
+def _commit(call: Call, api: str) -> Iterator[Event]:
+    request = call.request
     offsets = {
-        (named_topic(asked.state, topic, "name").name, one.partition_index): one.committed_offset
+        (named_topic(call.state, topic, "name").name, item.partition_index): item.committed_offset
         for topic in request.topics
-        for one in topic.partitions
+        for item in topic.partitions
     }
     for part in _parts(
-        asked,
+        call,
         api,
-        asked.response.topics,
+        call.response.topics,
         group=request.group_id,
         member=field(request, "member_id", ""),
         transaction=field(request, "transactional_id", ""),
     ):
         if isinstance(part, Event):
-            yield part
+            offset = offsets.get((part.topic, part.partition), NO_OFFSET)
+            yield msgspec.structs.replace(part, first=offset, last=offset)
         else:
             offset = offsets[part.name]
             yield part.event(what=What.COMMITTED, first=offset, last=offset)
 
 
-def _share(asked: Asked, api: str) -> Iterator[Event]:
-    """Yield the records that a member of a share group has dealt with, and those that it gets."""
-    request = asked.request
+def _share(call: Call, api: str) -> Iterator[Event]:
+    """Yield the records that a share consumer acknowledges, and those that it acquires."""
+    request = call.request
     group, member = request.group_id or "", request.member_id or ""
     batches = {
-        (named_topic(asked.state, topic, "name").name, one.partition_index): one
+        (named_topic(call.state, topic, "name").name, item.partition_index): item
         for topic in request.topics
-        for one in topic.partitions
+        for item in topic.partitions
     }
-    for part in _parts(asked, api, asked.response.responses, group=group, member=member):
+    for part in _parts(call, api, call.response.responses, group=group, member=member):
         if isinstance(part, Event):
             yield part
             continue
-        code = field(part.answer, "acknowledge_error_code", 0)
+        code = field(part.entry, "acknowledge_error_code", 0)
         if code:
             yield part.event(what=What.REFUSED, words=_refusal("ShareAcknowledge", code))
         elif part.name in batches:
@@ -209,75 +211,75 @@ def _share(asked: Asked, api: str) -> Iterator[Event]:
                     last=batch.last_offset,
                     words=", ".join(dict.fromkeys(map(_verdict, batch.acknowledge_types))),
                 )
-        got: Iterable[Entity] = field(part.answer, "acquired_records", ())
-        for each in got:
-            yield part.event(what=What.FETCHED, first=each.first_offset, last=each.last_offset)
+        acquired: Iterable[Entity] = field(part.entry, "acquired_records", ())
+        for span in acquired:
+            yield part.event(what=What.FETCHED, first=span.first_offset, last=span.last_offset)
 
 
 def _verdict(code: int) -> str:
     return Verdict(code).name.lower()
 
 
-def _join(asked: Asked) -> Iterator[Event]:
-    response = asked.response
-    event = partial(Event, at=asked.at, client=asked.client, group=asked.request.group_id)
+def _join(call: Call) -> Iterator[Event]:
+    response = call.response
+    event = partial(Event, at=call.at, client=call.client, group=call.request.group_id)
     if not response.error_code:
         words = f"generation {response.generation_id}"
         yield event(what=What.JOINED, member=response.member_id, words=words)
     elif response.error_code != ErrorCode.member_id_required:
         words = _refusal("JoinGroup", response.error_code)
-        yield event(what=What.REFUSED, member=asked.request.member_id, words=words)
+        yield event(what=What.REFUSED, member=call.request.member_id, words=words)
 
 
-def _leave(asked: Asked) -> Iterator[Event]:
-    request = asked.request
-    if asked.response.error_code:
+def _leave(call: Call) -> Iterator[Event]:
+    request = call.request
+    if call.response.error_code:
         return
     for member in field(request, "members", (request,)):
         yield Event(
-            at=asked.at,
+            at=call.at,
             what=What.LEFT,
-            client=asked.client,
+            client=call.client,
             group=request.group_id,
             member=member.member_id,
         )
 
 
-def _heartbeat(asked: Asked, api: str) -> Iterator[Event]:
-    """Yield a heartbeat that was refused; others say nothing new."""
-    request, code = asked.request, asked.response.error_code
+def _heartbeat(call: Call, api: str) -> Iterator[Event]:
+    """Yield an event only if the request failed."""
+    request, code = call.request, call.response.error_code
     if code:
         yield Event(
-            at=asked.at,
+            at=call.at,
             what=What.REFUSED,
-            client=asked.client,
+            client=call.client,
             group=request.group_id,
             member=request.member_id,
             words=_refusal(api, code),
         )
 
 
-def _heartbeat_of_all(asked: Asked, api: str) -> Iterator[Event]:
-    """Yield what a heartbeat of a newer protocol does: it also joins and leaves."""
-    request, response = asked.request, asked.response
-    yield from _heartbeat(asked, api)
+def _membership_heartbeat(call: Call, api: str) -> Iterator[Event]:
+    """Yield the events of a heartbeat in a newer protocol, which also joins and leaves."""
+    request, response = call.request, call.response
+    yield from _heartbeat(call, api)
     if response.error_code or request.member_epoch > _JOINING_EPOCH:
         return
     yield Event(
-        at=asked.at,
+        at=call.at,
         what=What.JOINED if request.member_epoch == _JOINING_EPOCH else What.LEFT,
-        client=asked.client,
+        client=call.client,
         group=request.group_id,
         member=response.member_id or request.member_id,
     )
 
 
-def _end_transaction(asked: Asked) -> Iterator[Event]:
-    request, code = asked.request, asked.response.error_code
+def _end_transaction(call: Call) -> Iterator[Event]:
+    request, code = call.request, call.response.error_code
     event = partial(
         Event,
-        at=asked.at,
-        client=asked.client,
+        at=call.at,
+        client=call.client,
         transaction=request.transactional_id,
         producer=request.producer_id,
     )
@@ -287,17 +289,17 @@ def _end_transaction(asked: Asked) -> Iterator[Event]:
         yield event(what=What.REFUSED, words=_refusal("EndTxn", code))
 
 
-def _init_producer(asked: Asked) -> Iterator[Event]:
-    """Yield the end of a transaction that another producer of the id may have left open."""
-    request, response = asked.request, asked.response
+def _init_producer(call: Call) -> Iterator[Event]:
+    """Yield the abort of a transaction that the id's previous producer may have left open."""
+    request, response = call.request, call.response
     if request.transactional_id and not response.error_code:
         yield Event(
-            at=asked.at,
+            at=call.at,
             what=What.ABORTED,
-            client=asked.client,
+            client=call.client,
             transaction=request.transactional_id,
             producer=response.producer_id,
-            words="by taking its place",
+            words="if the previous producer left one open",
         )
 
 
@@ -305,7 +307,7 @@ def _refusal(api: str, code: int) -> str:
     return f"{api}: {ErrorCode(code).name.upper()}"
 
 
-_READERS: dict[str, Callable[[Asked], Iterator[Event]]] = {
+_READERS: dict[str, Callable[[Call], Iterator[Event]]] = {
     "produce": _produce,
     "fetch": _fetch,
     "offset_commit": partial(_commit, api="OffsetCommit"),
@@ -314,8 +316,8 @@ _READERS: dict[str, Callable[[Asked], Iterator[Event]]] = {
     "sync_group": partial(_heartbeat, api="SyncGroup"),
     "heartbeat": partial(_heartbeat, api="Heartbeat"),
     "leave_group": _leave,
-    "consumer_group_heartbeat": partial(_heartbeat_of_all, api="ConsumerGroupHeartbeat"),
-    "share_group_heartbeat": partial(_heartbeat_of_all, api="ShareGroupHeartbeat"),
+    "consumer_group_heartbeat": partial(_membership_heartbeat, api="ConsumerGroupHeartbeat"),
+    "share_group_heartbeat": partial(_membership_heartbeat, api="ShareGroupHeartbeat"),
     "share_fetch": partial(_share, api="ShareFetch"),
     "share_acknowledge": partial(_share, api="ShareAcknowledge"),
     "init_producer_id": _init_producer,

@@ -1,60 +1,133 @@
-"""The kinds of trouble, by what the client does when it happens.
+"""The kinds of trouble, grouped by what they hit.
 
-`writing` has those of producers, `reading` those of consumers, `grouping` those of members of a
-group, and `transactions` those of transactional producers; `leading` concerns all that use a
-partition. `restarting` ends the application itself. `kind` is what all of them are, and `advice`
-what helps.
+`produce`, `fetch` and `transactions` hit those requests. `leaders` holds elections, `coordinators`
+fails requests to coordinators, and `rebalances` changes a group's membership. `restarts` ends the
+application's process, and `inputs` changes the layout of its input. `kind` has the base classes.
 
-The docstring of each says what in Apache Kafka allows it. Nothing may happen here that no real
-cluster does. Where clients of a real cluster would have to wait for a time-out first, they need not
-here: what comes after it is the same.
+Nothing may happen here that a Kafka cluster cannot cause, and each docstring says how it can. Where
+a cluster would first wait for a timeout, the wait is skipped.
 """
 
-from tidings.testing.trouble.kinds.grouping import (
-    CommitLost,
-    CommitRefused,
-    CommitUnconfirmed,
-    CoordinatorMoved,
-    JoinCut,
-    RebalancedAmid,
-    ThrownOut,
+from collections.abc import Iterable
+from difflib import get_close_matches
+
+from kio.schema.errors import ErrorCode
+
+from tidings.errors import InvalidRequest
+from tidings.testing.trouble.kinds import (
+    coordinators,
+    fetch,
+    inputs,
+    leaders,
+    produce,
+    rebalances,
+    restarts,
+    transactions,
 )
-from tidings.testing.trouble.kinds.kind import Kind
-from tidings.testing.trouble.kinds.leading import ReadLeaderChanged, WriteLeaderChanged
-from tidings.testing.trouble.kinds.reading import JustCompacted, LateRecords, SmallBatches
-from tidings.testing.trouble.kinds.restarting import RESTARTS, End, Ending
-from tidings.testing.trouble.kinds.transactions import AbortedBefore, EndUnconfirmed
-from tidings.testing.trouble.kinds.writing import (
-    LostAcknowledgement,
-    LostUnnoticed,
-    Restarted,
-    SlowAnswer,
-    WriteCut,
-    WriteRefused,
+from tidings.testing.trouble.kinds.kind import ErrorKind, Kind
+from tidings.testing.trouble.moments import At
+
+_ELECTION = (
+    ErrorCode.not_leader_or_follower,
+    ErrorCode.kafka_storage_error,
+    ErrorCode.unknown_topic_or_partition,
+    ErrorCode.unknown_topic_id,
+)
+_NOT_READY = (ErrorCode.coordinator_load_in_progress, ErrorCode.coordinator_not_available)
+
+
+def _variants(kind: type[ErrorKind], at: At, *codes: ErrorCode) -> list[Kind]:
+    return [kind(at, code) for code in codes]
+
+
+INPUT_KINDS: tuple[Kind, ...] = (
+    inputs.TransactionalInput(),
+    inputs.AbortedInput(),
+    inputs.CompactedInput(),
 )
 
 KINDS: tuple[Kind, ...] = (
-    LostAcknowledgement(),
-    WriteRefused(),
-    AbortedBefore(),
-    Restarted(),
-    WriteLeaderChanged(),
-    SlowAnswer(),
-    WriteCut(),
-    LostUnnoticed(),
-    RebalancedAmid(),
-    LateRecords(),
-    SmallBatches(),
-    JustCompacted(),
-    ReadLeaderChanged(),
-    JoinCut(),
-    ThrownOut(),
-    CommitLost(),
-    CommitRefused(),
-    CommitUnconfirmed(),
-    CoordinatorMoved(),
-    EndUnconfirmed(),
+    *INPUT_KINDS,
+    produce.LostAcknowledgement(),
+    produce.CutConnection(),
+    produce.UnnoticedLoss(),
+    produce.SlowAcknowledgement(),
+    produce.RestartedBroker(fails_retry=False),
+    produce.RestartedBroker(fails_retry=True),
+    produce.RefusedWrite(At.PRODUCE, ErrorCode.not_enough_replicas),
+    produce.RefusedWrite(At.PRODUCE, ErrorCode.concurrent_transactions),
+    produce.UnconfirmedWrite(At.PRODUCE, ErrorCode.request_timed_out),
+    produce.UnconfirmedWrite(At.PRODUCE, ErrorCode.not_enough_replicas_after_append),
+    produce.UnconfirmedWrite(At.PRODUCE, ErrorCode.not_leader_or_follower),
+    *_variants(leaders.NewLeaderForProducer, At.PRODUCE, *_ELECTION),
+    *_variants(leaders.NewLeaderForConsumer, At.FETCH, *_ELECTION),
+    leaders.NewLeaderForConsumer(At.FETCH, ErrorCode.fenced_leader_epoch),
+    leaders.NewLeaderForConsumer(At.FETCH, ErrorCode.unknown_leader_epoch),
+    fetch.LateRecords(),
+    fetch.SmallBatches(),
+    fetch.JustCompacted(),
+    *(
+        rebalances.SecondMemberJoins(at, sorts_first=sorts_first, holds_request=holds_request)
+        for at, holds_request in (
+            (At.PRODUCE, True),
+            (At.FETCH, True),
+            (At.FETCH, False),
+            (At.COMMIT, False),
+        )
+        for sorts_first in (True, False)
+    ),
+    rebalances.Eviction(),
+    rebalances.LostCommit(),
+    rebalances.EvictionAmidRecords(),
+    *_variants(coordinators.RefusedCommit, At.COMMIT, *_NOT_READY),
+    coordinators.RefusedCommit(At.COMMIT, ErrorCode.unknown_topic_or_partition),
+    coordinators.UnconfirmedCommit(),
+    coordinators.UnconfirmedCommit(ErrorCode.request_timed_out),
+    *_variants(coordinators.RefusedGroupRequest, At.JOIN, *_NOT_READY),
+    *_variants(coordinators.RefusedGroupRequest, At.HEARTBEAT, *_NOT_READY),
+    *_variants(coordinators.RefusedGroupRequest, At.OFFSET_FETCH, *_NOT_READY),
+    coordinators.RefusedGroupRequest(At.SYNC, ErrorCode.coordinator_not_available),
+    coordinators.RefusedGroupRequest(At.FIND_COORDINATOR, ErrorCode.coordinator_not_available),
+    *map(
+        coordinators.MovedCoordinator, (At.JOIN, At.SYNC, At.HEARTBEAT, At.OFFSET_FETCH, At.COMMIT)
+    ),
+    *map(coordinators.CutJoin, (At.JOIN, At.SYNC)),
+    *(
+        coordinators.RefusedTransactionRequest(at, code)
+        for at in (At.TRANSACTION, At.END)
+        for code in (*_NOT_READY, ErrorCode.not_coordinator, ErrorCode.concurrent_transactions)
+    ),
+    transactions.AbortedTransaction(),
+    transactions.UnconfirmedTransaction(),
+    *map(transactions.TransactionTimeout, (At.PRODUCE, At.END)),
+    *map(restarts.KilledApplication, (At.PRODUCE, At.COMMIT)),
+    *map(restarts.StoppedApplication, (At.FETCH, At.PRODUCE)),
 )
-"""All of them. Of those that fit a moment, each seed begins with another one."""
+"""All variants of all kinds."""
 
-__all__ = ["KINDS", "RESTARTS", "End", "Ending", "Kind"]
+KIND_NAMES = tuple(dict.fromkeys(kind.name for kind in KINDS))
+
+
+def excluded_kinds(exclude: Iterable[str] = (), only: Iterable[str] = ()) -> frozenset[str]:
+    """Return the names of the kinds that two options rule out. Hyphens may replace spaces.
+
+    Raises:
+        InvalidRequest: A name is unknown, or no kind is left.
+    """
+    allowed = set(map(_kind_name, only)) or set(KIND_NAMES)
+    allowed -= set(map(_kind_name, exclude))
+    if not allowed:
+        raise InvalidRequest("all kinds of trouble are excluded: leave at least one")
+    return frozenset(KIND_NAMES) - allowed
+
+
+def _kind_name(text: str) -> str:
+    name = text.strip().lower().replace("-", " ").replace("_", " ")
+    if name in KIND_NAMES:
+        return name
+    similar = get_close_matches(name, KIND_NAMES, 1)
+    hint = f"did you mean {similar[0]!r}?" if similar else f"choose from {', '.join(KIND_NAMES)}"
+    raise InvalidRequest(f"unknown kind of trouble {text!r}: {hint}")
+
+
+__all__ = ["INPUT_KINDS", "KINDS", "KIND_NAMES", "Kind", "excluded_kinds"]

@@ -1,37 +1,62 @@
-"""What every kind of trouble is."""
+"""The base classes of all kinds of trouble."""
 
 from abc import ABC, abstractmethod
+from enum import Enum, auto
 from typing import ClassVar
 
-from tidings.kafka.broker import Broker
+from kio.schema.errors import ErrorCode
+
 from tidings.protocol.wire.codec import Buffers
+from tidings.testing.trouble.cluster import Cluster
+from tidings.testing.trouble.exchange import Exchange
 from tidings.testing.trouble.moments import At, Moment
-from tidings.testing.trouble.scene import Scene
+
+
+class Effect(Enum):
+    """What an event does to records. It determines which client reactions are watched for."""
+
+    NONE = auto()
+    WRITE_DROPPED = auto()
+    ACKNOWLEDGEMENT_DROPPED = auto()
+    APPLICATION_KILLED = auto()
+    RECORDS_ABORTED = auto()
 
 
 class Kind(ABC):
-    """One kind of trouble."""
+    """A kind of trouble. Several instances with the same name are variants of one kind."""
 
     name: ClassVar[str]
-    """For people, and for histories."""
-    at: ClassVar[At]
-    """When it happens."""
-    advice: ClassVar[str]
-    """What an application does that bears it."""
+    """As in reports, histories and the `exclude` option."""
+    at: At
+    effect: ClassVar[Effect] = Effect.NONE
+    variant = ""
 
-    def fits(self, broker: Broker, moment: Moment) -> bool:
-        """Whether it can happen at a moment."""
-        del broker, moment
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
+        """Whether a Kafka cluster could cause this trouble at a moment."""
+        del cluster, moment
         return True
 
     @abstractmethod
-    def words(self, moment: Moment) -> str:
-        """Say what happens, in words of the application's author."""
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """Describe the event from the application's point of view, before it is applied."""
+
+
+class RequestKind(Kind):
+    """Trouble that happens to a request."""
 
     @abstractmethod
-    async def happen(self, scene: Scene) -> Buffers:
-        """Make it happen; return the answer to the request.
+    async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
+        """Cause the trouble, and return the response.
 
         Raises:
-            Cut: There is none.
+            Disconnect: The client gets no response.
         """
+
+
+class ErrorKind(RequestKind):
+    """Trouble with one variant for each error code."""
+
+    def __init__(self, at: At, code: ErrorCode) -> None:
+        self.at = at
+        self.code = code
+        self.variant = code.name.upper()

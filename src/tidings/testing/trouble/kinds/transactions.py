@@ -1,95 +1,109 @@
-"""Trouble with transactions."""
+"""Trouble for transactional producers."""
+
+# ruff: noqa: ARG002 -- kinds share one signature, and most need only a part of it
 
 from contextlib import suppress
 
-from tidings.core.entry import InTransaction, ProducerStamp
-from tidings.engine.log import NewBatch
+from tidings.core.transactions import Status
 from tidings.errors import TidingsError
-from tidings.kafka.broker import Broker
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression, read_header
 from tidings.protocol.batches.records import decode_batch, encode_batch
-from tidings.protocol.wire.codec import Buffers, field
-from tidings.testing.trouble.kinds.kind import Kind
-from tidings.testing.trouble.moments import At, Moment, sent
-from tidings.testing.trouble.scene import Scene
+from tidings.protocol.wire.codec import Buffers
+from tidings.testing.trouble.cluster import Cluster
+from tidings.testing.trouble.exchange import Exchange
+from tidings.testing.trouble.history import Event, What
+from tidings.testing.trouble.kinds.kind import Effect, RequestKind
+from tidings.testing.trouble.moments import At, Moment
+from tidings.testing.trouble.transaction_writer import TransactionWriter
 
-TIMEOUT_MS = 60_000
 
+class AbortedTransaction(RequestKind):
+    """The same records precede the write, in an aborted transaction.
 
-class AbortedBefore(Kind):
-    """The records were written before, in a transaction that was aborted.
-
-    An instance of the application wrote them and crashed, and its transaction was aborted after
-    `transaction.timeout.ms`. Kafka's documentation, Message Delivery Semantics: consumers with the
-    default `isolation.level` see the records of aborted transactions.
+    An earlier instance of the application wrote them and crashed. Kafka's documentation, Message
+    Delivery Semantics: consumers with the default `isolation.level` see aborted records.
     """
 
     name = "aborted transaction"
     at = At.PRODUCE
-    advice = "Consumers skip records of aborted transactions with isolation.level=read_committed."
+    effect = Effect.RECORDS_ABORTED
 
-    def fits(self, broker: Broker, moment: Moment) -> bool:
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
         """See `Kind`."""
-        del broker
-        return bool(field(moment.asked.request, "transactional_id", None))
+        return bool(moment.request.body.transactional_id)
 
-    def words(self, moment: Moment) -> str:
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
         """See `Kind`."""
-        return f"{moment.records} {moment.was} written before, in a transaction that was aborted"
+        return f"an aborted transaction had already written {moment.records}"
 
-    async def happen(self, scene: Scene) -> Buffers:
-        """See `Kind`."""
-        # If this fails, so does the client's own request, which says why.
+    async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
+        """See `RequestKind`."""
+        broker = exchange.cluster.broker
+        batch = moment.batch(broker.log.state)
+        # If this fails, the client's own request fails too, and reports why.
         with suppress(TidingsError):
-            await _write_and_abort(scene.broker, scene.moment)
-        return await scene.carry_out()
+            writer = TransactionWriter(broker, moment.partition)
+            records = [record.fields for record in decode_batch(batch)]
+            compression = Compression(read_header(batch).compression_code)
+            await writer.append(
+                encode_batch(records, compression, await writer.begin(), TRANSACTIONAL)
+            )
+            await writer.end(is_commit=False)
+        return await exchange.proceed()
 
 
-class EndUnconfirmed(Kind):
-    """A transaction is committed, and the producer does not learn of it.
-
-    Like a lost acknowledgement of records: the producer has to ask again.
-    """
+class UnconfirmedTransaction(RequestKind):
+    """A transaction commits, but the response is lost."""
 
     name = "unconfirmed transaction"
     at = At.END
-    advice = "If the result of a commit is unknown, commit the same transaction again."
 
-    def words(self, moment: Moment) -> str:
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
         """See `Kind`."""
-        return f"a transaction of {moment.subject} was committed, and the answer got lost"
+        return f"a transaction of {moment.subject} was committed, but the response was lost"
 
-    async def happen(self, scene: Scene) -> Buffers:
+    async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
+        """See `RequestKind`."""
+        await exchange.proceed()
+        exchange.disconnect()
+
+
+class TransactionTimeout(RequestKind):
+    """The coordinator aborts an open transaction and bumps the producer's epoch.
+
+    Kafka does so after `transaction.timeout.ms`. Here it happens without the wait.
+    """
+
+    name = "transaction timeout"
+
+    def __init__(self, at: At) -> None:
+        self.at = at
+
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
         """See `Kind`."""
-        await scene.carry_out()
-        scene.cut()
+        producers = cluster.broker.log.state.transactions.by_id
+        producer = producers.get(moment.request.body.transactional_id)
+        return producer is not None and producer.status is Status.OPEN
 
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        step = "it was committed" if self.at is At.END else f"{moment.records} arrived"
+        return f"a transaction of {moment.request.body.transactional_id} timed out before {step}"
 
-async def _write_and_abort(broker: Broker, moment: Moment) -> None:
-    """Write the same batch in a transaction of another producer, and abort that."""
-    data = dict(sent(broker.log.state, moment.asked))[moment.partition]
-    header = read_header(data)
-    transactional_id = f"{moment.asked.request.transactional_id}-crashed"
-    holder = await broker.transactions.register(transactional_id, TIMEOUT_MS)
-    producer = ProducerStamp(holder.producer_id, holder.epoch, 0)
-    copy = encode_batch(
-        [record.fields for record in decode_batch(data)],
-        Compression(header.compression_code),
-        (producer.producer_id, producer.epoch, producer.base_sequence),
-        TRANSACTIONAL,
-    )
-    await broker.log.append_all(
-        [
-            NewBatch(
-                moment.partition,
-                copy,
-                header.record_count,
-                producer,
-                header.max_timestamp_ms,
-                InTransaction(transactional_id, holder.producer_id, holder.epoch, joins=True),
+    async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
+        """See `RequestKind`."""
+        broker, transactional_id = exchange.cluster.broker, moment.request.body.transactional_id
+        producer = broker.log.state.transactions.by_id[transactional_id]
+        await broker.transactions.abort(transactional_id, producer, is_overdue=True)
+        recorder = exchange.cluster.recorder
+        if recorder is not None:
+            recorder.note(
+                Event(
+                    at=recorder.now(),
+                    what=What.ABORTED,
+                    client=moment.request.client_id,
+                    transaction=transactional_id,
+                    words="it timed out",
+                )
             )
-        ]
-    )
-    identity = holder.producer_id, holder.epoch
-    ended = await broker.transactions.end(transactional_id, identity, is_commit=False)
-    await broker.log.forget_transactional_ids([(transactional_id, ended.producer_id, ended.epoch)])
+        return await exchange.proceed()

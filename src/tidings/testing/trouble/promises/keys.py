@@ -53,7 +53,7 @@ def fields_of(content: Content) -> dict[str, Any]:
     return fields if isinstance(fields, dict) else {}
 
 
-def told(names: tuple[str, ...], key: Key) -> str:
+def describe_key(names: tuple[str, ...], key: Key) -> str:
     """Return a key for people, such as `order_id 7`."""
     parts = []
     for name, part in zip(names, key, strict=True):

@@ -1,100 +1,120 @@
-"""Judges whether each input has an output, exactly one if that was promised, and no other has."""
+"""Checks the number of outputs of each input: at least one, exactly one, or none if aborted."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
-from tidings.testing.trouble.promises.keys import told
+from tidings.testing.trouble.history.events import Event, What
+from tidings.testing.trouble.promises.keys import describe_key, key_of
 from tidings.testing.trouble.promises.matching import Matched
 from tidings.testing.trouble.promises.promise import Promise
-from tidings.testing.trouble.promises.records import Placed
-from tidings.testing.trouble.promises.verdict import Breach, Broken, Verdict
+from tidings.testing.trouble.promises.records import LoggedRecord
+from tidings.testing.trouble.promises.verdict import Breach, Verdict, Violation
 
 
-def judge_losses(
-    promise: Promise, matched: Sequence[Matched], optional: set[int], verdict: Verdict
+def judge_missing(
+    promise: Promise,
+    events: Sequence[Event],
+    matches: Sequence[Matched],
+    verdict: Verdict,
+    *,
+    optional: set[int],
+    has_passed: Callable[[LoggedRecord], bool],
 ) -> None:
-    """Add what is lost, repeated, or of an aborted transaction.
+    """Add the inputs without an output: lost if the group has passed them, else unprocessed.
 
-    `optional` has the inputs, by the event and offset, that the application need not have seen.
+    `optional` has the `id` of each input that the application need not have seen.
     """
-    for each in matched:
-        _judge_lost(promise, each, optional, verdict)
-        _judge_withdrawn(promise, each, verdict)
-        if promise.once:
-            _judge_repeated(promise, each, verdict)
-
-
-def _judge_lost(promise: Promise, matched: Matched, optional: set[int], verdict: Verdict) -> None:
-    for record, outputs in zip(matched.inputs, matched.outputs, strict=True):
-        if outputs or record.is_withdrawn or id(record) in optional:
-            continue
-        same = sum(not each.is_withdrawn for each in matched.inputs)
-        found = sum(map(len, matched.outputs))
-        reason = "" if matched.is_exact else f": {same} records have that key, {found} outputs do"
-        verdict.add(
-            Broken(
-                kind=Breach.LOST,
-                sentence=f"{name_of(promise, matched, record)} has no output in {promise.sink}"
-                f"{reason}",
-                places=(record.place,),
-                events=(record.event,),
+    discarded = {
+        key_of(content, promise.keys_of_sink): index
+        for index, event in enumerate(events)
+        if event.what is What.DEDUPLICATED and event.topic == promise.sink
+        for content in event.records
+    }
+    for matched in matches:
+        input_count = sum(not record.is_withdrawn for record in matched.inputs)
+        output_count = sum(map(len, matched.outputs))
+        for record, outputs in matched.pairs():
+            if outputs or record.is_withdrawn or id(record) in optional:
+                continue
+            sentence = f"{name_of(promise, matched, record)} has no output in {promise.sink}"
+            evidence = [record.event]
+            if not matched.is_exact:
+                sentence += f": {input_count} records have that key, {output_count} outputs do"
+            elif matched.key in discarded:
+                sentence += ": the broker dropped it, as its producer had reused a sequence number"
+                evidence.append(discarded[matched.key])
+            verdict.add(
+                Violation(
+                    kind=Breach.LOST if has_passed(record) else Breach.UNPROCESSED,
+                    sentence=sentence,
+                    locations=(record.location,),
+                    events=tuple(evidence),
+                )
             )
-        )
+
+
+def judge_duplicates(promise: Promise, matches: Sequence[Matched], verdict: Verdict) -> None:
+    """Add the outputs of aborted inputs, and extra outputs if exactly one was promised."""
+    for matched in matches:
+        _judge_withdrawn(promise, matched, verdict)
+        if promise.once:
+            _judge_repeated(promise, matched, verdict)
 
 
 def _judge_withdrawn(promise: Promise, matched: Matched, verdict: Verdict) -> None:
     withdrawn = [record for record in matched.inputs if record.is_withdrawn]
     if not withdrawn:
         return
-    found = [
+    pairs = [
         (record, output)
-        for record, outputs in zip(matched.inputs, matched.outputs, strict=True)
+        for record, outputs in matched.pairs()
         if record.is_withdrawn
         for output in outputs
     ]
     if len(withdrawn) == len(matched.inputs) or promise.once:
-        found += [(withdrawn[0], output) for output in matched.surplus]
-    for record, output in found:
+        pairs += [(withdrawn[0], output) for output in matched.surplus]
+    for record, output in pairs:
         verdict.add(
-            Broken(
+            Violation(
                 kind=Breach.WITHDRAWN,
                 sentence=f"{name_of(promise, matched, record)} was never committed by its "
-                f"transaction, but has an output at {place_of(output)}: read with read_committed",
-                places=(record.place, output.place),
+                f"transaction, but has an output at {location_of(output)}",
+                locations=(record.location, output.location),
                 events=(record.event, output.event),
             )
         )
 
 
 def _judge_repeated(promise: Promise, matched: Matched, verdict: Verdict) -> None:
-    for record, outputs in zip(matched.inputs, matched.outputs, strict=True):
+    for record, outputs in matched.pairs():
         if len(outputs) > 1 and not record.is_withdrawn:
-            verdict.add(
-                Broken(
-                    kind=Breach.REPEATED,
-                    sentence=f"{name_of(promise, matched, record)} has {len(outputs)} outputs: "
-                    + ", ".join(place_of(each) for each in outputs),
-                    places=(record.place, *(each.place for each in outputs)),
-                    events=(record.event, *(each.event for each in outputs)),
-                )
-            )
+            sentence = f"{name_of(promise, matched, record)} has {len(outputs)} outputs: "
+            sentence += ", ".join(map(location_of, outputs))
+            if matched.aborted_copies:
+                sentence += f". {location_of(matched.aborted_copies[0])} is an aborted copy of it"
+            verdict.add(_violation(Breach.REPEATED, sentence, [record, *outputs]))
     if matched.surplus and not any(record.is_withdrawn for record in matched.inputs):
-        outputs = [*(each for found in matched.outputs for each in found), *matched.surplus]
-        verdict.add(
-            Broken(
-                kind=Breach.REPEATED,
-                sentence=f"{len(matched.inputs)} records with {told(promise.key, matched.key)} "
-                f"have {len(outputs)} outputs, the last at {place_of(outputs[-1])}",
-                places=tuple(each.place for each in (*matched.inputs, *matched.surplus)),
-                events=tuple(each.event for each in (*matched.inputs, *matched.surplus)),
-            )
+        output_count = sum(map(len, matched.outputs)) + len(matched.surplus)
+        sentence = (
+            f"{len(matched.inputs)} records with {describe_key(promise.key, matched.key)} have "
+            f"{output_count} outputs, the last at {location_of(matched.surplus[-1])}"
         )
+        verdict.add(_violation(Breach.REPEATED, sentence, [*matched.inputs, *matched.surplus]))
 
 
-def name_of(promise: Promise, matched: Matched, record: Placed) -> str:
-    """Return a record for people: its key and place."""
-    return f"{told(promise.key, matched.key)} ({place_of(record)})"
+def _violation(kind: Breach, sentence: str, records: Sequence[LoggedRecord]) -> Violation:
+    return Violation(
+        kind=kind,
+        sentence=sentence,
+        locations=tuple(record.location for record in records),
+        events=tuple(record.event for record in records),
+    )
 
 
-def place_of(record: Placed) -> str:
-    """Return the place of a record for people."""
+def name_of(promise: Promise, matched: Matched, record: LoggedRecord) -> str:
+    """Describe a record by its key and location."""
+    return f"{describe_key(promise.key, matched.key)} ({location_of(record)})"
+
+
+def location_of(record: LoggedRecord) -> str:
+    """Describe a record's topic, partition and offset."""
     return f"{record.topic}/{record.partition} offset {record.offset}"

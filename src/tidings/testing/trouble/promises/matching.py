@@ -1,11 +1,11 @@
-"""Finds the outputs of each input.
+"""Pairs each input with its outputs.
 
-An output belongs to an input with the same key. Where several inputs have the same key, the other
-fields that inputs and outputs share tell them apart, if they can; else only numbers count.
+An output belongs to an input with the same key. If several inputs share a key, the other fields
+that inputs and outputs have in common may tell them apart. Otherwise only their numbers count.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from typing import Any
 
 import msgspec
@@ -13,96 +13,106 @@ import msgspec
 from tidings.testing.trouble.history.events import Content
 from tidings.testing.trouble.promises.keys import Key, fields_of, key_of, text_of
 from tidings.testing.trouble.promises.promise import Promise
-from tidings.testing.trouble.promises.records import Placed
+from tidings.testing.trouble.promises.records import LoggedRecord
 
-Tell = Callable[[Content], Hashable]
-"""Returns what an input and its outputs have in common, and no other input has."""
+Fingerprint = Callable[[Content], Hashable]
+"""Returns a value that an input shares with its outputs, and with no other input."""
 
 
 class Matched(msgspec.Struct, kw_only=True):
-    """The inputs with the same key, and their outputs."""
+    """The inputs with one key, and their outputs."""
 
     key: Key
-    inputs: list[Placed]
-    """By partition and offset, also those that no transaction committed."""
-    outputs: list[list[Placed]]
-    """Of each input, in the order in which they were produced."""
-    surplus: list[Placed]
-    """Outputs that belong to none of the inputs. If it is not exact, there are more than inputs."""
-    is_exact: bool
-    """Whether each output was found to belong to its input, and is not just one of as many."""
+    inputs: list[LoggedRecord]
+    """By partition and offset, including uncommitted ones, but not `aborted_copies`."""
+    outputs: list[list[LoggedRecord]]
+    """For each input, in the order in which they were produced."""
+    surplus: list[LoggedRecord] = []
+    """Outputs beyond the number of inputs, if the match is not exact."""
+    aborted_copies: list[LoggedRecord] = []
+    """Aborted inputs that equal a committed one. Their outputs count as outputs of that one."""
+    is_exact: bool = True
+    """Whether outputs were attributed to their inputs, rather than only counted."""
+
+    def pairs(self) -> Iterator[tuple[LoggedRecord, list[LoggedRecord]]]:
+        """Yield each input with its outputs."""
+        return zip(self.inputs, self.outputs, strict=True)
 
 
-def match(promise: Promise, inputs: Sequence[Placed], outputs: Sequence[Placed]) -> list[Matched]:
-    """Return the inputs by key, in the order of the first of each.
+def match(
+    promise: Promise, inputs: Sequence[LoggedRecord], outputs: Sequence[LoggedRecord]
+) -> list[Matched]:
+    """Group inputs and outputs by key, in the order of each key's first input.
 
-    Outputs whose key no input has are left out: other applications may write to the sink.
+    Outputs whose key no input has are ignored, since other applications may write to the sink.
     """
-    by_key: dict[Key, list[Placed]] = defaultdict(list)
-    for one in sorted(outputs, key=lambda record: (record.event, record.place)):
-        if not one.is_withdrawn:
-            by_key[key_of(one.content, promise.keys_of_sink)].append(one)
-    asked: dict[Key, list[Placed]] = defaultdict(list)
-    for each in inputs:
-        asked[key_of(each.content, promise.key)].append(each)
-    return [_match(key, found, by_key.get(key, [])) for key, found in asked.items()]
+    outputs_by_key: dict[Key, list[LoggedRecord]] = defaultdict(list)
+    for output in sorted(outputs, key=lambda record: (record.event, record.location)):
+        if not output.is_withdrawn:
+            outputs_by_key[key_of(output.content, promise.keys_of_sink)].append(output)
+    inputs_by_key: dict[Key, list[LoggedRecord]] = defaultdict(list)
+    for record in inputs:
+        inputs_by_key[key_of(record.content, promise.key)].append(record)
+    return [
+        _match(key, records, outputs_by_key.get(key, [])) for key, records in inputs_by_key.items()
+    ]
 
 
-def _match(key: Key, inputs: list[Placed], outputs: list[Placed]) -> Matched:
-    matched = Matched(
-        key=key, inputs=inputs, outputs=[[] for _ in inputs], surplus=[], is_exact=True
-    )
+def _match(key: Key, records: list[LoggedRecord], outputs: list[LoggedRecord]) -> Matched:
+    committed = {record.content for record in records if not record.is_withdrawn}
+    inputs: list[LoggedRecord] = []
+    copies: list[LoggedRecord] = []
+    for record in records:
+        (copies if record.is_withdrawn and record.content in committed else inputs).append(record)
+    matched = Matched(key=key, inputs=inputs, outputs=[[] for _ in inputs], aborted_copies=copies)
     if len(inputs) == 1:
         matched.outputs[0] = outputs
         return matched
-    tell = _way_to_tell(inputs, outputs) if outputs else None
-    if tell is not None:
-        place = {tell(each.content): number for number, each in enumerate(inputs)}
-        for one in outputs:
-            matched.outputs[place[tell(one.content)]].append(one)
+    fingerprint = _find_fingerprint(inputs, outputs) if outputs else None
+    if fingerprint is not None:
+        indexes = {fingerprint(record.content): index for index, record in enumerate(inputs)}
+        for output in outputs:
+            matched.outputs[indexes[fingerprint(output.content)]].append(output)
         return matched
     matched.is_exact = not outputs
-    # Those of aborted transactions have none, as far as can be known.
-    free = [number for number, each in enumerate(inputs) if not each.is_withdrawn]
-    for number, one in zip(free, outputs, strict=False):
-        matched.outputs[number].append(one)
-    matched.surplus = outputs[len(free) :]
+    # In doubt, aborted inputs are assumed to have no output.
+    eligible = [index for index, record in enumerate(inputs) if not record.is_withdrawn]
+    for index, output in zip(eligible, outputs, strict=False):
+        matched.outputs[index].append(output)
+    matched.surplus = outputs[len(eligible) :]
     return matched
 
 
-def _way_to_tell(inputs: Sequence[Placed], outputs: Sequence[Placed]) -> Tell | None:
-    """Return how inputs of the same key are told apart; None if that is not certain.
+def _find_fingerprint(
+    inputs: Sequence[LoggedRecord], outputs: Sequence[LoggedRecord]
+) -> Fingerprint | None:
+    """Return a way to tell inputs with the same key apart; None if there is no certain one.
 
-    It is certain if all inputs differ and each output has the value of one of them, or all of its
-    fields. With fewer outputs than inputs, or one of each input at least, it is also certain if
-    they share only some fields.
+    It is certain if all inputs differ, and each output has the value of one of them or all of its
+    fields. Sharing only some fields is enough if there are fewer outputs than inputs, or if each
+    input has an output.
     """
-    asked = [fields_of(each.content) for each in inputs]
-    given = [fields_of(each.content) for each in outputs]
-    if not any(asked):
-        values = {each.content.value for each in inputs}
-        is_copied = all(each.content.value in values for each in outputs)
-        return _value if is_copied and len(values) == len(inputs) else None
-    shared = [name for name in asked[0] if all(name in fields for fields in (*asked, *given))]
-    useful = [
+    input_fields = [fields_of(record.content) for record in inputs]
+    output_fields = [fields_of(record.content) for record in outputs]
+    if not any(input_fields):
+        values = {record.content.value for record in inputs}
+        is_copied = all(record.content.value in values for record in outputs)
+        return (lambda content: content.value) if is_copied and len(values) == len(inputs) else None
+    copied_names = [
         name
-        for name in shared
-        if {text_of(fields[name]) for fields in given}
-        <= {text_of(fields[name]) for fields in asked}
+        for name in input_fields[0]
+        if all(name in fields for fields in (*input_fields, *output_fields))
+        and {text_of(fields[name]) for fields in output_fields}
+        <= {text_of(fields[name]) for fields in input_fields}
     ]
-    tell = _teller(useful)
-    expected, found = [tell(fields) for fields in asked], {tell(fields) for fields in given}
-    if len(set(expected)) < len(inputs) or not found <= set(expected):
+
+    def project(fields: dict[str, Any]) -> Hashable:
+        return tuple(text_of(fields[name]) for name in copied_names)
+
+    expected, actual = set(map(project, input_fields)), set(map(project, output_fields))
+    if len(expected) < len(inputs) or not actual <= expected:
         return None
-    copies_all = all(len(fields) == len(useful) for fields in asked)
-    if copies_all or len(outputs) < len(inputs) or len(found) == len(inputs):
-        return lambda content: tell(fields_of(content))
+    copies_all = all(len(fields) == len(copied_names) for fields in input_fields)
+    if copies_all or len(outputs) < len(inputs) or len(actual) == len(inputs):
+        return lambda content: project(fields_of(content))
     return None
-
-
-def _teller(names: Sequence[str]) -> Callable[[dict[str, Any]], Hashable]:
-    return lambda fields: tuple(text_of(fields[name]) for name in names)
-
-
-def _value(content: Content) -> Hashable:
-    return content.value

@@ -1,61 +1,65 @@
-"""Judges whether outputs of the same key are in the order of their inputs.
+"""Checks that outputs with the same key are in the order of their inputs.
 
-Records have an order if they are in one partition and have the same key: Kafka's, or that of the
-promise. Only the first output of each counts, because an application that goes back to its
-committed offset writes some outputs again. Outputs in different partitions have no order.
+Two inputs are ordered if they are in one partition and have the same record key or, lacking that,
+the same promise key. Only the first output of each counts, because an application that returns to
+its committed offset writes some outputs again. Outputs in different partitions are not ordered.
 """
 
 from collections import defaultdict
 from collections.abc import Sequence
+from typing import NamedTuple
 
-from tidings.testing.trouble.history.events import Data
 from tidings.testing.trouble.promises.keys import is_missing
-from tidings.testing.trouble.promises.losses import name_of, place_of
+from tidings.testing.trouble.promises.losses import location_of, name_of
 from tidings.testing.trouble.promises.matching import Matched
 from tidings.testing.trouble.promises.promise import Promise
-from tidings.testing.trouble.promises.records import Placed
-from tidings.testing.trouble.promises.verdict import Breach, Broken, Verdict
-
-_Pair = tuple[Matched, Placed, Placed]
-"""An input with its first output."""
+from tidings.testing.trouble.promises.records import LoggedRecord
+from tidings.testing.trouble.promises.verdict import Breach, Verdict, Violation
 
 
-def judge_order(promise: Promise, matched: Sequence[Matched], verdict: Verdict) -> None:
-    """Add outputs that overtook others."""
+class _Pair(NamedTuple):
+    """An input and its first output."""
+
+    matched: Matched
+    input: LoggedRecord
+    output: LoggedRecord
+
+
+def judge_order(promise: Promise, matches: Sequence[Matched], verdict: Verdict) -> None:
+    """Add the outputs that overtook others, or a note if no two outputs have an order."""
     chains: dict[tuple[object, int, int], list[_Pair]] = defaultdict(list)
-    for each in matched:
-        if not each.is_exact:
-            continue
-        for record, outputs in zip(each.inputs, each.outputs, strict=True):
-            if record.is_withdrawn or not outputs:
+    for matched in matches:
+        for record, outputs in matched.pairs():
+            if not matched.is_exact or record.is_withdrawn or not outputs:
                 continue
-            chain: Data | tuple[str | None, ...] = record.content.key
-            if chain is None:
-                if is_missing(each.key):
-                    continue
-                chain = each.key
-            first = outputs[0]
-            chains[chain, record.partition, first.partition].append((each, record, first))
+            if record.content.key is not None or not is_missing(matched.key):
+                key = matched.key if record.content.key is None else record.content.key
+                pair = _Pair(matched, record, outputs[0])
+                chains[key, record.partition, pair.output.partition].append(pair)
     for pairs in chains.values():
         _judge_chain(promise, pairs, verdict)
+    if min(verdict.inputs, verdict.outputs) > 1 and not any(pairs[1:] for pairs in chains.values()):
+        verdict.notes.append(
+            f"order, because no two distinguishable records of {promise.source} share a record key"
+        )
 
 
 def _judge_chain(promise: Promise, pairs: list[_Pair], verdict: Verdict) -> None:
-    pairs.sort(key=lambda pair: pair[1].offset)
-    newest = pairs[0]
-    for pair in pairs[1:]:
-        if pair[2].offset > newest[2].offset:
-            newest = pair
+    pairs.sort(key=lambda pair: pair.input.offset)
+    earlier = pairs[0]
+    for later in pairs[1:]:
+        if later.output.offset > earlier.output.offset:
+            earlier = later
             continue
-        _, late, late_output = pair
-        matched, early, early_output = newest
+        records = earlier.input, later.input, later.output, earlier.output
         verdict.add(
-            Broken(
+            Violation(
                 kind=Breach.DISORDERED,
-                sentence=f"{name_of(promise, pair[0], late)} comes after "
-                f"{name_of(promise, matched, early)}, but its output, {place_of(late_output)}, "
-                f"comes before the other's, {place_of(early_output)}",
-                places=(early.place, late.place, late_output.place, early_output.place),
-                events=tuple(sorted({late_output.event, early_output.event})),
+                sentence=f"{name_of(promise, later.matched, later.input)} comes after "
+                f"{name_of(promise, earlier.matched, earlier.input)}, but its output, "
+                f"{location_of(later.output)}, comes before the other's, "
+                f"{location_of(earlier.output)}",
+                locations=tuple(record.location for record in records),
+                events=tuple(sorted({later.output.event, earlier.output.event})),
             )
         )

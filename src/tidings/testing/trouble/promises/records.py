@@ -1,4 +1,4 @@
-"""The records of a topic, as a history tells of them."""
+"""Extracts the records of a topic from a history."""
 
 from bisect import bisect
 from collections import defaultdict
@@ -8,27 +8,27 @@ import msgspec
 
 from tidings.testing.trouble.history.events import Content, Event, What
 
-Place = tuple[str, int, int]
+Location = tuple[str, int, int]
 """Topic, partition and offset."""
 
 
-class Placed(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A record at its place."""
+class LoggedRecord(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A record in the log."""
 
     topic: str
     partition: int
     offset: int
     content: Content
     event: int
-    """The index of the event in which it was produced."""
+    """The index of the event that produced it."""
     visible: int
-    """The index of the event from which on it can be read: the end of its transaction, if any."""
+    """The index of the event that made it readable: the end of its transaction, if it has one."""
     is_withdrawn: bool = False
     """Whether its transaction was aborted, or never ended."""
 
     @property
-    def place(self) -> Place:
-        """Where it is."""
+    def location(self) -> Location:
+        """Its topic, partition and offset."""
         return self.topic, self.partition, self.offset
 
 
@@ -37,42 +37,46 @@ class Topics:
 
     def __init__(self, events: Sequence[Event]) -> None:
         self._events = events
-        self._withdrawn = _withdrawn(events)
-        # The events that end transactions, by transactional id, in order.
+        # Offset ranges of uncommitted transactions, by topic, partition and producer id.
+        self._withdrawn: dict[tuple[str, int, int], list[tuple[int, int]]] = defaultdict(list)
+        # The indexes of the events that end transactions, by transactional id.
         self._ends: dict[str, list[int]] = defaultdict(list)
         self.compacted: set[str] = set()
-        """Topics of which a record may be gone once there is a newer one of its key."""
+        """The topics in which a record may disappear once its key has a newer one."""
         for index, event in enumerate(events):
             if event.what in {What.ENDED, What.ABORTED}:
                 self._ends[event.transaction].append(index)
             elif event.what is What.COMPACTED:
                 self.compacted.add(event.topic)
+            elif event.what is What.WITHDRAWN:
+                key = event.topic, event.partition, event.producer
+                self._withdrawn[key].append((event.first, event.last))
 
     def end_of(self, index: int) -> int | None:
-        """Return the event that committed what a transactional event did; None if none did.
+        """Return the index of the commit of an event's transaction; None if it did not commit.
 
-        An event without a transaction is its own end.
+        For an event outside a transaction, return its own index.
         """
         transaction = self._events[index].transaction
         if not transaction:
             return index
         ends = self._ends[transaction]
-        place = bisect(ends, index)
-        if place == len(ends) or self._events[ends[place]].what is What.ABORTED:
+        position = bisect(ends, index)
+        if position == len(ends) or self._events[ends[position]].what is What.ABORTED:
             return None
-        return ends[place]
+        return ends[position]
 
-    def records_of(self, topic: str) -> list[Placed]:
-        """Return the records of a topic, by partition and offset, each once."""
-        found: dict[tuple[int, int], Placed] = {}
+    def records_of(self, topic: str) -> list[LoggedRecord]:
+        """Return the records of a topic, by partition and offset."""
+        records: dict[tuple[int, int], LoggedRecord] = {}
         for index, event in enumerate(self._events):
             if event.what is not What.PRODUCED or event.topic != topic:
                 continue
             end = self.end_of(index)
             for offset, content in enumerate(event.records, event.first):
-                # An idempotent producer that repeats a batch gets the same offsets again.
-                if (event.partition, offset) not in found:
-                    found[event.partition, offset] = Placed(
+                # Histories of older releases list a deduplicated batch as produced again.
+                if (event.partition, offset) not in records:
+                    records[event.partition, offset] = LoggedRecord(
                         topic=topic,
                         partition=event.partition,
                         offset=offset,
@@ -81,19 +85,10 @@ class Topics:
                         visible=index if end is None else end,
                         is_withdrawn=self._is_withdrawn(event, offset, end),
                     )
-        return [found[place] for place in sorted(found)]
+        return [records[key] for key in sorted(records)]
 
     def _is_withdrawn(self, event: Event, offset: int, end: int | None) -> bool:
-        spans = self._withdrawn.get((event.topic, event.partition, event.producer), ())
+        ranges = self._withdrawn.get((event.topic, event.partition, event.producer), ())
         return bool(event.transaction) and (
-            end is None or any(first <= offset <= last for first, last in spans)
+            end is None or any(first <= offset <= last for first, last in ranges)
         )
-
-
-def _withdrawn(events: Sequence[Event]) -> dict[tuple[str, int, int], list[tuple[int, int]]]:
-    """Return spans of offsets by topic, partition and producer."""
-    spans: dict[tuple[str, int, int], list[tuple[int, int]]] = defaultdict(list)
-    for event in events:
-        if event.what is What.WITHDRAWN:
-            spans[event.topic, event.partition, event.producer].append((event.first, event.last))
-    return spans

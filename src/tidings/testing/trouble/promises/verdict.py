@@ -1,84 +1,96 @@
-"""What the judges find."""
+"""The verdict on a promise, and its violations."""
 
 from enum import Enum
 
 import msgspec
 
-from tidings.testing.trouble.promises.records import Place
+from tidings.testing.trouble.promises.records import Location
 
-INSTANCES_MAX = 32
-"""How many instances of each kind a verdict keeps; all are counted."""
+VIOLATIONS_MAX = 32
+"""The number of violations of each kind that a verdict keeps. All are counted."""
 
 SHOWN_MAX = 5
-"""How many of each are in its text."""
+"""The number of violations of each kind in a verdict's text."""
 
 
 class Breach(Enum):
-    """How a promise is broken."""
+    """The ways to break a promise."""
 
     LOST = "lost"
-    """An input has no output."""
+    """An input has no output, and the group has moved past it."""
+    UNPROCESSED = "unprocessed"
+    """An input has no output, but a restarted application would receive it again."""
     REPEATED = "repeated"
-    """An input has several outputs, and exactly one was promised."""
+    """An input has several outputs, although exactly one was promised."""
     DISORDERED = "out of order"
-    """Outputs of the same key are not in the order of their inputs."""
+    """Outputs with the same key are not in the order of their inputs."""
     WITHDRAWN = "aborted"
-    """There is an output of a record whose transaction was aborted."""
+    """A record of an aborted transaction has an output."""
     EARLY = "committed early"
     """An offset was committed before the output of a record below it was written."""
     LATE = "committed late"
-    """The last committed offset is below a record whose output had been written by then."""
+    """The last commit excludes a record whose output had been written by then."""
 
 
-class Broken(msgspec.Struct, frozen=True, kw_only=True):
+class Violation(msgspec.Struct, frozen=True, kw_only=True):
     """One instance of a broken promise."""
 
     kind: Breach
     sentence: str
-    """What happened, with the places of the records."""
-    places: tuple[Place, ...]
+    """A description that names the records."""
+    locations: tuple[Location, ...]
     """The records concerned."""
     events: tuple[int, ...]
-    """The indexes of the events that prove it, in their order."""
+    """The indexes of the events that prove it, in order."""
 
 
 class Verdict(msgspec.Struct, kw_only=True):
-    """The judgement of one promise."""
+    """The result of judging one promise."""
 
     source: str
     sink: str
     inputs: int = 0
     outputs: int = 0
-    broken: list[Broken] = []
-    """The first `INSTANCES_MAX` of each kind."""
+    violations: list[Violation] = []
+    """The first `VIOLATIONS_MAX` of each kind."""
     counts: dict[Breach, int] = {}
-    """How many there are of each kind."""
+    """The number of violations of each kind."""
     notes: list[str] = []
     """What could not be judged, and why."""
+    remarks: list[str] = []
+    """Circumstances that may explain the violations."""
 
     @property
     def is_kept(self) -> bool:
         """Whether the promise was kept."""
-        return not self.broken
+        return not self.violations
 
-    def add(self, broken: Broken) -> None:
-        """Add an instance."""
-        count = self.counts.get(broken.kind, 0) + 1
-        self.counts[broken.kind] = count
-        if count <= INSTANCES_MAX:
-            self.broken.append(broken)
+    def add(self, violation: Violation) -> None:
+        """Add a violation."""
+        count = self.counts.get(violation.kind, 0) + 1
+        self.counts[violation.kind] = count
+        if count <= VIOLATIONS_MAX:
+            self.violations.append(violation)
+
+    def note_timeout(self, timeout_s: float, option: str) -> None:
+        """Remark that the judge gave up waiting, if more time could have changed the verdict."""
+        if self.counts.keys() & {Breach.LOST, Breach.UNPROCESSED, Breach.LATE}:
+            self.remarks.append(
+                f"The judge gave up waiting after {timeout_s:g} s without progress. If the "
+                f"application needs longer, use {option}."
+            )
 
     def __str__(self) -> str:
-        """Return it as text, for people."""
-        said = "kept" if self.is_kept else "broken"
+        outcome = "kept" if self.is_kept else "broken"
         counts = f"inputs: {self.inputs}, outputs: {self.outputs}"
-        lines = [f"{self.source} -> {self.sink}: promise {said}, {counts}"]
+        lines = [f"{self.source} -> {self.sink}: promise {outcome}, {counts}"]
         for kind, count in self.counts.items():
-            found = [each.sentence for each in self.broken if each.kind is kind][:SHOWN_MAX]
-            lines += [f"  {kind.value}: {sentence}" for sentence in found]
-            if count > len(found):
-                lines.append(f"  {kind.value}: {count - len(found)} more")
+            shown = [entry.sentence for entry in self.violations if entry.kind is kind][:SHOWN_MAX]
+            lines += [f"  {kind.value}: {sentence}" for sentence in shown]
+            if count > len(shown):
+                lines.append(f"  {kind.value}: {count - len(shown)} more")
         lines += [f"  not judged: {note}" for note in self.notes]
+        lines += [f"  {remark}" for remark in self.remarks]
         return "\n".join(lines)
 
 
@@ -86,5 +98,5 @@ class PromiseBroken(AssertionError):
     """An application broke a promise."""
 
     def __init__(self, verdicts: list[Verdict]) -> None:
-        super().__init__("\n".join(str(each) for each in verdicts if not each.is_kept))
+        super().__init__("\n".join(str(verdict) for verdict in verdicts if not verdict.is_kept))
         self.verdicts = verdicts

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from tidings.testing.trouble.history.events import Event, is_move
-from tidings.testing.trouble.report.telling import mark, what, who
+from tidings.testing.trouble.history.events import Event, is_empty_fetch
+from tidings.testing.trouble.report.sentences import mark, what, who
 
 EVENTS_MAX = 200_000
 """How many events a page has. If there are more, the last ones are left out, but for those of
@@ -46,7 +46,7 @@ def pack(events: Sequence[Event], needed: Iterable[int]) -> tuple[str, int]:
     room = EVENTS_MAX
     for index, event in enumerate(events):
         if index not in must:
-            if room <= 0 or not is_move(event):
+            if room <= 0 or is_empty_fetch(event):
                 continue
             room -= 1
         place = f"{event.topic}/{event.partition}" if event.topic else ""

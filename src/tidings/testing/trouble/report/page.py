@@ -6,10 +6,10 @@ from pathlib import Path
 
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history.events import Event, What
-from tidings.testing.trouble.promises import Broken, Verdict
+from tidings.testing.trouble.promises import Verdict, Violation
 from tidings.testing.trouble.report.packing import pack
+from tidings.testing.trouble.report.sentences import what, who
 from tidings.testing.trouble.report.stories import story_of
-from tidings.testing.trouble.report.telling import what, who
 from tidings.web.document import document
 from tidings.web.markup import Markup, join, tag
 
@@ -27,20 +27,22 @@ _COLORS = {
 }
 
 
-def write_report(path: Path, events: Sequence[Event], verdicts: Sequence[Verdict]) -> None:
+def write_report(
+    path: Path, events: Sequence[Event], verdicts: Sequence[Verdict], summary: str = ""
+) -> None:
     """Write the page to a file, replacing it.
 
     Raises:
         InvalidRequest: It cannot be written.
     """
     try:
-        path.write_text(render_report(events, verdicts), encoding="utf-8")
+        path.write_text(render_report(events, verdicts, summary), encoding="utf-8")
     except OSError as error:
         raise InvalidRequest(f"{path} cannot be written: {error}") from error
 
 
-def render_report(events: Sequence[Event], verdicts: Sequence[Verdict]) -> str:
-    """Return the page as HTML. It needs no other file. Without verdicts it shows what happened."""
+def render_report(events: Sequence[Event], verdicts: Sequence[Verdict], summary: str = "") -> str:
+    """Return a self-contained HTML page. `summary` has the seed and the replay command."""
     told = _told(verdicts)
     stories = {id(broken): story_of(broken, events) for broken in told}
     packed, count = pack(events, [index for story in stories.values() for index in story])
@@ -48,6 +50,7 @@ def render_report(events: Sequence[Event], verdicts: Sequence[Verdict]) -> str:
     return document(
         _title(verdicts),
         _head(events, verdicts),
+        *([tag("section", tag("pre", summary, id="summary"))] if summary else []),
         *(tag("section", part) for part in broken_parts if part),
         tag("section", tag("h2", "All that happened"), _timeline(len(events), count)),
         tag("style", Markup(_asset("lanes.css"))),
@@ -60,12 +63,12 @@ def _asset(name: str) -> str:
     return (files("tidings.testing.trouble.report") / "assets" / name).read_text(encoding="utf-8")
 
 
-def _told(verdicts: Sequence[Verdict]) -> list[Broken]:
+def _told(verdicts: Sequence[Verdict]) -> list[Violation]:
     """Return the broken promises that have a story."""
     told = []
     for verdict in verdicts:
         for kind in verdict.counts:
-            told += [each for each in verdict.broken if each.kind is kind][:STORIES_MAX]
+            told += [each for each in verdict.violations if each.kind is kind][:STORIES_MAX]
     return told
 
 
@@ -120,7 +123,7 @@ def _verdict(verdicts: Sequence[Verdict]) -> Markup:
 def _promise(verdict: Verdict, events: Sequence[Event], stories: dict[int, list[int]]) -> Markup:
     blocks: list[Markup] = []
     for kind, count in verdict.counts.items():
-        found = [each for each in verdict.broken if each.kind is kind]
+        found = [each for each in verdict.violations if each.kind is kind]
         told = [each for each in found if id(each) in stories]
         left = count - len(told)
         blocks += [
@@ -134,7 +137,9 @@ def _promise(verdict: Verdict, events: Sequence[Event], stories: dict[int, list[
     return join(*blocks)
 
 
-def _story(broken: Broken, events: Sequence[Event], story: list[int], *, is_open: bool) -> Markup:
+def _story(
+    broken: Violation, events: Sequence[Event], story: list[int], *, is_open: bool
+) -> Markup:
     steps = [
         tag(
             "li",

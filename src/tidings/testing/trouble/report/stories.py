@@ -7,7 +7,7 @@ went past them, who joined or left meanwhile, and the trouble in between.
 from collections.abc import Sequence
 
 from tidings.testing.trouble.history.events import Event, What
-from tidings.testing.trouble.promises import Broken
+from tidings.testing.trouble.promises import Violation
 
 EVENTS_MAX = 24
 """How many events a story has; those nearest to the proof are kept."""
@@ -15,14 +15,14 @@ EVENTS_MAX = 24
 _MARGIN_S = 1.0
 """How long before the first and after the last event of the records trouble still matters."""
 
-_AROUND = {What.JOINED, What.LEFT, What.TROUBLE, What.REFUSED}
+_AROUND = {What.JOINED, What.LEFT, What.TROUBLE, What.REFUSED, What.RESTARTED}
 
 
-def story_of(broken: Broken, events: Sequence[Event]) -> list[int]:
+def story_of(violation: Violation, events: Sequence[Event]) -> list[int]:
     """Return the indexes of the events to show, in order."""
-    places = dict.fromkeys(broken.places)
+    places = dict.fromkeys(violation.locations)
     passed: set[tuple[str, str, int]] = set()
-    found = dict.fromkeys(broken.events)
+    found = dict.fromkeys(violation.events)
     for index, event in enumerate(events):
         if event.what is What.FETCHED:
             if _has_one_of(event, places):
@@ -43,9 +43,9 @@ def story_of(broken: Broken, events: Sequence[Event]) -> list[int]:
         for index, event in enumerate(events)
         if event.what in _AROUND and begin_s <= event.at <= end_s and index not in found
     ]
-    middle = broken.events[len(broken.events) // 2]
+    middle = violation.events[len(violation.events) // 2]
     around.sort(key=lambda index: (events[index].what is not What.TROUBLE, abs(index - middle)))
-    kept = sorted(found, key=lambda index: (index not in broken.events, abs(index - middle)))
+    kept = sorted(found, key=lambda index: (index not in violation.events, abs(index - middle)))
     return sorted((kept + around)[:EVENTS_MAX])
 
 

@@ -13,6 +13,8 @@ const COLORS = {
   joined: 3,
   left: 3,
   refused: 5,
+  deduplicated: 5,
+  restarted: 3,
   withdrawn: 6,
 };
 

@@ -21,6 +21,12 @@ def what(event: Event) -> str:
         case What.PRODUCED:
             how = _in_transaction(event) + _words(event)
             return f"wrote {offsets(event)} of {place}{how}: {_contents(event)}"
+        case What.DEDUPLICATED:
+            return f"sent {_contents(event)} to {place}; the broker dropped it: {event.words}"
+        case What.POSITION:
+            return f"{event.group} is at offset {event.first} of {place}"
+        case What.RESTARTED:
+            return f"the application {event.words}, and was restarted"
         case What.FETCHED if event.last < event.first:
             return f"waits for offset {event.first} of {place}"
         case What.FETCHED:

@@ -1,0 +1,110 @@
+"""The state of the simulated cluster during one run."""
+
+import asyncio
+from collections.abc import Callable, Iterator
+from enum import Enum
+
+from tidings.kafka.broker import Broker
+from tidings.kafka.state.encoded_topics import EncodedTopics
+from tidings.testing.trouble.epochs import LeaderEpochs
+from tidings.testing.trouble.history import Event, Recorder, What
+from tidings.testing.trouble.known_bugs import KnownBugs
+from tidings.testing.trouble.members import ConsumerGroup, Members, Subscriber
+from tidings.testing.trouble.moments import Moments
+from tidings.testing.trouble.nodes import ThreeNodes
+from tidings.testing.trouble.scope import Scope
+from tidings.testing.trouble.second_member import CLIENT_ID, SecondMember
+from tidings.types import TopicPartition
+
+
+class Shutdown(Enum):
+    """How trouble ends the application's process."""
+
+    KILL = "kill"
+    """At once, as when its machine fails."""
+    STOP = "stop"
+    """Gracefully, as during a deployment."""
+
+
+ShutDown = Callable[[Shutdown], None]
+"""Ends the application's process. It runs in the broker's thread, so it must not block."""
+
+
+class Cluster:
+    """Everything that kinds of trouble inspect or change, besides the request at hand."""
+
+    broker: Broker
+    """Set with each request. A restart of the broker replaces it."""
+
+    def __init__(self, scope: Scope, disconnect_node: Callable[[int], None]) -> None:
+        self.scope = scope
+        self.is_suspended = False
+        """Whether all requests are exempt for now."""
+        self.disconnect_node = disconnect_node
+        """Closes all connections to a port."""
+        self.nodes = ThreeNodes()
+        self.epochs = LeaderEpochs()
+        self.known_bugs = KnownBugs()
+        self.members = Members()
+        self.moments = Moments()
+        self.recorder: Recorder | None = None
+        self.shut_down: ShutDown | None = None
+        """None unless the runner can restart the application."""
+        self.ports_with_exemptions: set[int] = set()
+        """Nodes that have served exempt requests, and therefore must not restart."""
+        self.ports_down: set[int] = set()
+        """Restarting nodes, which drop the next write that expects a response."""
+        self.second_members: dict[str, SecondMember] = {}
+        """The visits in progress, by group id."""
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def elect_leader(self, partition: TopicPartition, *, moves: bool = True) -> None:
+        """Start a new leader epoch, on the next node if `moves` is true."""
+        self.epochs.elect(self.broker.log.state, partition)
+        if moves:
+            self.nodes.move(partition)
+            # This cache contains the leaders.
+            self.broker.encoded_topics = EncodedTopics()
+
+    def exempts_group(self, group_id: str) -> bool:
+        """Whether a group is exempt by its name, or because it reads only exempt topics."""
+        subscriber = self.members.subscribers.get(group_id)
+        topics = subscriber.topics if subscriber else ()
+        return self.scope.exempts_group(group_id) or (
+            bool(topics) and all(map(self.scope.exempts_topic, topics))
+        )
+
+    def groups(self) -> Iterator[tuple[str, Subscriber, ConsumerGroup]]:
+        """Yield the groups that have members, none of which is exempt."""
+        for group_id, subscriber, group in self.members.active(self.broker):
+            if not self.exempts_group(group_id) and not any(
+                self.scope.exempts_client(member.client_id) for member in group.members
+            ):
+                yield group_id, subscriber, group
+
+    def add_second_member(self, group_id: str, *, sorts_first: bool) -> SecondMember:
+        """Let a second member visit a group, in the background."""
+        subscriber = self.members.subscribers[group_id]
+        member = SecondMember(self.broker, group_id, subscriber, sorts_first=sorts_first)
+        self.second_members[group_id] = member
+
+        def finish(task: asyncio.Task[None]) -> None:
+            self._tasks.discard(task)
+            del self.second_members[group_id]
+
+        # The visit outlives the request that starts it; `close` cancels it.
+        task = asyncio.get_running_loop().create_task(member.run(self._note_membership))
+        self._tasks.add(task)
+        task.add_done_callback(finish)
+        return member
+
+    def close(self) -> None:
+        """Cancel the visits in progress."""
+        for task in self._tasks:
+            task.cancel()
+
+    def _note_membership(self, what: What, group_id: str, member_id: str) -> None:
+        if self.recorder is not None:
+            now = self.recorder.now()
+            event = Event(at=now, what=what, client=CLIENT_ID, group=group_id, member=member_id)
+            self.recorder.note(event)

@@ -1,0 +1,319 @@
+"""Injects the trouble of a plan, between a broker's connections and its request handlers."""
+
+import logging
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from kio.schema.errors import ErrorCode
+
+from tidings.kafka.broker import Broker
+from tidings.kafka.server.listening import Listening
+from tidings.kafka.server.request_handler import (
+    REQUEST_HANDLER,
+    Begun,
+    Peer,
+    Pending,
+    RequestHandler,
+)
+from tidings.protocol.wire.codec import Buffers
+from tidings.testing.trouble import fetches
+from tidings.testing.trouble.cluster import Cluster, ShutDown
+from tidings.testing.trouble.consequences import Consequences
+from tidings.testing.trouble.exchange import COORDINATOR_APIS, LEADER_APIS, Disconnect, Exchange
+from tidings.testing.trouble.history import Event, Recorder, What
+from tidings.testing.trouble.history.events import NO_OFFSET
+from tidings.testing.trouble.input_writer import Input
+from tidings.testing.trouble.kinds import INPUT_KINDS, KINDS, Kind
+from tidings.testing.trouble.kinds.inputs import CompactedInput
+from tidings.testing.trouble.kinds.kind import RequestKind
+from tidings.testing.trouble.moments import At, Moment, group_of
+from tidings.testing.trouble.nodes import with_nodes
+from tidings.testing.trouble.plan import BASELINE, Plan
+from tidings.testing.trouble.schedule import DrawnEvent, Schedule
+from tidings.testing.trouble.scope import UNLIMITED, Scope
+from tidings.testing.trouble.seeds import Opportunity, Profile
+from tidings.types import TopicPartition
+
+logger = logging.getLogger(__name__)
+
+EVENTS_MAX = 10_000
+"""The most events that are kept for the report of a run."""
+
+CLOSED_CONNECTIONS_MAX = 100
+"""The number of recently closed connections whose buffered requests are discarded."""
+
+_INTERCEPTED = frozenset(
+    (
+        *LEADER_APIS,
+        *COORDINATOR_APIS,
+        "api_versions",
+        "metadata",
+        "find_coordinator",
+        "init_producer_id",
+        "add_partitions_to_txn",
+        "add_offsets_to_txn",
+        "end_txn",
+    )
+)
+
+_REVEAL_REBALANCE = ("heartbeat", "consumer_group_heartbeat")
+
+
+class TroubleEvent(NamedTuple):
+    """An event that happened in a run."""
+
+    name: str
+    """Identifies the event in a plan."""
+    kind: str
+    words: str
+    """A description for the report."""
+    advice: str = ""
+    """A remedy for the client behavior that was observed, if any."""
+
+
+class Setup(NamedTuple):
+    """The settings of a run."""
+
+    plan: Plan | None = None
+    """None: the broker behaves as usual."""
+    scope: Scope = UNLIMITED
+    is_recorded: bool = False
+    """Whether the history is recorded from the start."""
+    is_endless: bool = False
+
+
+class _Run:
+    """The trouble since the last reset."""
+
+    def __init__(self, setup: Setup, disconnect_node: Callable[[int], None]) -> None:
+        self.setup = setup
+        self.plan = setup.plan or BASELINE
+        self.cluster = Cluster(setup.scope, disconnect_node)
+        self.schedule = Schedule(self.plan.seed, KINDS, is_endless=setup.is_endless)
+        self.profile = Profile()
+        self.consequences = Consequences()
+        self.events: list[TroubleEvent] = []
+        self.closed: deque[Peer] = deque(maxlen=CLOSED_CONNECTIONS_MAX)
+
+    def draw(self, moment: Moment) -> DrawnEvent | None:
+        """Return the event that happens at a moment. A baseline run only notes the moment."""
+
+        def fits(kind: Kind) -> bool:
+            is_excluded = kind.name in self.setup.scope.excluded_kinds
+            return not is_excluded and kind.fits(self.cluster, moment)
+
+        if not self.plan.seed:
+            self.profile.add(moment, fits)
+            return None
+        drawn = self.schedule.draw(moment, fits)
+        return drawn if drawn and self.plan.allows(drawn.name) else None
+
+    def report(self, drawn: DrawnEvent, moment: Moment) -> None:
+        """Add an event to the log, the report and the history."""
+        kind, cluster = drawn.kind, self.cluster
+        words = kind.describe(cluster, moment)
+        logger.info("trouble: %s", words)
+        if len(self.events) < EVENTS_MAX:
+            state = cluster.broker.log.state
+            advice = self.consequences.watch(state, len(self.events), moment, kind.effect)
+            self.events.append(TroubleEvent(drawn.name, kind.name, words, advice))
+        if cluster.recorder is not None:
+            has_records = moment.end > moment.offset
+            cluster.recorder.note(
+                Event(
+                    at=cluster.recorder.now(),
+                    what=What.TROUBLE,
+                    client=moment.request.client_id,
+                    group=group_of(moment.request),
+                    topic=moment.partition.topic,
+                    partition=moment.partition.partition,
+                    first=moment.offset if has_records else NO_OFFSET,
+                    last=moment.end - 1 if has_records else NO_OFFSET,
+                    kind=kind.name,
+                    words=words,
+                )
+            )
+
+    async def handle(self, exchange: Exchange) -> Buffers:
+        """Return the response to a request, with the trouble that is due."""
+        cluster, request = self.cluster, exchange.request
+        if request.module == "fetch":
+            exchange.may_wait = await fetches.wait_for_records(cluster.broker.log, request.body)
+        if request.module == "api_versions" and not cluster.scope.triggers_known_bugs:
+            cluster.known_bugs.note_software(request)
+        cluster.members.note_request(request)
+        if exchange.is_exempt():
+            cluster.ports_with_exemptions.add(exchange.port)
+            return await exchange.execute()
+        if exchange.is_at_former_coordinator():
+            cluster.members.note_disturbed(request)
+            return exchange.reject(ErrorCode.not_coordinator)
+        if (
+            request.module == "produce"
+            and request.body.acks
+            and exchange.port in cluster.ports_down
+        ):
+            cluster.ports_down.remove(exchange.port)
+            exchange.drop()
+        exchange.check_leaders()
+        if request.module == "join_group":
+            await cluster.members.expire_abandoned(cluster.broker, request)
+        state = cluster.broker.log.state
+        for number, description, advice in self.consequences.observe(state, request):
+            event = self.events[number]
+            words = f"{event.words}; {description}" if description else event.words
+            self.events[number] = event._replace(words=words, advice=advice)
+
+        def is_open(partition: TopicPartition) -> bool:
+            is_exempt = cluster.scope.exempts_topic(partition.topic)
+            return not is_exempt and partition not in exchange.errors
+
+        moments = iter(cluster.moments.find(state, request, is_open))
+        exchange.proceed = partial(self._apply_next, exchange, moments)
+        second_member = cluster.second_members.get(group_of(request))
+        buffers = await exchange.proceed()
+        if second_member is not None and request.module in _REVEAL_REBALANCE:
+            second_member.noticed.set()
+        return buffers
+
+    async def _apply_next(self, exchange: Exchange, moments: Iterable[Moment]) -> Buffers:
+        """Apply the next event of a request. It continues with `exchange.proceed`, if at all."""
+        for moment in moments:
+            drawn = self.draw(moment)
+            if drawn is not None:
+                assert isinstance(drawn.kind, RequestKind), "input is not a request"
+                self.report(drawn, moment)
+                self.cluster.members.note_disturbed(moment.request)
+                return await drawn.kind.apply(exchange, moment)
+        return await exchange.execute()
+
+
+class Trouble:
+    """The trouble of a broker. Change it only from the broker's thread."""
+
+    def __init__(
+        self, disconnect_node: Callable[[int], None], inner: RequestHandler = REQUEST_HANDLER
+    ) -> None:
+        """Start without trouble. `disconnect_node` closes all connections to a port."""
+        self._disconnect_node = disconnect_node
+        self._run = _Run(Setup(), disconnect_node)
+        self._inner = inner
+
+    @property
+    def events(self) -> Sequence[TroubleEvent]:
+        """The events of the current run."""
+        return self._run.events
+
+    @property
+    def opportunities(self) -> list[Opportunity]:
+        """What could have happened, if the current run is a baseline."""
+        return self._run.profile.opportunities
+
+    @property
+    def is_recorded(self) -> bool:
+        """Whether the history of the current run is recorded from the start."""
+        return self._run.setup.is_recorded
+
+    @property
+    def is_rebalancing(self) -> bool:
+        """Whether a second member's visit is in progress."""
+        return bool(self._run.cluster.second_members)
+
+    def configure(self, setup: Setup) -> None:
+        """Start a new run. Clients see three nodes after the next call of `attach`."""
+        previous = self._run.cluster
+        previous.close()
+        self._run = _Run(setup, self._disconnect_node)
+        # The broker keeps these until it is reset, and so do its clients.
+        cluster = self._run.cluster
+        cluster.recorder = previous.recorder
+        cluster.nodes, cluster.epochs = previous.nodes, previous.epochs
+
+    def reset(self) -> None:
+        """Start the same run again, without the recorder."""
+        self._run.cluster.close()
+        self._run = _Run(self._run.setup, self._disconnect_node)
+        self._inner = REQUEST_HANDLER
+
+    def attach(self, broker: Broker, first: Listening) -> Sequence[Listening]:
+        """Prepare a broker before clients connect; return its listeners, starting with `first`."""
+        cluster = self._run.cluster
+        cluster.close()
+        cluster.broker = broker
+        if self._run.setup.plan is None:
+            return [first]
+        listeners = with_nodes(first)
+        ports = [listener.address.port for listener in listeners]
+        cluster.nodes.bind(broker.settings.node_id, ports)
+        broker.brokers = cluster.nodes
+        return listeners
+
+    def allow_restarts(self, shut_down: ShutDown) -> None:
+        """Let the trouble of this run end the application's process."""
+        self._run.cluster.shut_down = shut_down
+
+    @property
+    def is_suspended(self) -> bool:
+        """Whether all requests are exempt."""
+        return self._run.cluster.is_suspended
+
+    def suspend(self, *, is_suspended: bool) -> None:
+        """Exempt all requests, or stop doing so."""
+        self._run.cluster.is_suspended = is_suspended
+
+    def record(self, recorder: Recorder) -> None:
+        """Add requests and trouble to a history."""
+        self._inner, self._run.cluster.recorder = recorder.request_handler, recorder
+
+    def draw_input(self, broker: Broker, source: Input) -> list[Kind]:
+        """Return the kinds of trouble that apply to the application's input in this run."""
+        run, topic = self._run, source.topic
+        run.cluster.broker = broker
+        if run.setup.plan is None or run.setup.scope.exempts_topic(topic):
+            return []
+        kinds = []
+        for kind in INPUT_KINDS:
+            if isinstance(kind, CompactedInput) and not source.has_keys:
+                continue  # A compacted topic rejects records without a key.
+            # Each kind is a subject of its own, so that they combine.
+            moment = Moment(At.INPUT, kind.name, 1, 1, partition=TopicPartition(topic, 0))
+            drawn = run.draw(moment)
+            if drawn is not None:
+                run.report(drawn, moment)
+                kinds.append(kind)
+        return kinds
+
+    @property
+    def request_handler(self) -> RequestHandler:
+        """The broker's request handler, with trouble."""
+        return RequestHandler(self._answer, self._begin)
+
+    def _begin(self, broker: Broker, peer: Peer, pending: Pending) -> Begun | None:
+        return None if self._is_active else self._inner.begin(broker, peer, pending)
+
+    @property
+    def _is_active(self) -> bool:
+        return self._run.setup.plan is not None or bool(self._run.cluster.epochs)
+
+    async def _answer(
+        self, broker: Broker, peer: Peer, pending: Pending, answer_bytes_max: int
+    ) -> Buffers:
+        run, api = self._run, pending.api
+        is_intercepted = api.module in _INTERCEPTED and api.serves(pending.prefix.api_version)
+        if not self._is_active or not is_intercepted:
+            return await self._inner.answer(broker, peer, pending, answer_bytes_max)
+        run.cluster.broker = broker
+        exchange = Exchange(run.cluster, peer, pending, self._inner, answer_bytes_max)
+        if run.setup.plan is None:
+            # Trouble is over, but clients still use the leader epochs that it left.
+            return await exchange.execute()
+        if any(peer is closed for closed in run.closed):
+            # TCP never delivers a request that follows a lost one.
+            exchange.disconnect()
+        try:
+            return await run.handle(exchange)
+        except Disconnect:
+            run.closed.append(peer)
+            raise

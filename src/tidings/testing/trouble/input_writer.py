@@ -1,0 +1,166 @@
+"""Writes an application's input, laid out as it could be in a real topic.
+
+Every layout has the same committed records in the same order. Only the offsets differ, and what
+lies between the records.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import count
+from typing import NamedTuple
+
+from tidings.engine.log import NewBatch
+from tidings.kafka.broker import Broker
+from tidings.protocol.batches.partitioning import partition_of
+from tidings.protocol.batches.record_batch import (
+    HEADER_BYTES,
+    TRANSACTIONAL,
+    Compression,
+    read_header,
+    rewritten,
+)
+from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, encode_batch
+from tidings.protocol.batches.walk import read_record
+from tidings.testing.trouble.kinds import Kind
+from tidings.testing.trouble.kinds.inputs import AbortedInput, CompactedInput, TransactionalInput
+from tidings.testing.trouble.transaction_writer import TransactionWriter
+from tidings.topics.transactions.markers import marker
+from tidings.types import TopicPartition
+
+BATCH_RECORDS = 3
+"""Records per batch, unless that would make more than `BATCHES_MAX` batches in a partition."""
+
+BATCHES_MAX = 100
+
+BATCH_BYTES_MAX = 256 * 1024
+"""A batch ends with the record that reaches this size."""
+
+_REMOVED = RecordFields(0, None, None, ())
+"""Stands in for a record that compaction has removed."""
+
+
+class Input(NamedTuple):
+    """The records that an application finds in its source topic."""
+
+    topic: str
+    records: Sequence[tuple[bytes | None, bytes]]
+    """Keys and values."""
+    partition_count: int = 1
+
+    @property
+    def has_keys(self) -> bool:
+        """Whether all records have a key, as in a compacted topic."""
+        return all(key is not None for key, _ in self.records)
+
+
+async def write_input(broker: Broker, source: Input, layout: Sequence[Kind]) -> None:
+    """Append the records to their topic, which must exist."""
+    now_ms = broker.clock.now_ms()
+    by_partition: dict[int, list[RecordFields]] = defaultdict(list)
+    turns = count()
+    for key, value in source.records:
+        partitions = source.partition_count
+        number = next(turns) % partitions if key is None else partition_of(key, partitions)
+        by_partition[number].append(RecordFields(now_ms, key, value, ()))
+    for number, records in by_partition.items():
+        writer = _PartitionWriter(broker, TopicPartition(source.topic, number), layout)
+        await writer.write(list(_batches(records)))
+
+
+def _batches(records: Sequence[RecordFields]) -> Iterator[list[RecordFields]]:
+    records_max = max(BATCH_RECORDS, -(-len(records) // BATCHES_MAX))
+    batch: list[RecordFields] = []
+    size_bytes = 0
+    for record in records:
+        batch.append(record)
+        size_bytes += len(record.key or b"") + len(record.value or b"")
+        if len(batch) >= records_max or size_bytes >= BATCH_BYTES_MAX:
+            yield batch
+            batch, size_bytes = [], 0
+    if batch:
+        yield batch
+
+
+class _PartitionWriter:
+    def __init__(self, broker: Broker, partition: TopicPartition, layout: Sequence[Kind]) -> None:
+        self._broker = broker
+        self._partition = partition
+        kinds = {type(kind) for kind in layout}
+        self._is_transactional = TransactionalInput in kinds
+        self._has_aborts = AbortedInput in kinds
+        self._is_compacted = CompactedInput in kinds
+
+    async def write(self, batches: Sequence[Sequence[RecordFields]]) -> None:
+        for index, records in enumerate(batches):
+            is_last = index == len(batches) - 1
+            if self._has_aborts and index % 2 == 0:
+                await self._write_transaction(records, is_commit=False)
+            # The last batch is in the active segment, which Kafka does not compact.
+            has_gaps = self._is_compacted and not is_last
+            if self._is_transactional:
+                await self._write_transaction(records, is_commit=True, has_gaps=has_gaps)
+            else:
+                await self._append(_encode(records, NO_PRODUCER, has_gaps=has_gaps))
+            if self._has_aborts and (index == 0 or is_last):
+                await self._write_transaction(records if is_last else (), is_commit=False)
+            if has_gaps and index % 2 == 1:
+                await self._write_empty_batches(records[-1].timestamp_ms)
+
+    async def _write_transaction(
+        self, records: Sequence[RecordFields], *, is_commit: bool, has_gaps: bool = False
+    ) -> None:
+        transaction = TransactionWriter(self._broker, self._partition)
+        producer = await transaction.begin()
+        if records:
+            await transaction.append(_encode(records, producer, has_gaps=has_gaps))
+        await transaction.end(is_commit=is_commit)
+
+    async def _write_empty_batches(self, now_ms: int) -> None:
+        """Write the last batches of other producers, which compaction keeps even when empty."""
+        removed = _REMOVED._replace(timestamp_ms=now_ms)
+        producer_id = await self._broker.log.allocate_producer_id()
+        batches = [encode_batch([removed, removed], Compression.NONE, (producer_id, 0, 0))]
+        if self._is_transactional:
+            producer_id = await self._broker.log.allocate_producer_id()
+            batches.append(marker(producer_id, 0, is_commit=True, now_ms=now_ms))
+        for data in batches:
+            await self._append(_keep_records(data, ()))
+
+    async def _append(self, data: bytes) -> None:
+        header = read_header(data)
+        batch = NewBatch(
+            self._partition, data, header.last_offset_delta + 1, None, header.max_timestamp_ms
+        )
+        await self._broker.log.append_all([batch])
+
+
+def _encode(
+    records: Sequence[RecordFields], producer: tuple[int, int, int], *, has_gaps: bool
+) -> bytes:
+    """Encode a batch; with gaps, one offset is unused before, between and after its records."""
+    flags = 0 if producer == NO_PRODUCER else TRANSACTIONAL
+    if not has_gaps:
+        return encode_batch(records, Compression.NONE, producer, flags)
+    removed = _REMOVED._replace(timestamp_ms=records[0].timestamp_ms)
+    padded = [removed, *(entry for record in records for entry in (record, removed))]
+    data = encode_batch(padded, Compression.NONE, producer, flags)
+    return _keep_records(data, range(1, len(padded), 2))
+
+
+def _keep_records(data: bytes, offset_deltas: Sequence[int]) -> bytes:
+    """Remove all other records from an uncompressed batch, which keeps its range of offsets."""
+    header = read_header(data)
+    kept = []
+    position = HEADER_BYTES
+    for delta in range(header.record_count):
+        *_, end = read_record(data, position, 0)
+        if delta in offset_deltas:
+            kept.append(data[position:end])
+        position = end
+    return rewritten(
+        data,
+        header._replace(record_count=len(kept)),
+        attributes=header.attributes,
+        max_timestamp_ms=header.max_timestamp_ms,
+        records=b"".join(kept),
+    )

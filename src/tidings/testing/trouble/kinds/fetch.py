@@ -1,0 +1,99 @@
+"""Trouble for consumers that fetch records."""
+
+# ruff: noqa: ARG002 -- kinds share one signature, and most need only a part of it
+
+import asyncio
+
+from tidings.protocol.wire.codec import Buffers
+from tidings.testing.trouble.cluster import Cluster
+from tidings.testing.trouble.exchange import Exchange
+from tidings.testing.trouble.kinds.kind import RequestKind
+from tidings.testing.trouble.kinds.topic_configs import topic_config
+from tidings.testing.trouble.moments import At, Moment
+
+DELAY_S = 0.3
+"""The delay of late records. Many applications poll for 0.1 s."""
+
+COMPACTION_POLLS_MAX = 50
+"""How often a fetch checks whether compaction has finished, before it proceeds anyway."""
+
+COMPACTION_POLL_S = 0.02
+
+_COMPACT_NOW = {"segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
+
+
+class LateRecords(RequestKind):
+    """Polls are empty for a while although there are records, which then arrive all at once.
+
+    Kafka's documentation, Quotas: the response to a client over its quota "will not contain any
+    data". `fetch.min.bytes` and `fetch.max.wait.ms` also delay records.
+    """
+
+    name = "late records"
+    at = At.FETCH
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        return f"polls were empty for {DELAY_S} s before {moment.records} arrived"
+
+    async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
+        """See `RequestKind`."""
+        await asyncio.sleep(DELAY_S)
+        return await exchange.proceed()
+
+
+class SmallBatches(RequestKind):
+    """Each fetch returns a single batch, for the rest of the run.
+
+    `fetch.max.bytes` is an upper bound, and a fetch never crosses the end of a log segment.
+    """
+
+    name = "small batches"
+    at = At.FIRST_FETCH
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        return "each fetch returned a single record batch"
+
+    async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
+        """See `RequestKind`."""
+        exchange.cluster.moments.small_fetches = True
+        return await exchange.proceed()
+
+
+class JustCompacted(RequestKind):
+    """A compacted topic keeps only the last record of each key, with gaps in between.
+
+    Kafka's documentation, Log Compaction: a consumer from the start of the log "will see at least
+    the final state of all records". Topics with `min.compaction.lag.ms` promise more, and are
+    spared.
+    """
+
+    name = "just compacted"
+    at = At.FETCH
+
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
+        """See `Kind`."""
+        topic = moment.partition.topic
+        is_compacted = "compact" in (topic_config(cluster, topic, "cleanup.policy") or "")
+        return is_compacted and not int(topic_config(cluster, topic, "min.compaction.lag.ms") or 0)
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        return f"{moment.partition.topic} was compacted before {moment.first_record} was read"
+
+    async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
+        """See `RequestKind`."""
+        log, partition = exchange.cluster.broker.log, moment.partition
+        configs = log.state.topics[partition.topic].configs
+        original = {name: configs.get(name) for name in _COMPACT_NOW}
+        end = log.state.end_offset(partition)
+        await log.alter_topic(partition.topic, _COMPACT_NOW)
+        try:
+            for _ in range(COMPACTION_POLLS_MAX):
+                if log.state.partitions[partition].compacted_offset >= end:
+                    break
+                await asyncio.sleep(COMPACTION_POLL_S)
+        finally:
+            await log.alter_topic(partition.topic, original)
+        return await exchange.proceed()

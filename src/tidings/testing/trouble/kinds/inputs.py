@@ -1,0 +1,40 @@
+"""Trouble in the layout of the application's input; `input_writer` carries it out."""
+
+# ruff: noqa: ARG002 -- kinds share one signature, and most need only a part of it
+
+from tidings.testing.trouble.cluster import Cluster
+from tidings.testing.trouble.kinds.kind import Effect, Kind
+from tidings.testing.trouble.moments import At, Moment
+
+
+class _Layout(Kind):
+    at = At.INPUT
+    description: str
+
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
+        return moment.subject == self.name
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        return f"{moment.partition.topic} {self.description}"
+
+
+class TransactionalInput(_Layout):
+    """The records were written in transactions, so commit markers take up offsets."""
+
+    name = "transactional input"
+    description = "was written in transactions, with commit markers between its records"
+
+
+class AbortedInput(_Layout):
+    """Aborted transactions contain copies of some records, as after a producer's crash."""
+
+    name = "aborted input"
+    effect = Effect.RECORDS_ABORTED
+    description = "contained aborted transactions with copies of its records"
+
+
+class CompactedInput(_Layout):
+    """Compaction has removed other records, leaving offset gaps and empty batches."""
+
+    name = "compacted input"
+    description = "had the offset gaps and empty batches that compaction leaves"

@@ -1,0 +1,103 @@
+"""Starts and stops the process of a command, as a supervisor does.
+
+A graceful stop sends one SIGTERM to the main process, as Docker and Kubernetes do. Once that has
+exited, whatever it left running gets SIGTERM too, since shells do not forward the signal. After
+the grace period, all remaining processes get SIGKILL.
+"""
+
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import IO
+
+from tidings.errors import InvalidRequest
+
+STOP_TIMEOUT_S = 30.0
+"""The default grace period, as in Kubernetes."""
+
+_POLL_S = 0.02
+
+
+class Process:
+    """A running command, and the processes that it starts."""
+
+    def __init__(
+        self, command: Sequence[str], variables: Mapping[str, str], output: IO[bytes]
+    ) -> None:
+        """Start a command with additional environment variables.
+
+        Raises:
+            InvalidRequest: It cannot be started.
+        """
+        try:
+            self._main = subprocess.Popen(  # noqa: S603 -- the user asked to run it
+                command,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=subprocess.STDOUT,
+                env={**os.environ, **variables},
+                start_new_session=True,  # so that its children can be signaled as a group
+            )
+        except OSError as error:
+            raise InvalidRequest(f"cannot run {command[0]}: {error.strerror}") from error
+        # Many applications treat a second SIGTERM as a request to exit at once.
+        self._sigterm = threading.Lock()
+
+    def wait(self, timeout_s: float) -> int | None:
+        """Return the exit status; None if the main process still runs after the timeout."""
+        with suppress(subprocess.TimeoutExpired):
+            return self._main.wait(timeout_s)
+        return None
+
+    def terminate(self) -> None:
+        """Send SIGTERM to the main process, unless that was done before. Thread-safe."""
+        if self._sigterm.acquire(blocking=False):
+            self._main.terminate()
+
+    def kill(self) -> None:
+        """Kill all processes. Thread-safe."""
+        self._signal_group(is_forced=True)
+
+    def stop(self, timeout_s: float) -> bool:
+        """Stop all processes; return whether they exited within the grace period."""
+        deadline_s = time.perf_counter() + timeout_s
+        is_graceful = False
+        try:
+            self.terminate()
+            if self.wait(timeout_s) is not None:
+                self._signal_group(is_forced=False)
+                while self._has_children() and time.perf_counter() < deadline_s:
+                    time.sleep(_POLL_S)
+                is_graceful = not self._has_children()
+        finally:  # also after Ctrl-C
+            if not is_graceful:
+                self.kill()
+                self._main.wait()
+        return is_graceful
+
+    def _signal_group(self, *, is_forced: bool) -> None:
+        with suppress(ProcessLookupError, PermissionError):
+            if sys.platform == "win32":
+                self._main.terminate()  # Windows has neither groups nor a graceful signal.
+            else:
+                os.killpg(self._main.pid, signal.SIGKILL if is_forced else signal.SIGTERM)
+
+    def _has_children(self) -> bool:
+        """Whether the group has processes left, after the main one has exited."""
+        if sys.platform == "win32":
+            return False
+        else:  # noqa: RET505 -- so that both branches are type-checked
+            with suppress(ChildProcessError):
+                # In a container, orphans may become children of this process.
+                while os.waitpid(-self._main.pid, os.WNOHANG)[0]:
+                    pass
+            try:
+                os.killpg(self._main.pid, 0)
+            except (ProcessLookupError, PermissionError):
+                return False
+            return True

@@ -1,0 +1,106 @@
+"""Chooses the seeds to run, based on what the application did in the baseline run.
+
+A seed's events are a pure function of the application's requests, so they can be predicted from
+the baseline. Seeds without events are skipped, and those with untried kinds are preferred. Each
+chosen seed can still be replayed on its own.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
+from math import sqrt
+from typing import NamedTuple
+
+from tidings.testing.trouble.kinds import KINDS, Kind
+from tidings.testing.trouble.moments import NO_REQUEST, At, Moment
+from tidings.testing.trouble.schedule import DrawnEvent, Schedule
+
+CANDIDATES = 16
+"""Each seed is the best of this many that have events."""
+
+EMPTY_SEEDS_MAX = 2000
+"""The search ends after this many consecutive seeds without events."""
+
+SUBJECTS_MAX = 64
+MOMENTS_PER_SUBJECT_MAX = 16
+"""The size of a profile. A subject's last moment is extended to cover all later ones."""
+
+
+class Opportunity(NamedTuple):
+    """A moment of the baseline run, and the kinds of trouble that could have happened at it."""
+
+    moment: Moment
+    kinds: frozenset[Kind]
+
+
+class Profile:
+    """Collects the opportunities of a baseline run."""
+
+    def __init__(self) -> None:
+        self._subjects: dict[tuple[At, str], list[Opportunity]] = {}
+
+    def add(self, moment: Moment, fits: Callable[[Kind], bool]) -> None:
+        """Add a moment."""
+        key = moment.at, moment.subject
+        if key not in self._subjects and len(self._subjects) >= SUBJECTS_MAX:
+            return
+        opportunities = self._subjects.setdefault(key, [])
+        if len(opportunities) < MOMENTS_PER_SUBJECT_MAX:
+            kinds = frozenset(kind for kind in KINDS if kind.at is moment.at and fits(kind))
+            opportunities.append(Opportunity(moment._replace(request=NO_REQUEST), kinds))
+        else:
+            latest, kinds = opportunities[-1]
+            opportunities[-1] = Opportunity(latest._replace(last=moment.last), kinds)
+
+    @property
+    def opportunities(self) -> list[Opportunity]:
+        """All opportunities, by subject."""
+        return [entry for entries in self._subjects.values() for entry in entries]
+
+
+def choose_seeds(opportunities: Sequence[Opportunity], count: int) -> list[int]:
+    """Return `count` ascending seeds that cause trouble; none if no kind of trouble can happen."""
+    if not any(opportunity.kinds for opportunity in opportunities):
+        return []
+    candidates = _predictions(opportunities)
+    tried: Counter[object] = Counter()
+    seeds: list[int] = []
+    while len(seeds) < count:
+        # Everything is untried at first, so the first candidate is as good as any.
+        choices = dict(islice(candidates, CANDIDATES if seeds else 1))
+        if not choices:
+            break
+        seed = max(choices, key=lambda seed: _novelty(choices[seed], tried))
+        seeds.append(seed)
+        tried.update(_features(choices[seed]).keys())
+    return seeds
+
+
+def _predictions(opportunities: Sequence[Opportunity]) -> Iterator[tuple[int, list[DrawnEvent]]]:
+    """Yield the seeds that have events, with those events."""
+    seed = last_with_events = 0
+    while seed - last_with_events < EMPTY_SEEDS_MAX:
+        seed += 1
+        schedule = Schedule(seed, KINDS)
+        drawn = [schedule.draw(moment, kinds.__contains__) for moment, kinds in opportunities]
+        events = [event for event in drawn if event is not None]
+        if events:
+            last_with_events = seed
+            yield seed, events
+
+
+def _features(events: Sequence[DrawnEvent]) -> dict[object, float]:
+    """Return what a run tries, with weights: kinds, variants, parts of the run, and a layout."""
+    features: dict[object, float] = {}
+    for _, kind, position in events:
+        features |= {kind.name: 1.0, kind: 0.3, (kind.at, position.bit_length()): 0.3}
+    # Bugs in reading often need a certain input together with small fetches.
+    layout = frozenset(kind for _, kind, _ in events if kind.at in (At.INPUT, At.FIRST_FETCH))
+    return {**features, layout: 0.25 * len(layout)}
+
+
+def _novelty(events: Sequence[DrawnEvent], tried: Counter[object]) -> float:
+    weights = _features(events)
+    total = sum(weight / (1 + tried[feature]) ** 2 for feature, weight in weights.items())
+    # Events can mask each other: a rebalance redelivers a record that was about to be lost.
+    return total / sqrt(len(events))

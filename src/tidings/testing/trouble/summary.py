@@ -1,0 +1,85 @@
+"""The text of reports: what a failure needs, and which trouble was tried."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any
+
+from tidings.testing.trouble.consequences import ADVICE_ON_DUPLICATES
+from tidings.testing.trouble.plan import Plan
+from tidings.testing.trouble.promises import Verdict
+from tidings.testing.trouble.promises.verdict import Breach
+from tidings.testing.trouble.search import Finding
+
+
+def describe_finding(
+    finding: Finding[Any], command: Callable[[Plan], str], verdicts: Sequence[Verdict] = ()
+) -> str:
+    """Return the report of a failure.
+
+    Args:
+        finding: The result of shrinking.
+        command: Returns the command line that repeats a plan.
+        verdicts: Those of the smallest run, if the application made promises.
+    """
+    return "\n".join(_lines(finding, command, verdicts))
+
+
+def _lines(
+    finding: Finding[Any], command: Callable[[Plan], str], verdicts: Sequence[Verdict]
+) -> Iterator[str]:
+    first, smallest, tally, control = (
+        finding.first,
+        finding.smallest,
+        finding.tally,
+        finding.control,
+    )
+    if control.failures or not smallest.events:
+        yield (
+            f"It failed with seed {first.plan.seed}, but it also fails without any trouble. Look "
+            "for another cause, such as timing or state from an earlier run."
+        )
+        return
+    if tally.failures == 1:
+        yield (
+            f"It failed only once, with seed {first.plan.seed}, and passed when that run was "
+            f"repeated {tally.runs - 1} times. The cause may be timing rather than these events:"
+        )
+    else:
+        yield f"It passes without trouble, and fails with seed {first.plan.seed}."
+        yield _heading(len(first.events), len(smallest.events), is_minimal=finding.is_minimal)
+    for number, event in enumerate(smallest.events, 1):
+        yield f"  {number}. {event.words} [{event.kind}]"
+    if tally.failures > 1:
+        counts = f"When repeated, it failed in {tally.failures} of {tally.runs} runs"
+        if tally.failures == tally.runs:
+            yield f"{counts}."
+        else:
+            yield f"{counts}, and in 0 of {control.runs} without trouble: timing matters too."
+    yield "Repeat it with:"
+    yield f"  {command(smallest.plan)}"
+    advice = _advice(finding, verdicts) if tally.failures > 1 else []
+    if advice:
+        yield "What helps:"
+        yield from (f"  {line}" for line in advice)
+
+
+def _heading(original_count: int, count: int, *, is_minimal: bool) -> str:
+    if not is_minimal and count > 1:
+        return "These events are enough, but some of them may not be needed:"
+    enough = "this one is enough:" if count == 1 else "these are enough:"
+    if original_count > count:
+        return f"Of {original_count} events, {enough}"
+    return "This event is enough:" if count == 1 else "These events are enough:"
+
+
+def _advice(finding: Finding[Any], verdicts: Sequence[Verdict]) -> list[str]:
+    """Return the events' advice, without that on duplicates if the failure is a different one."""
+    breaches = {breach for verdict in verdicts for breach in verdict.counts}
+    irrelevant = ADVICE_ON_DUPLICATES if breaches and Breach.REPEATED not in breaches else ()
+    advice = dict.fromkeys(event.advice for event in finding.smallest.events)
+    return [line for line in advice if line and line not in irrelevant]
+
+
+def describe_kinds(counts: Mapping[str, int]) -> str:
+    """List the kinds of trouble that occurred, the most frequent first."""
+    ranked = sorted(counts, key=lambda name: (-counts[name], name))
+    return ", ".join(f"{name} ({counts[name]})" for name in ranked) or "none"

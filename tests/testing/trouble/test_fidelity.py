@@ -1,0 +1,240 @@
+"""Trouble looks on the wire as it does with Apache Kafka, and happens only where Kafka allows."""
+
+from collections.abc import Iterator
+
+import pytest
+from forcing import forced, kind_named
+from kio.schema.errors import ErrorCode
+from raw_client import batch_of, call, fetch, leader_of, produce
+
+from tidings.embedded import NewRecord
+from tidings.protocol.batches.fetched import batches_of
+from tidings.protocol.batches.record_batch import read_header
+from tidings.testing import broker
+from tidings.testing.real_broker import RunningBroker
+from tidings.testing.trouble.history import What
+from tidings.testing.trouble.moments import At
+from tidings.testing.trouble.plan import Plan
+from tidings.testing.trouble.scope import UNLIMITED, Scope
+
+pytestmark = pytest.mark.real
+
+NEW_LEADER = kind_named("new leader", "NOT_LEADER_OR_FOLLOWER")
+
+JOIN = {
+    "group_id": "billing",
+    "protocol_type": "consumer",
+    "session_timeout": 30_000,
+    "rebalance_timeout": 60_000,
+    "protocols": [{"name": "range", "metadata": b""}],
+}
+
+
+@pytest.fixture(scope="module")
+def kafka() -> Iterator[RunningBroker]:
+    with broker() as running:
+        yield running
+
+
+def start(kafka: RunningBroker, scope: Scope = UNLIMITED, partitions=1, **configs: str) -> str:
+    """Start a run with the topic `orders`; return the address of its leader."""
+    kafka.begin_trouble(Plan(1), scope=scope)
+    kafka.reset()
+    configs = {name.replace("_", "."): value for name, value in configs.items()}
+    kafka.create_topic("orders", partitions, configs=configs)
+    return leader_of(kafka.bootstrap_servers, "orders")[0]
+
+
+def test_new_leader_has_a_higher_epoch_and_the_old_one_refuses(kafka: RunningBroker) -> None:
+    with forced(NEW_LEADER, position=2):
+        old = start(kafka)
+        assert produce(old, "orders", batch_of(b"1")) == {0: 0}
+        assert produce(old, "orders", batch_of(b"2")) == {0: ErrorCode.not_leader_or_follower}
+        new, epoch = leader_of(old, "orders")
+        assert (new != old, epoch) == (True, 1)
+        assert produce(old, "orders", batch_of(b"2")) == {0: ErrorCode.not_leader_or_follower}
+        assert produce(new, "orders", batch_of(b"2")) == {0: 0}
+
+        refused = fetch(old, "orders")
+        assert refused.error_code == ErrorCode.not_leader_or_follower
+        assert (bytes(refused.records), refused.high_watermark) == (b"", -1)
+        assert fetch(new, "orders", epoch=0).error_code == ErrorCode.fenced_leader_epoch
+        assert fetch(new, "orders", epoch=2).error_code == ErrorCode.unknown_leader_epoch
+        batches = batches_of(bytes(fetch(new, "orders", epoch=1).records))
+        assert [read_header(batch).leader_epoch for _, batch in batches] == [0, 1]
+
+        def end_of(epoch: int) -> tuple[int, int]:
+            partitions = [{"current_leader_epoch": 1, "leader_epoch": epoch}]
+            topics = [{"topic": "orders", "partitions": partitions}]
+            (entry,) = call(new, "offset_for_leader_epoch", 3, topics=topics).topics[0].partitions
+            return entry.leader_epoch, entry.end_offset
+
+        assert [end_of(epoch) for epoch in range(3)] == [(0, 1), (1, 2), (-1, -1)]
+        topics = [{"name": "orders", "partitions": [{"current_leader_epoch": 1, "timestamp": -1}]}]
+        (latest,) = call(new, "list_offsets", 5, topics=topics).topics[0].partitions
+        assert (latest.offset, latest.leader_epoch) == (2, 1)
+
+        kafka.restart()
+        assert leader_of(kafka.bootstrap_servers, "orders")[1] == 1
+
+
+@pytest.mark.parametrize(
+    ("name", "variant", "stored"),
+    [
+        ("refused write", "NOT_ENOUGH_REPLICAS", [b"2"]),
+        ("unconfirmed write", "REQUEST_TIMED_OUT", [b"1", b"2"]),
+    ],
+)
+def test_error_hits_one_partition_of_a_request(kafka, name, variant, stored) -> None:
+    with forced(kind_named(name, variant)):
+        address = start(kafka, partitions=2)
+        kafka.record()
+        codes = produce(address, "orders", batch_of(b"1"), batch_of(b"2"))
+    assert codes == {0: ErrorCode[variant.lower()], 1: 0}
+    assert [record.value for record in kafka.records("orders")] == stored
+    refusals = [event.words for event in kafka.history() if event.what is What.REFUSED]
+    assert refusals == [f"Produce: {variant}"]
+
+
+@pytest.mark.parametrize(
+    ("name", "variant", "request_fields", "configs"),
+    [
+        ("refused write", "NOT_ENOUGH_REPLICAS", {"acks": 1}, {}),
+        ("refused write", "NOT_ENOUGH_REPLICAS", {}, {"min_insync_replicas": "1"}),
+        ("refused write", "CONCURRENT_TRANSACTIONS", {}, {}),
+        ("unconfirmed write", "REQUEST_TIMED_OUT", {"acks": 1}, {}),
+        ("unconfirmed write", "NOT_ENOUGH_REPLICAS_AFTER_APPEND", {}, {"min_insync_replicas": "1"}),
+        ("new leader", "KAFKA_STORAGE_ERROR", {"version": 3}, {}),
+        ("new leader", "UNKNOWN_TOPIC_ID", {}, {}),
+    ],
+)
+def test_error_that_kafka_would_not_return_is_not_injected(
+    kafka, name, variant, request_fields, configs
+) -> None:
+    with forced(kind_named(name, variant)):
+        address = start(kafka, **configs)
+        assert produce(address, "orders", batch_of(b"1"), **request_fields) == {0: 0}
+    assert kafka.trouble() == []
+
+
+@pytest.mark.parametrize(("lag_ms", "count"), [("0", 1), ("604800000", 4)])
+def test_compaction_respects_the_minimum_lag(kafka, lag_ms, count) -> None:
+    with forced(kind_named("just compacted")):
+        address = start(kafka, cleanup_policy="compact", min_compaction_lag_ms=lag_ms)
+        for number in range(4):
+            kafka.append("orders", [NewRecord(b"%d" % number, key=b"apples")])
+        batches = batches_of(bytes(fetch(address, "orders").records))
+    assert sum(read_header(batch).record_count for _, batch in batches) == count
+
+
+def test_restart_can_fail_the_first_retry_too(kafka: RunningBroker) -> None:
+    with forced(kind_named("restarted broker", "fails retry: True")):
+        address = start(kafka)
+        for _ in range(2):
+            with pytest.raises(EOFError):
+                produce(address, "orders", batch_of(b"1"))
+        assert produce(address, "orders", batch_of(b"1")) == {0: 0}
+    assert len(kafka.records("orders")) == 2
+
+
+def test_old_coordinator_keeps_refusing(kafka: RunningBroker) -> None:
+    def coordinator() -> str:
+        node = call(kafka.bootstrap_servers, "find_coordinator", 2, key="billing")
+        return f"{node.host}:{node.port}"
+
+    with forced(kind_named("moved coordinator", at=At.JOIN)):
+        start(kafka)
+        old = coordinator()
+        codes = [call(old, "join_group", 3, **JOIN).error_code for _ in range(2)]
+        assert codes == [ErrorCode.not_coordinator] * 2
+        topics = [{"name": "orders", "partition_indexes": [0]}]
+        offsets = call(old, "offset_fetch", 1, group_id="billing", topics=topics)
+        (entry,) = offsets.topics[0].partitions
+        assert (entry.error_code, entry.committed_offset) == (ErrorCode.not_coordinator, -1)
+        assert call(coordinator(), "join_group", 3, **JOIN).error_code == ErrorCode.none
+
+
+@pytest.mark.parametrize(
+    ("software", "scope", "is_refused"),
+    [
+        ("sarama", UNLIMITED, True),
+        ("librdkafka", UNLIMITED, False),
+        ("librdkafka", Scope(triggers_known_bugs=True), True),
+    ],
+)
+def test_error_that_hangs_librdkafka_is_opt_in(kafka, software, scope, is_refused) -> None:
+    with forced(kind_named("moved coordinator", at=At.OFFSET_FETCH)):
+        address = start(kafka, scope)
+        call(address, "api_versions", 3, client_software_name=software, client_software_version="2")
+        call(address, "join_group", 3, **JOIN)
+        response = call(address, "offset_fetch", 5, group_id="billing", topics=[])
+    assert bool(response.error_code) == is_refused
+
+
+def test_group_does_not_wait_for_a_member_that_came_back_as_a_new_one(kafka) -> None:
+    with forced(kind_named("cut join")):
+        address = start(kafka)
+        member_id = call(address, "join_group", 5, **JOIN).member_id
+        with pytest.raises(EOFError):
+            call(address, "join_group", 5, **JOIN, member_id=member_id)
+        assert call(address, "join_group", 5, **JOIN).error_code == ErrorCode.member_id_required
+        response = call(address, "join_group", 5, **JOIN, member_id=member_id)
+    assert response.error_code == ErrorCode.unknown_member_id
+
+
+@pytest.mark.parametrize(
+    "scope",
+    [
+        Scope(exempt_clients=("a*",)),
+        Scope(exempt_topics=("orders",)),
+        Scope(excluded_kinds=frozenset({"new leader"})),
+    ],
+)
+def test_scope_keeps_trouble_away(kafka: RunningBroker, scope: Scope) -> None:
+    with forced(NEW_LEADER):
+        assert produce(start(kafka, scope), "orders", batch_of(b"1")) == {0: 0}
+    assert kafka.trouble() == []
+
+
+def test_exempt_client_is_served_by_the_old_leader(kafka: RunningBroker) -> None:
+    with forced(NEW_LEADER):
+        old = start(kafka, Scope(exempt_clients=("test",)))
+        with kafka.without_trouble():
+            assert produce(old, "orders", batch_of(b"1")) == {0: 0}
+        assert produce(old, "orders", batch_of(b"2")) == {0: ErrorCode.not_leader_or_follower}
+        assert produce(old, "orders", batch_of(b"3"), client_id="test") == {0: 0}
+
+
+def test_history_tells_a_retry_from_a_reused_sequence_number(kafka: RunningBroker) -> None:
+    with forced():
+        address = start(kafka)
+        recorder = kafka.record()
+        for value in (b"first", b"first", b"other"):
+            assert produce(address, "orders", batch_of(value, (7, 0, 0))) == {0: 0}
+    written, retry, reuse = recorder.events
+    assert (written.what, retry.what, reuse.what) == (What.PRODUCED, *[What.DEDUPLICATED] * 2)
+    assert ("a retry" in retry.words, "reused" in reuse.words) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("name", "producers", "advice"),
+    [
+        ("lost acknowledgement", [(-1, -1, -1), (-1, -1, -1)], "enable.idempotence"),
+        ("lost acknowledgement", [(7, 0, 0), (7, 0, 0)], ""),
+        ("lost acknowledgement", [(7, 0, 0), (7, 0, 1)], "new sequence numbers"),
+        ("lost acknowledgement", [(-1, -1, -1)], ""),
+        ("cut connection", [(-1, -1, -1)], "never sent again"),
+        ("cut connection", [(-1, -1, -1), (-1, -1, -1)], ""),
+    ],
+)
+def test_advice_follows_from_what_the_producer_did(kafka, name, producers, advice) -> None:
+    first, *retries = producers
+    with forced(kind_named(name)):
+        address = start(kafka)
+        with pytest.raises(EOFError):
+            produce(address, "orders", batch_of(b"1", first))
+        for producer in retries:
+            produce(address, "orders", batch_of(b"1", producer))
+    (event,) = kafka.trouble()
+    assert advice in event.advice
+    assert bool(advice) == bool(event.advice)
