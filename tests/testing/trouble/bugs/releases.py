@@ -1,0 +1,74 @@
+"""Installs a release of a Kafka library from its registry, and builds an application on it."""
+
+import shutil
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+import fetched
+
+APPS = Path(__file__).parent / "apps"
+
+SLF4J = "org.slf4j:slf4j-api:1.7.36"
+
+_MAVEN_COPY = ["--batch-mode", "--quiet", "dependency:copy"]
+
+
+class Release(NamedTuple):
+    """A version of a library, and the application that uses it."""
+
+    registry: str
+    """One of go, npm, pypi and maven."""
+    package: str
+    version: str
+    app: str
+    """A file or folder in `apps`."""
+    requirements: tuple[str, ...] = ()
+    """Further Python packages, at versions from the time of the release."""
+
+    def command(self) -> list[str]:
+        """Return the command line of the application.
+
+        Raises:
+            Missing: A tool is not installed, or the registry lacks the release.
+        """
+        app = APPS / self.app
+        name = f"bug-{self.package.rpartition('/')[2]}-{self.version}{'+'.join(self.requirements)}"
+        if self.registry == "pypi":
+            folder = fetched._kept(name, [], self._install_python)
+            return ["env", f"PYTHONPATH={folder}", sys.executable, "-S", str(app)]
+        if self.registry == "npm":
+            modules = fetched._kept(name, [], self._install_npm) / "node_modules"
+            return ["env", f"NODE_PATH={modules}", fetched.program("node"), str(app)]
+        if self.registry == "go":
+            return [str(fetched._kept(name, [app / "main.go"], self._build_go) / "app")]
+        folder = fetched._kept(name, [app], self._build_java)
+        return fetched.java("-cp", f"{folder}:{folder}/*", app.stem)
+
+    def _install_python(self, folder: Path) -> None:
+        packages = [f"{self.package}=={self.version}", *self.requirements]
+        # Compiled extensions are optional, and those of old releases do not build on new Pythons.
+        pure = ["env", "NO_CYTHON=1", "AIOKAFKA_NO_EXTENSIONS=1"]
+        pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile"]
+        fetched._run([*pure, *pip, "--target", str(folder), *packages])
+
+    def _install_npm(self, folder: Path) -> None:
+        options = ["--no-audit", "--no-fund", "--ignore-scripts", "--prefix", str(folder)]
+        package = f"{self.package}@{self.version}"
+        fetched._run([fetched.program("npm"), "install", *options, package])
+
+    def _build_go(self, folder: Path) -> None:
+        # Sarama's module path changed in 2023.
+        source = (APPS / self.app / "main.go").read_text()
+        (folder / "main.go").write_text(source.replace("github.com/IBM/sarama", self.package))
+        go = fetched.program("go")
+        fetched._run([go, "mod", "init", "app"], folder)
+        fetched._run([go, "get", f"{self.package}@v{self.version}"], folder)
+        fetched._run([go, "build", "-trimpath", "-mod=mod", "-o", "app", "."], folder)
+
+    def _build_java(self, folder: Path) -> None:
+        for artifact in (f"org.apache.kafka:{self.package}:{self.version}", SLF4J):
+            options = [f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"]
+            fetched._run([fetched.program("mvn"), *_MAVEN_COPY, *options], folder)
+        shutil.copy(APPS / self.app, folder)
+        fetched._run([fetched.program("javac"), "-cp", f"{folder}/*", self.app], folder)
