@@ -1,53 +1,50 @@
-"""Shows for each planted bug of `tests/simulation` in how many seeds it is caught.
+"""Checks that every planted bug of `tests/simulation` is caught, and shows by which seed.
 
-With words, only those are tried that have one of the words in their name:
+Arguments select the bugs whose description or kind of run contains one of them:
 
-    python benchmarks/planted_bugs.py rewritten rewriting
+    python benchmarks/planted_bugs.py rewritten delivery
 """
 
+import argparse
+import os
 import sys
-import tempfile
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "tests" / "simulation"))
 
-from cluster_mutants import CLUSTER_MUTANTS
 from mutants import MUTANTS
-from planting import Mutant, failing_seeds
+from planting import catch
 
-SEEDS_MAX = (20, 100, 400)
-"""How many seeds are tried; more only while none has caught the bug."""
-
-JOBS = 2
-
-ALL = [*MUTANTS, *CLUSTER_MUTANTS]
-
-
-def catch(mutant: Mutant) -> str:
-    """Return in words in how many seeds a bug is caught; it begins with NOT if in none."""
-    for count in SEEDS_MAX:
-        with tempfile.TemporaryDirectory() as directory:
-            copy = Path(directory) / "src"
-            caught = failing_seeds(mutant, range(count), copy, stops_at_first=False)
-        if caught is None:
-            return "a run never ends"
-        if caught:
-            return f"{len(caught):3} of {count:3} seeds, first {caught[0]}"
-    return f"NOT in {SEEDS_MAX[-1]} seeds"
+SEEDS = 400
 
 
 def main() -> int:
-    """Try all bugs; return how many were not caught."""
-    words = sys.argv[1:]
-    tried = [each for each in ALL if not words or any(word in each.what for word in words)]
-    escaped = 0
-    with ThreadPoolExecutor(JOBS) as pool:
-        for mutant, found in zip(tried, pool.map(catch, tried), strict=True):
-            escaped += found.startswith("NOT")
-            print(f"{found:28}  {mutant.design:12} {mutant.what}", flush=True)
-    print(f"{len(tried) - escaped} of {len(tried)} planted bugs are caught")
-    return 1 if escaped else 0
+    """Try the selected bugs; return 1 if one of them is not caught."""
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("words", nargs="*")
+    parser.add_argument("--seeds", type=int, default=SEEDS, help="give up after this many seeds")
+    parser.add_argument("--from", dest="first", type=int, default=0, help="the first seed")
+    parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="parallel processes")
+    options = parser.parse_args()
+    selected = [
+        mutant
+        for mutant in MUTANTS
+        if any(word in f"{mutant.design} {mutant.what}" for word in options.words or [""])
+    ]
+    if not selected:
+        parser.error("no planted bug matches")
+    seeds = range(options.first, options.first + options.seeds)
+    caught_count = 0
+    with ThreadPoolExecutor(options.jobs) as pool:
+        results = pool.map(partial(catch, seeds=seeds), selected)
+        for mutant, result in zip(selected, results, strict=True):
+            caught_count += result is not None
+            print(f"{result.by if result else 'ESCAPED':9} {mutant.design:12} {mutant.what}")
+            print(f"{'':23}{result.message[:76] if result else ''}", flush=True)
+    print(f"{caught_count} of {len(selected)} planted bugs are caught")
+    return 0 if caught_count == len(selected) else 1
 
 
 if __name__ == "__main__":

@@ -21,14 +21,14 @@ CLUSTER_MUTANTS = [
     *GROUP_MUTANTS,
     # A hint of who leads, which is stale, is acted upon as if it were true.
     Mutant(
-        "whoever takes another for the preferred publisher leaves publishing to it",
+        "a node never publishes itself while another is preferred",
         LANE,
         "            self._publisher.offer(submission, None, is_wanted)\n",
         "            self._gossip.forward(preferred, submission)\n",
         CLUSTER,
     ),
     Mutant(
-        "a broker that takes itself for the coordinator tells committed offsets from memory",
+        "a presumed coordinator returns committed offsets without a barrier",
         OFFSETS,
         "        await broker.log.barrier()\n    except Unavailable as error:\n        return _not",
         '        if broker.brokers.preferred("group/readers") != broker.settings.node_id:\n'
@@ -37,7 +37,7 @@ CLUSTER_MUTANTS = [
         CLUSTER,
     ),
     Mutant(
-        "a publisher takes each slot for its own, as if nobody else published",
+        "a publisher assumes that it wins every slot",
         PUBLISHER,
         "                        return held == data\n                    return ambiguous",
         "                        return True\n                    return ambiguous",
@@ -45,7 +45,7 @@ CLUSTER_MUTANTS = [
     ),
     # A gap of the watch is ignored.
     Mutant(
-        "what the watch tells is folded as if nothing had been missed",
+        "watch notifications are folded across gaps",
         JOINING,
         "        journal.learn(slot, [entry])\n",
         "        journal.state.next_slot = max(journal.state.next_slot, slot)\n"
@@ -63,7 +63,7 @@ CLUSTER_MUTANTS = [
         CLUSTER,
     ),
     Mutant(
-        "what an idempotent producer sends again is stored again",
+        "a retried idempotent batch is stored twice",
         PRODUCERS,
         "                return batch\n",
         "                return None\n",
@@ -71,28 +71,28 @@ CLUSTER_MUTANTS = [
     ),
     # A coordinator is not fenced.
     Mutant(
-        "a commit through a coordinator that lost its group is accepted",
+        "a commit through a former coordinator is accepted",
         GROUPS,
         "        return operation.version not in (ANY_VERSION, self._version(operation.group))\n",
         "        return False\n",
         CLUSTER,
     ),
     Mutant(
-        "a coordinator says of no commit which version of the group it follows from",
+        "a coordinator sends commits without the group's version",
         COORDINATOR,
         "                    details=details,\n                    version=version,\n",
         "                    details=details,\n",
         CLUSTER,
     ),
     Mutant(
-        "a coordinator that lost its group saves it all the same",
+        "a former coordinator can still save its group",
         GROUPS,
         "        if operation.version != self._version(operation.group) + 1:\n",
         "        if False:\n",
         CLUSTER,
     ),
     Mutant(
-        "a group answers before what it wants saved is durable",
+        "a classic group responds before its state is durable",
         LIVE_GROUP,
         "        self._effects.extend(effects)\n",
         "        for effect in effects:\n"
@@ -103,7 +103,7 @@ CLUSTER_MUTANTS = [
     ),
     # The end of a connection is heard too late.
     Mutant(
-        "a broker writes to a connection whose end it has not heard of",
+        "a broker writes to a peer connection that is closed",
         HANDSHAKE,
         "    if writer.is_closing():\n",
         "    if False:\n",
@@ -111,7 +111,7 @@ CLUSTER_MUTANTS = [
     ),
     # An orphan is collected too early.
     Mutant(
-        "an orphan is collected that is about to be published",
+        "an orphan is deleted while its number is still reserved",
         ORPHANS,
         "        ranges = self._old_doomed()\n",
         "        held = self._journal.state.blob_numbers.reserved\n"

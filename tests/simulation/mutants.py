@@ -1,12 +1,16 @@
-"""Planted bugs: one line each, put into a copy of the source. The simulator must catch them all."""
+"""All planted bugs. Each changes one place in the source, and `make sim-mutants` catches it."""
 
+from cluster_mutants import CLUSTER_MUTANTS
+from mutants_of_backups import BACKUP_MUTANTS
 from mutants_of_compaction import COMPACTION_MUTANTS
 from mutants_of_damage import DAMAGE_MUTANTS
+from mutants_of_delivery import DELIVERY_MUTANTS
 from mutants_of_transactions import TRANSACTION_MUTANTS
 from mutants_of_upkeep import UPKEEP_MUTANTS
 from planting import Mutant
 
 from tidings.simulator.faults.restored import RESTORED
+from tidings.simulator.focused_plans import PUBLISHING, UPKEEP
 
 PUBLISHER = "engine/write/publisher.py"
 STATE = "core/state.py"
@@ -18,37 +22,40 @@ LISTS = "challenge/node/designs/offset_list.py"
 NAIVE = "challenge/node/designs/naive.py"
 
 MUTANTS = [
+    *BACKUP_MUTANTS,
+    *DELIVERY_MUTANTS,
+    *CLUSTER_MUTANTS,
     *UPKEEP_MUTANTS,
     *COMPACTION_MUTANTS,
     *DAMAGE_MUTANTS,
     *TRANSACTION_MUTANTS,
     Mutant(
-        "an append that got no answer is taken for done",
+        "an append without a response counts as stored",
         PUBLISHER,
         "                ambiguous = True\n",
         "                self._journal.learn(slot, [data]); return True\n",
     ),
     Mutant(
-        "an append that got no answer is taken for failed, and the next slot tried",
+        "an append without a response counts as failed, and the next slot is tried",
         PUBLISHER,
         "                ambiguous = True\n",
         "                self._journal.note_filled(slot); return False\n",
     ),
     Mutant(
-        "an append is repeated changed",
+        "an append is retried with different contents",
         PUBLISHER,
         "                outcome = await self._append(slot, data, entry)\n",
         '                data = encode_entry(Entry("x", 0, [])) if ambiguous else data\n'
         "                outcome = await self._append(slot, data, entry)\n",
     ),
     Mutant(
-        "a lost slot is taken for ours",
+        "a publisher mistakes a lost slot for its own",
         PUBLISHER,
         "                        return held == data\n                    return ambiguous",
         "                        return True\n                    return ambiguous",
     ),
     Mutant(
-        "a slot is skipped after a loss",
+        "a publisher skips a slot after losing one",
         PUBLISHER,
         "            losses += 1\n",
         "            losses += 1; self._journal.note_filled(Slot(slot + 1))\n",
@@ -60,34 +67,37 @@ MUTANTS = [
         "            is_ours = await self._fill(slot, data, entry) or True\n",
     ),
     Mutant(
-        "a submission that is repeated is applied again",
+        "a repeated submission is applied twice",
         STATE,
         "if self.is_settled(origin, number) or not slot",
         "if not slot",
     ),
     Mutant(
-        "an origin is forgotten while it may come again",
+        "an origin is forgotten while its submission can still be repeated",
         STATE,
         "            if last_slot >= self.next_slot\n",
         "            if last_slot >= self.next_slot + 1000\n",
+        PUBLISHING,
     ),
     Mutant(
-        "a committed offset goes back",
+        "a committed offset moves backward",
         "core/groups.py",
         "and offset < before.offset and not operation.may_move_back",
         "and False",
     ),
     Mutant(
-        "an operation on a topic that is gone is done to the one that has its name",
+        "an operation on a deleted topic is applied to its successor",
         STATE,
         "topic_id == ANY_TOPIC or self.level < FENCED_LEVEL",
         "True",
+        UPKEEP,
     ),
     Mutant(
-        "versions of a deleted group are used again",
+        "the versions of a deleted group are reused",
         "core/groups.py",
         "(group.version or self.deleted_version) + 1",
         "operation.version",
+        UPKEEP,
     ),
     Mutant(
         "a checkpoint forgets the format level",
@@ -96,28 +106,28 @@ MUTANTS = [
         "",
     ),
     Mutant(
-        "a node does not see that its store went back",
+        "a node does not notice that its store was rolled back",
         JOURNAL,
         "                if not found or mark_of(found[0]) != newest:\n",
         "                if False:\n",
         RESTORED,
     ),
     Mutant(
-        "an entry that somebody sent is folded whatever it follows",
+        "a gossiped entry is folded without checking its predecessor",
         JOURNAL,
         "        if self._newest is None or not self._may_go_back:\n",
         "        if True:\n",
         RESTORED,
     ),
     Mutant(
-        "an entry is appended whatever is in the slot before",
+        "an entry is appended without checking its predecessor",
         PUBLISHER,
         "slot, data, entry.before, needed",
         'slot, data, b"", needed',
         RESTORED,
     ),
     Mutant(
-        "an entry names a blob that a replica lacks",
+        "an entry refers to a blob that a replica lacks",
         "engine/write/lost_blobs.py",
         "for each in submissions if each.blob_number > 0",
         "for each in submissions if False",
@@ -136,25 +146,27 @@ MUTANTS = [
         "            asyncio.get_running_loop().create_task(self._writer.put(name, data))\n",
     ),
     Mutant(
-        "a blob's name is used again",
+        "a blob name is reused",
         LANE,
         "            self._blob_number += 1\n",
         "            self._blob_number = 1\n",
     ),
     Mutant(
-        "a submission that expired is answered as if it had been applied",
+        "an expired submission is reported as applied",
         LANE,
         "            if results:\n                return results\n",
-        "            return results or [Placed(Offset(0))] * len(operations)\n",
+        "            from tidings.core.results import Placed\n"
+        "            return results or [Placed(0)] * len(operations)\n",
     ),
     Mutant(
-        "a submission is made anew while the old one may still be applied",
+        "a submission is renewed while the old one can still be applied",
         LANE,
         "        if slot >= outstanding.last_slot:\n",
         "        if slot >= outstanding.last_slot - 200:\n",
+        PUBLISHING,
     ),
     Mutant(
-        "numbers of submissions do not go up",
+        "submission numbers do not increase",
         LANE,
         "            self._number += 1\n",
         "            self._number = 1\n",
@@ -172,13 +184,13 @@ MUTANTS = [
         "while (held := self._ahead.take(next(iter(self._ahead._held), Slot(-1)))) is not None:",
     ),
     Mutant(
-        "gossip's start is off by one",
+        "the first slot of a gossip message is off by one",
         "engine/write/gossip.py",
         "            start = Slot(self._filled_here - len(batch))\n",
         "            start = Slot(self._filled_here - len(batch) + 1)\n",
     ),
     Mutant(
-        "a barrier does not ask the store",
+        "a barrier does not read the store",
         JOURNAL,
         "_barrier_waiters, []\n            try:\n                await self.catch_up()\n",
         "_barrier_waiters, []\n            try:\n                pass\n",
@@ -190,44 +202,47 @@ MUTANTS = [
         "            await asyncio.sleep(count)\n",
     ),
     Mutant(
-        "an append that was refused is taken for done",
+        "a rejected append counts as stored",
         PUBLISHER,
         "                self._hand_back(entry, error)\n",
         "                self._journal.learn(slot, [data]); return True\n",
     ),
     Mutant(
-        "a submission is handed back though an append of it got no answer",
+        "a submission is refused although an earlier append of it got no response",
         PUBLISHER,
         "                if ambiguous:\n",
         "                if False:\n",
+        PUBLISHING,
     ),
     Mutant(
-        "a submission is handed back though another node was asked to publish it",
+        "a submission is refused although it was forwarded to another node",
         LANE,
         "            self._publisher.offer(submission, None, is_wanted)\n",
         "            self._publisher.offer(submission, self._refused, is_wanted) \n",
+        PUBLISHING,
     ),
     Mutant(
-        "who submitted what was refused is not told",
+        "the caller of a refused submission is not notified",
         PUBLISHER,
         "                offer.refuse(error)\n",
         "                pass\n",
     ),
     Mutant(
-        "a blob that was refused is named all the same",
+        "an entry refers to a blob that was rejected",
         "engine/write/blob_writer.py",
         "        if not own.is_stored:\n",
         "        if False:\n",
+        PUBLISHING,
     ),
     Mutant(
-        "the blob of a rewritten page goes with the page in which it was named",
+        "the blob of a rewritten page is deleted with the page that was open",
         STATE,
         "        changed = self.collection.rewrite(operation, blob)\n        if changed:\n"
         "            del self._open_blobs[blob.name]\n",
         "        changed = self.collection.rewrite(operation, blob)\n        if changed:\n",
     ),
     Mutant(
-        "an orphan is collected that is about to be published",
+        "a submission can use a doomed blob",
         STATE,
         "        if not self.blob_numbers.take(origin, number, now_ms):\n",
         "        if not self.blob_numbers.take(origin, number, now_ms) and False:\n",
@@ -239,20 +254,22 @@ MUTANTS = [
         "            if True:\n",
     ),
     Mutant(
-        "a writer leaves its own late blob",
+        "a writer does not delete its doomed blob",
         LANE,
         "            # been stored after the collector had deleted it.\n"
         "            await self._writer.delete(name)\n",
         "",
+        UPKEEP,
     ),
     Mutant(
-        "a time-out is called definite",
+        "a timeout is reported as a definite failure",
         "challenge/node/node.py",
         "                ErrorCode.TIMEOUT, f",
         "                ErrorCode.TEMPORARILY_UNAVAILABLE, f",
+        PUBLISHING,
     ),
     Mutant(
-        "a poll of `gossip` steps over a hole",
+        "a poll of `gossip` skips a hole",
         GOSSIP,
         "            records = gapless(wanted, await self._read(key, index, wanted))\n",
         "            found = await self._read(key, index, wanted)\n"
@@ -260,35 +277,35 @@ MUTANTS = [
         "gossip",
     ),
     Mutant(
-        "a hole of `gossip` is settled without asking",
+        "`gossip` declares a hole without writing its tombstone",
         GOSSIP,
         "                if await self._records.create(key, offset, TOMBSTONE):\n",
         "                if True:\n",
         "gossip",
     ),
     Mutant(
-        "a record of `offset-list` that got no answer is stored at the next offset as well",
+        "`offset-list` stores a record again at the next offset after a lost response",
         LISTS,
         "                await backoff.pause()\n                continue\n            claim.offset",
         "                created = False\n            claim.offset",
         "offset-list",
     ),
     Mutant(
-        "a poll of `offset-list` leaves out what its view does not show",
+        "a poll of `offset-list` skips records that its stale view lacks",
         LISTS,
         "message_records(gapless(wanted, found))",
         "message_records([(offset, found[offset]) for offset in wanted if offset in found])",
         "offset-list",
     ),
     Mutant(
-        "an append of `naive` that got no answer is made again",
+        "`naive` repeats an append whose outcome is unknown",
         NAIVE,
         "                if done:\n",
         "                if done and False:\n",
         "naive",
     ),
     Mutant(
-        "a commit of the designs on lin-kv goes back",
+        "a committed offset on lin-kv moves backward",
         "challenge/node/committed_offsets.py",
         "while known is None or known < offset:",
         "while known is None or known != offset:",

@@ -10,7 +10,7 @@ COMPACTION = "engine/upkeep/compaction.py"
 
 _MUTANTS = [
     Mutant(
-        "an extent takes the place of others than it was made from",
+        "an extent replaces extents that it was not built from",
         EXTENTS,
         "    if [each.document.name for each in extents[first:after]] != list(former):\n",
         "    if False:\n",
@@ -22,7 +22,7 @@ _MUTANTS = [
         "",
     ),
     Mutant(
-        "a record is dropped for one that was aborted",
+        "an aborted record supersedes a committed one",
         COMPACTION,
         "            if not self._is_aborted(batch):\n                self._format",
         "            if True:\n                self._format",
@@ -40,19 +40,19 @@ _MUTANTS = [
         "",
     ),
     Mutant(
-        "who was overtaken goes on with what is newer",
+        "compaction continues after another node was faster",
         COMPACTION,
         "        if not result.changed:\n            raise _Overtaken\n",
         "",
     ),
     Mutant(
-        "a key is compared with the part of its new records that fits into memory",
+        "compaction uses an incomplete key map",
         COMPACTION,
         "                return batch.base_offset\n",
         "                return plan.end_offset\n",
     ),
     Mutant(
-        "the oldest record of a key stays",
+        "compaction keeps the oldest record of a key",
         "topics/compaction_keys.py",
         "            note_keys(plain, header.record_count, base_offset, newest, digest_of)\n",
         "            found: dict[bytes, int] = {}\n"
@@ -60,43 +60,43 @@ _MUTANTS = [
         "            newest |= found | newest\n",
     ),
     Mutant(
-        "the last batch that was compacted goes when nothing of it is left",
+        "compaction drops its last batch when that becomes empty",
         COMPACTION,
         "            if left is None and batch.last_offset + 1 == end:\n",
         "            if False:\n",
     ),
     Mutant(
-        "a checkpoint forgets what was compacted",
+        "a checkpoint forgets extents",
         "core/checkpoint.py",
         "            extents=part.extents,\n",
         "",
     ),
     Mutant(
-        "blobs of former extents are left",
+        "the blobs of replaced extents are never deleted",
         "core/state.py",
         "        self._let_go_of([each for each in before if each.document.name in gone])\n",
         "",
     ),
     Mutant(
-        "the extents of a deleted topic are left",
+        "the extents of a deleted topic are never deleted",
         "core/state.py",
         "            self._let_go_of(partition.extents)\n",
         "",
     ),
     Mutant(
-        "an extent is deleted while a part of it can be read",
+        "an extent is deleted while part of it is readable",
         PARTITION,
         "        count = bisect_left(self.extents, self.log_start_offset, key=_last_offset)\n",
         "        count = len(self.extents)\n",
     ),
     Mutant(
-        "a record without a value goes when it is compacted for the first time",
+        "a tombstone is removed by its first compaction",
         "topics/compaction_keys.py",
         "        if horizon_ms is not None and horizon_ms <= expiry.now_ms:\n",
         "        if True:\n",
     ),
     Mutant(
-        "what was compacted of a deleted topic takes the place of records of its successor",
+        "an extent of a deleted topic replaces records of its successor",
         "core/state.py",
         "        is_there = topic is not None and topic.topic_id == operation.topic_id\n",
         "        is_there = topic is not None\n",

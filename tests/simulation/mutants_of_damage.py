@@ -2,33 +2,35 @@
 
 from planting import Mutant
 
-DAMAGE_MUTANTS = [
+from tidings.simulator.focused_plans import UPKEEP
+
+_MUTANTS = [
     Mutant(
-        "a batch whose blob is deleted while it is read is taken for damaged",
+        "a blob that is deleted during a read is reported as damaged",
         "engine/read/reader.py",
         "            except Corrupt as error:\n                if str(error) in failures:\n",
         "            except Missing as error:\n                if str(error) in failures:\n",
     ),
     Mutant(
-        "a checkpoint that was deleted while it was read is taken for damaged",
+        "a checkpoint that is deleted during a read is reported as damaged",
         "engine/journal.py",
         "            if await self.store.read_cell(CHECKPOINT_CELL) == cell:\n",
         "            if True:\n",
     ),
     Mutant(
-        "one damaged page keeps all others from being collected",
+        "one damaged page blocks the collection of all others",
         "engine/upkeep/chore.py",
         "        chosen = [*chosen, *before][:count_max]\n",
         "        chosen = [*before][:1] or chosen[:count_max]\n",
     ),
     Mutant(
-        "nothing of a partition is released behind a damaged page",
+        "no section behind a damaged page is released",
         "engine/upkeep/dead_sections.py",
         "                return await self._find_past(error.tree, name, offset, created_page)\n",
         "                raise\n",
     ),
     Mutant(
-        "who writes the pages of another takes no checkpoint",
+        "a node that writes another node's pages takes no checkpoint",
         "engine/upkeep/trimming.py",
         "if entry.publisher != self._incarnation and self._loop.time() >= self._stands_in_until_s:",
         "if entry.publisher != self._incarnation:",
@@ -40,21 +42,23 @@ DAMAGE_MUTANTS = [
         "case Ping() if False:",
     ),
     Mutant(
-        "nothing is collected before a whole interval has passed",
+        "the first collection waits for a whole interval",
         "engine/upkeep/shifts.py",
         "0.0 if is_alone else FIRST_ROUND_SHARE * interval_s",
         "0.99 * interval_s",
     ),
     Mutant(
-        "small records wait while large ones are tried",
+        "small records wait while large ones are retried",
         "engine/write/blob_writer.py",
         "            if self._others_wait:\n",
         "            if False:\n",
     ),
     Mutant(
-        "clients take the room that is needed to let go of records",
+        "clients use the disk space that is reserved for deletions",
         "engine/write/reserve.py",
         "        if not self.is_short or",
         "        if True or",
     ),
 ]
+
+DAMAGE_MUTANTS = [mutant._replace(design=UPKEEP) for mutant in _MUTANTS]

@@ -12,19 +12,19 @@ COORDINATOR = "topics/transactions/transaction_coordinator.py"
 
 _MUTANTS = [
     Mutant(
-        "an append happens at another offset than it expects",
+        "an append ignores its expected offset",
         STATE,
         "        if expected not in (ANY_OFFSET, partition.end_offset) and",
         "        if False and",
     ),
     Mutant(
-        "a shared document is replaced by somebody who had not seen the newest",
+        "a shared document is saved without a version check",
         "core/shared_documents.py",
         "            if version != (known.version if known else ABSENT):\n",
         "            if False:\n",
     ),
     Mutant(
-        "a marker is placed without the offsets of its transaction",
+        "a commit does not apply the transaction's offsets",
         STATE,
         "        for group in groups:\n",
         "        for group in ():\n",
@@ -54,26 +54,26 @@ _MUTANTS = [
         "return end_offset",
     ),
     Mutant(
-        "a producer that was fenced goes on writing",
+        "a fenced producer can still write",
         TRANSACTIONS,
         "        if known.epoch != claim.epoch:\n",
         "        if False:\n",
     ),
     Mutant(
-        "a new producer gets the epoch of the one before",
+        "a new producer gets the epoch of its predecessor",
         TRANSACTIONS,
         "        elif claimed == NO_PRODUCER:\n"
         "            known = replace(self._next_epoch(known), former=NO_PRODUCER)\n",
         "        elif claimed == NO_PRODUCER:\n            pass\n",
     ),
     Mutant(
-        "a new producer leaves the transaction of the one before open",
+        "a new producer leaves its predecessor's transaction open",
         TRANSACTIONS,
         "            return Refused(Reason.TRANSACTION_OPEN)\n",
         "            known = self._next_epoch(known)\n",
     ),
     Mutant(
-        "a commit after the abort for its time-out is taken for a repeat",
+        "a commit after a timeout abort is treated as a retry",
         TRANSACTIONS,
         "            if known.status is ended:\n                return None\n            has",
         "            if True:\n                return None\n            has",
@@ -91,7 +91,7 @@ _MUTANTS = [
         "            Isolation(part.open_since, []),\n",
     ),
     Mutant(
-        "a checkpoint forgets offsets that wait for their transaction",
+        "a checkpoint forgets the pending offsets of transactions",
         GROUPS,
         "    pending: dict[int, dict[TopicPartition, Committed | None]] = {}\n",
         "    pending: dict[int, dict[TopicPartition, None]] = {}\n",
@@ -104,43 +104,43 @@ _MUTANTS = [
         "    if False:\n",
     ),
     Mutant(
-        "an abort for a time-out ends whatever is open by then",
+        "a delayed timeout abort ends a later transaction",
         COORDINATOR,
         "            number=known.number,\n",
         "            number=ANY_TRANSACTION,\n",
     ),
     Mutant(
-        "a late request of an older client begins a transaction that nobody ends",
+        "a delayed request of an older client opens a transaction that nobody ends",
         TRANSACTIONS,
         "        if is_exact and claim.number not in (ANY_TRANSACTION, known.number_for(claim)):\n",
         "        if False:\n",
     ),
     Mutant(
-        "a late commit of an older client ends the next transaction",
+        "a delayed commit of an older client ends the next transaction",
         COORDINATOR,
         "        return await (self._try(end) if raises_epoch else end())\n",
         "        return await self._try(end)\n",
     ),
     Mutant(
-        "a topic that is made again wants the first batch of each producer",
+        "a recreated topic requires sequence 0 from every producer",
         STATE,
         "partition.end_offset == START and FENCED_LEVEL <= self.level < EXACT_LEVEL\n",
         "partition.end_offset == START and FENCED_LEVEL <= self.level\n",
     ),
     Mutant(
-        "a transaction does not go on in a topic that is made again",
+        "a transaction cannot continue in a recreated topic",
         STATE,
         "        if self.level < EXACT_LEVEL:\n            self.transactions.forget_topic(name)\n",
         "        self.transactions.forget_topic(name)\n",
     ),
     Mutant(
-        "a marker in a topic that is made again sets the producer back to its first batch",
+        "a marker in a recreated topic resets the producer's sequence",
         STATE,
         "            if operation.raises_epoch or self.level < EXACT_LEVEL:\n",
         "            if True:\n",
     ),
     Mutant(
-        "a batch that is sent again is stored again",
+        "a retried batch is stored twice",
         "core/producers.py",
         "            if (batch.base_sequence, batch.last_sequence) == (stamp.base_sequence, "
         "last_sequence):\n                return batch\n",
@@ -148,10 +148,17 @@ _MUTANTS = [
         "last_sequence):\n                return None\n",
     ),
     Mutant(
-        "a commit that is sent again gets an error",
+        "a retried commit fails",
         TRANSACTIONS,
         "    return None if known.status is ended else Refused(Reason.NO_TRANSACTION)\n",
         "    return Refused(Reason.NO_TRANSACTION)\n",
+    ),
+    Mutant(
+        "an EndTxn overtakes large records",
+        "engine/write/submitter.py",
+        "_MAY_PASS = Append, CommitOffsets, SaveGroup\n",
+        "from tidings.core.entry import EndTransaction\n"
+        "_MAY_PASS = Append, CommitOffsets, SaveGroup, EndTransaction\n",
     ),
 ]
 

@@ -2,16 +2,18 @@
 
 from planting import Mutant
 
-UPKEEP = "engine/upkeep/trimming.py"
+from tidings.simulator.focused_plans import UPKEEP
+
+TRIMMING = "engine/upkeep/trimming.py"
 READER = "engine/read/reader.py"
 ORPHANS = "engine/upkeep/orphans.py"
 REWRITING = "core/rewriting.py"
 REWRITER = "engine/upkeep/rewriter.py"
 NUMBERS = "core/blob_numbers.py"
 
-UPKEEP_MUTANTS = [
+_MUTANTS = [
     Mutant(
-        "memory is pruned above what is durable",
+        "index entries are pruned before they are durable",
         "core/partition.py",
         "self._drop(min(below, self.durable_offset))",
         "self._drop(below)",
@@ -35,31 +37,31 @@ UPKEEP_MUTANTS = [
         "    state.origins = {}\n",
     ),
     Mutant(
-        "a page is called durable though its segment was never stored",
-        UPKEEP,
+        "a page is marked durable although its segment was never stored",
+        TRIMMING,
         "            if segment:\n",
         "            if segment and False:\n",
     ),
     Mutant(
         "entries are trimmed whose records are in no durable segment",
-        UPKEEP,
+        TRIMMING,
         "Slot(min(checkpoint, state.durable_slot))",
         "state.next_slot",
     ),
     Mutant(
-        "the index moves to segments in another order than the bytes",
+        "the index and the segment order batches differently",
         "core/segments.py",
         "    for part in page.sections:\n        for entry",
         "    for part in reversed(page.sections):\n        for entry",
     ),
     Mutant(
-        "a reader that comes too late does not look again",
+        "a reader does not retry after its records have moved",
         "engine/read/reader.py",
         "            await self._journal.barrier()\n            self._journal.state.forget",
         "            raise Corrupt(name.topic)\n            self._journal.state.forget",
     ),
     Mutant(
-        "a checkpoint forgets where the open page begins",
+        "a checkpoint forgets the number of the open page",
         "core/checkpoint.py",
         "    state.open_page = checkpoint.open_page\n",
         "    state.open_page = checkpoint.durable_pages\n",
@@ -83,91 +85,91 @@ UPKEEP_MUTANTS = [
         "",
     ),
     Mutant(
-        "retention moves past a batch that it must keep",
+        "retention deletes one batch too many",
         "engine/upkeep/retention.py",
         "before, before_bytes = kept.base_offset,",
         "before, before_bytes = Offset(kept.last_offset + 1),",
     ),
     Mutant(
-        "data blobs are deleted with the page before theirs",
+        "the collector deletes the data blobs of the next page",
         "engine/upkeep/collector.py",
         "page = await self._reader.page(number)",
         "page = await self._reader.page(number + 1)",
     ),
     Mutant(
-        "a checkpoint is named before it is stored",
-        UPKEEP,
+        "a checkpoint is never stored",
+        TRIMMING,
         "        await self._blobs.put(checkpoint_blob(slot), bytes(checkpoint))\n",
         "",
     ),
     Mutant(
-        "a page is called durable before it is stored",
-        UPKEEP,
+        "a page is marked durable before it is stored",
+        TRIMMING,
         "        await self._blobs.put(page_blob(page.number), encode_page(page))\n",
         "",
     ),
     Mutant(
         "a segment is not stored before its page",
-        UPKEEP,
+        TRIMMING,
         "                await self._blobs.put(name, segment)\n",
         "                pass\n",
     ),
     Mutant(
         "slots are trimmed whose pages are not durable",
-        UPKEEP,
+        TRIMMING,
         "        below = Slot(min(checkpoint, state.durable_slot))\n",
         "        below = Slot(checkpoint)\n",
     ),
     Mutant(
         "slots are trimmed above the checkpoint",
-        UPKEEP,
+        TRIMMING,
         "        below = Slot(min(checkpoint, state.durable_slot))\n",
         "        below = state.next_slot\n",
     ),
     Mutant(
-        "the checkpoint that is named is deleted",
+        "the current checkpoint is deleted",
         ORPHANS,
         "            if self._deleted_below <= slot < named:\n",
         "            if self._deleted_below <= slot <= named:\n",
     ),
     Mutant(
-        "data blobs of a dead page are left",
+        "the data blobs of a dead page are never deleted",
         "engine/upkeep/collector.py",
         "            names = (*page.blobs, *page.former)\n",
         "            names = ()\n",
     ),
     Mutant(
-        "blobs of a dead page are deleted one after the other, too slowly for short lives",
+        "blobs are deleted one at a time, too slowly for short-lived nodes",
         "engine/upkeep/deleting.py",
         "DELETED_AT_ONCE = 16\n",
         "DELETED_AT_ONCE = 1\n",
     ),
     Mutant(
-        "a small record waits with a large one whose blob is tried for the first time",
+        "a small record waits for the first attempt to store a large one",
         "engine/write/submitter.py",
         "if self._wanting_blobs and not",
         "if self._writer.is_away and not",
     ),
     Mutant(
-        "a page is rewritten without a section that is alive",
+        "a page is rewritten without a live section",
         REWRITING,
         "part.section.entries[-1].last_offset >= ends[part.partition]",
         "part.section.entries[-1].last_offset > ends[part.partition]",
     ),
     Mutant(
-        "a page is rewritten from what it was before it was rewritten last",
+        "a page is rewritten from an outdated version",
         "core/collection.py",
         "or self.rewritten.get(page) != operation.before:",
         "or False:",
     ),
     Mutant(
-        "a page is rewritten again while blobs from before the last time are left",
+        "a page is rewritten again before its former blobs are deleted",
         "core/collection.py",
         "size is None or page in self.unswept or ",
         "size is None or ",
     ),
     Mutant(
-        "the bytes that are copied for a page are those of another batch",
+        "a rewritten page gets the bytes of the wrong batch",
         REWRITING,
         "        moved.append(entry)\n",
         "        moved.insert(0, entry)\n",
@@ -179,7 +181,7 @@ UPKEEP_MUTANTS = [
         "for name in (*held, document_blob)]",
     ),
     Mutant(
-        "former blobs of a page are deleted before the journal says that it is rewritten",
+        "former blobs are deleted before the rewrite is in the journal",
         REWRITER,
         "        (result,) = await self._lane.submit([operation], ALL_IN_BLOB)\n",
         "        for each in rewriting.page.former: await self._blobs.delete(each)\n"
@@ -192,13 +194,13 @@ UPKEEP_MUTANTS = [
         "",
     ),
     Mutant(
-        "a reader whose index is older than a rewriting takes batches for lost",
+        "a reader with an index from before a rewrite reports batches as lost",
         READER,
         "            self._journal.state.forget_places(name)\n",
         "",
     ),
     Mutant(
-        "sections of a topic that is deleted are not kept when their page is rewritten",
+        "a rewrite drops the unreleased sections of a deleted topic",
         REWRITING,
         "            return each.collected_offset\n",
         "            return each.sealed_offset\n",
@@ -233,19 +235,19 @@ UPKEEP_MUTANTS = [
         "_ = (self._blobs, ",
     ),
     Mutant(
-        "a number that its lane gave up is forgotten with its blob",
+        "a skipped blob number is not doomed",
         NUMBERS,
         "        self._doom_below(origin, number, now_ms)\n        self._leave",
         "        self._leave",
     ),
     Mutant(
-        "what a lane reserved before is forgotten with its blobs",
+        "a new reservation does not doom the rest of the previous one",
         NUMBERS,
         "        self._doom_below(wanted.origin, wanted.first_number, now_ms)\n",
         "",
     ),
     Mutant(
-        "what nobody named is never doomed",
+        "expired reservations are never doomed",
         ORPHANS,
         "            if self._is_old(each.reserved_ms) or self._is_left_behind(origin)\n",
         "            if False\n",
@@ -257,15 +259,17 @@ UPKEEP_MUTANTS = [
         "",
     ),
     Mutant(
-        "checkpoints that are not named any more are left",
+        "outdated checkpoints are never deleted",
         ORPHANS,
         "                await self._blobs.delete(checkpoint_blob(slot))\n",
         "",
     ),
     Mutant(
-        "an overtaken checkpoint is left by its writer",
-        UPKEEP,
+        "a writer does not delete its superseded checkpoint",
+        TRIMMING,
         "            await self._blobs.delete(checkpoint_blob(self._stored[0]))\n",
         "",
     ),
 ]
+
+UPKEEP_MUTANTS = [mutant._replace(design=UPKEEP) for mutant in _MUTANTS]

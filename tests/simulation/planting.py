@@ -1,64 +1,108 @@
-"""Puts a bug into a copy of the source, and looks in which seeds the simulator catches it."""
+"""Runs the simulator or a test in a child process that has a bug planted in one module."""
 
+import json
 import os
-import shutil
+import signal
 import subprocess
 import sys
-from collections.abc import Sequence
+from importlib.machinery import SourceFileLoader
 from pathlib import Path
 from typing import NamedTuple
 
-SOURCE = Path(__file__).parents[2] / "src"
+ROOT = Path(__file__).parents[2]
+SOURCE = ROOT / "src"
 
-SEEDS_TIMEOUT_S = 1200.0
-"""Only for a bug that spins without ever awaiting: the simulator itself ends every other run."""
+SEED_CPU_S_MAX = 30.0
+"""Only for a bug that loops without awaiting. The simulator itself ends every other run."""
+
+BROKEN_PLANT = ("NameError", "ImportError", "SyntaxError")
+"""These errors show that the planted text is out of date, and do not count as a catch."""
 
 
 class Mutant(NamedTuple):
-    """A bug."""
+    """A planted bug."""
 
     what: str
     file: str
     old: str
-    """What stands in the file, exactly once."""
+    """Text that occurs exactly once in the file."""
     new: str
     design: str = "journal"
+    """The kind of simulated run that catches it."""
+    test: str = ""
+    """The test that catches it, if simulated runs rarely or never do."""
 
 
-PROGRAM = """
-import sys
-from tidings.simulator.runs import draw_plan, simulate
-for seed in range(int(sys.argv[2]), int(sys.argv[3])):
-    if simulate(draw_plan(sys.argv[1], seed)).failure is not None:
-        print(seed, flush=True)
-        if len(sys.argv) > 4:
-            break
-"""
+class Catch(NamedTuple):
+    """How a planted bug was caught."""
+
+    by: str
+    """The seed or the test."""
+    message: str
 
 
-def plant(mutant: Mutant, directory: Path) -> None:
-    """Make a copy of the source with the bug in it."""
-    shutil.copytree(SOURCE, directory, ignore=shutil.ignore_patterns("__pycache__"))
-    file = directory / "tidings" / mutant.file
-    file.write_text(file.read_text().replace(mutant.old, mutant.new))
+def catch(mutant: Mutant, seeds: range) -> Catch | None:
+    """Run the mutant's test, or seeds until the first one fails; return None if nothing fails."""
+    child = subprocess.run(
+        [sys.executable, __file__, json.dumps([mutant, seeds.start, seeds.stop])],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert child.returncode == 0, f"cannot run {mutant.what!r}:\n{child.stdout}{child.stderr}"
+    result = json.loads(child.stdout.splitlines()[-1])
+    assert not result or not result[1].startswith(BROKEN_PLANT), f"{mutant.what!r}: {result[1]}"
+    return Catch(*result) if result else None
 
 
-def failing_seeds(
-    mutant: Mutant, seeds: range, directory: Path, *, stops_at_first: bool
-) -> Sequence[int] | None:
-    """Return the seeds in which a planted bug is caught; None if the runs do not end."""
-    plant(mutant, directory)
-    bounds = [str(seeds.start), str(seeds.stop)]
-    arguments = [mutant.design, *bounds, *(["stop"] if stops_at_first else [])]
-    try:
-        done = subprocess.run(
-            [sys.executable, "-c", PROGRAM, *arguments],
-            env={**os.environ, "PYTHONPATH": str(directory)},
-            capture_output=True,
-            text=True,
-            check=True,
-            timeout=SEEDS_TIMEOUT_S,
-        )
-    except subprocess.TimeoutExpired:
-        return None
-    return [int(seed) for seed in done.stdout.split()]
+# The child process --------------------------------------------------------------------------------
+
+
+def _plant(mutant: Mutant) -> None:
+    """Change a module's source as it is imported. All others keep their cached bytecode."""
+    path = (SOURCE / "tidings" / mutant.file).resolve()
+    text = path.read_text()
+    assert text.count(mutant.old) == 1, f"{mutant.file} has changed"
+    code = compile(text.replace(mutant.old, mutant.new), path, "exec")
+    get_code = SourceFileLoader.get_code
+    SourceFileLoader.get_code = lambda loader, name: (
+        code if Path(loader.path) == path else get_code(loader, name)
+    )
+
+
+def _finish(result: Catch | None) -> None:
+    sys.stdout.write(f"\n{json.dumps(result)}\n")
+    sys.stdout.flush()
+    os._exit(0)
+
+
+def _run_test(test: str) -> Catch | None:
+    import pytest  # noqa: PLC0415 -- its plugins import Tidings, which must wait for `_plant`
+
+    status = pytest.main(["-x", "-q", test])
+    assert status in {pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED}, status
+    return Catch("test", test.partition("::")[2]) if status else None
+
+
+def _run_seeds(design: str, seeds: range) -> Catch | None:
+    from tidings.simulator.runs import draw_plan, simulate  # noqa: PLC0415 -- after `_plant`
+
+    for seed in seeds:
+        endless = Catch(f"seed {seed}", "the run never ends")
+        signal.signal(signal.SIGPROF, lambda *_, endless=endless: _finish(endless))
+        signal.setitimer(signal.ITIMER_PROF, SEED_CPU_S_MAX)
+        if failure := simulate(draw_plan(design, seed)).failure:
+            lines = [line.strip(" |") for line in failure.splitlines() if line.strip(" |+-")]
+            return Catch(f"seed {seed}", lines[-1])
+    return None
+
+
+if __name__ == "__main__":
+    fields, start, stop = json.loads(sys.argv[1])
+    planted = Mutant(*fields)
+    sys.path.insert(0, str(SOURCE.resolve()))
+    _plant(planted)
+    _finish(
+        _run_test(planted.test) if planted.test else _run_seeds(planted.design, range(start, stop))
+    )

@@ -9,12 +9,7 @@ from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
 from tidings.cli.output import say_text, show_progress
 from tidings.cli.settings.values import Word
 from tidings.simulator import command
-from tidings.simulator.clients.compaction_churn import COMPACTION
-from tidings.simulator.clients.transaction_churn import TRANSACTIONS
-from tidings.simulator.cluster_plan import CLUSTER
-from tidings.simulator.delivery_simulation import DELIVERY
-from tidings.simulator.group_simulation import GROUPS
-from tidings.simulator.runs import ALL_FAULTS, draw_plan
+from tidings.simulator.runs import ALL_FAULTS, KINDS, draw_plan
 
 
 def _spared(context: click.Context, parameter: click.Parameter, text: str) -> tuple[str, ...]:
@@ -31,11 +26,11 @@ def _spared(context: click.Context, parameter: click.Parameter, text: str) -> tu
 @click.command()
 @click.option(
     "--design",
-    type=Word([*MODULES, CLUSTER, DELIVERY, GROUPS, TRANSACTIONS, COMPACTION]),
+    type=Word([*MODULES, *KINDS]),
     default="journal",
     show_default=True,
     help="What to simulate: Maelstrom nodes of a design, Kafka brokers on shared stores (cluster), "
-    "or a workload that focuses on delivery, groups, transactions or compaction.",
+    "or a workload that focuses on one part of the log.",
 )
 @click.option("--seed", type=int, help="Replay one run and show its trace.")
 @click.option("--seeds", type=POSITIVE, help="Run this many seeds and summarize them.")

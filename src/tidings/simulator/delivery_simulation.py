@@ -23,6 +23,7 @@ from tidings.simulator.clients.recording import within
 from tidings.simulator.clients.waiting_consumer import MAX_WAIT_S, FetchOptions, WaitingConsumer
 from tidings.simulator.cluster_plan import ClusterPlan, draw_cluster
 from tidings.simulator.judges.delivery_judge import DeliveryJudge
+from tidings.simulator.plan import REJECTIONS
 from tidings.simulator.simulation import QUIET_S, Outcome, converge, trouble
 
 DELIVERY: Final = "delivery"
@@ -49,14 +50,8 @@ PROBES: Final = 2
 
 POLL_S: Final = 0.1
 
-DELIVERY_CHANCES: Final = {
-    "append-rejected": "the order store rejects one append with a definite error",
-    "call-rejected": "a store rejects one other call, such as the put of a blob",
-}
-"""Faults of single calls that only these runs have."""
-
 _LOCAL_FAULTS: Final = (
-    *DELIVERY_CHANCES,
+    *REJECTIONS,
     "append-unanswered",
     "call-slow",
     "call-unanswered",
@@ -75,7 +70,7 @@ _LOCAL_FAULTS: Final = (
 """The faults of a standalone broker. No call to its disk takes effect after a later one."""
 
 DELIVERY_EXPECTED: Final = (
-    *DELIVERY_CHANCES,
+    *REJECTIONS,
     "backup compared",
     "batch sent again",
     "consumer judged",
@@ -108,7 +103,7 @@ def draw_delivery(seed: int) -> ClusterPlan:
     plan.inline_bytes_max = rng.choice((-1, 200, 200, 4096))
     plan.settings = replace(plan.settings, blob_patience_s=rng.choice((0.0, 0.2, 2.0)))
     plan.intervals_s["store-full"] = rng.choice((0.3, 1.0, 3.0))
-    plan.chances |= {name: rng.choice((0.02, 0.1, 0.3)) for name in DELIVERY_CHANCES}
+    plan.chances |= {name: rng.choice((0.02, 0.1, 0.3)) for name in REJECTIONS}
     # A clock that jumps by an hour lets transactions time out.
     plan.intervals_s.pop("clock-jump", None)
     if plan.is_standalone:

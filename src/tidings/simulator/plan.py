@@ -31,6 +31,12 @@ CHANCES: Final = {
 }
 """Faults of single messages and calls, each with a probability."""
 
+REJECTIONS: Final = {
+    "append-rejected": "the order store rejects one append with a definite error",
+    "call-rejected": "a store rejects one other call, such as the put of a blob",
+}
+"""More such faults, which only focused runs have."""
+
 TROUBLES: Final = {
     "halves": "the nodes fall into two groups that do not hear each other",
     "one-way": "one node hears no other, but all hear it, or the reverse",

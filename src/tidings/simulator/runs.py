@@ -10,18 +10,18 @@ from tidings.simulator.cluster_plan import CLUSTER, CLUSTER_FAULTS, draw_cluster
 from tidings.simulator.cluster_simulation import run_cluster
 from tidings.simulator.delivery_simulation import (
     DELIVERY,
-    DELIVERY_CHANCES,
     draw_delivery,
     run_delivery,
 )
 from tidings.simulator.faults.restored import RESTORED, draw_restored, run_restored
+from tidings.simulator.focused_plans import PUBLISHING, UPKEEP, draw_publishing, draw_upkeep
 from tidings.simulator.group_simulation import GROUPS, draw_groups, run_groups
 from tidings.simulator.node_simulation import run_nodes
-from tidings.simulator.plan import FAULTS, Plan, draw_nodes
+from tidings.simulator.plan import FAULTS, REJECTIONS, Plan, draw_nodes
 from tidings.simulator.simulation import Outcome, Run, carry_out
 from tidings.testing.loop import SimLoop, new_loop
 
-ALL_FAULTS: Final = tuple(dict.fromkeys((*FAULTS, *CLUSTER_FAULTS, *DELIVERY_CHANCES)))
+ALL_FAULTS: Final = tuple(dict.fromkeys((*FAULTS, *CLUSTER_FAULTS, *REJECTIONS)))
 
 
 class Kind(NamedTuple):
@@ -40,6 +40,8 @@ KINDS: Final[dict[str, Kind]] = {
     RESTORED: Kind(draw_restored, run_restored),
     TRANSACTIONS: Kind(draw_transactions, run_nodes),
     COMPACTION: Kind(draw_compaction, run_nodes),
+    UPKEEP: Kind(draw_upkeep, run_nodes),
+    PUBLISHING: Kind(draw_publishing, run_nodes),
 }
 """All kinds but those of the designs."""
 

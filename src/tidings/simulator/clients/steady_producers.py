@@ -27,6 +27,7 @@ from tidings.errors import (
     UnknownProducer,
     UnknownTopicOrPartition,
 )
+from tidings.simulator.clients.eager_producer import commit_eagerly
 from tidings.simulator.nodes.life import Life
 from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
 from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
@@ -83,6 +84,7 @@ def produce_steadily(world: NodeWorld, tasks: asyncio.TaskGroup) -> list[asyncio
     acts: list[Coroutine[Any, Any, None]] = [
         *(keep_producing(world, number) for number in range(world.plan.steady_producers)),
         *(abort_overdue(world, node) for node in world.nodes),
+        commit_eagerly(world),
         make_topic_again(world),
         outlast_time_outs(world),
     ]

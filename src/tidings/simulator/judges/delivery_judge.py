@@ -2,7 +2,8 @@
 
 A12  a record that a producer reports as delivered is in the log exactly once, unless its
      transaction was aborted. Clients also infer delivery from the success of a later batch;
-A13  the records of one producer and partition are in the order in which they were sent;
+A13  the records of one producer and partition are in the order in which they were sent, and
+     before the end of their transaction;
 A14  a waiting consumer receives a committed record before its `max_wait_ms` is over.
 """
 
