@@ -14,7 +14,7 @@ from random import Random
 from typing import NamedTuple
 
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
@@ -75,7 +75,10 @@ def scrape(served: Served) -> dict[str, Metric]:
 
 
 def work(address: str) -> None:
-    """Append 30 records, read 20 of them in a group, commit, and delete 22."""
+    """Append 30 records, read 20 of them in a group, commit, and delete 22.
+
+    Another group commits an offset beyond the end.
+    """
     producer = Producer({"bootstrap.servers": address})
     for number in range(30):
         producer.produce("news", b"%d" % number)
@@ -95,6 +98,8 @@ def work(address: str) -> None:
     admin = AdminClient({"bootstrap.servers": address})
     for deletion in admin.delete_records([TopicPartition("news", 0, 22)]).values():
         deletion.result()
+    offsets = ConsumerGroupTopicPartitions("ahead", [TopicPartition("news", 0, 35)])
+    admin.alter_consumer_group_offsets([offsets])["ahead"].result()
 
 
 @pytest.fixture(scope="module")
@@ -141,7 +146,9 @@ def test_metrics_count_requests_of_clients(exported: dict[str, Metric]) -> None:
     assert value(exported["tidings_partition_log_start_offset"], **place) == 22
     assert value(exported["tidings_group_lag_records"], group="readers", **place) == 8
     assert value(exported["tidings_topics"]) == value(exported["tidings_partitions"]) == 1
-    assert value(exported["tidings_groups"]) == 1
+    assert value(exported["tidings_groups"]) == 2
+    (beyond_end,) = exported["tidings_group_beyond_end_records"].samples
+    assert (beyond_end.labels, beyond_end.value) == ({"group": "ahead", **place}, 5)
     assert value(exported["tidings_publishes"], outcome="appended") > 1
     assert value(exported["tidings_journal_next_slot"]) > 1
     assert value(exported["tidings_index_entries"]) >= 1

@@ -111,19 +111,30 @@ def _labels(name: TopicPartition) -> dict[str, str]:
 def _groups(broker: Broker) -> Iterator[Family]:
     state = broker.log.state
     yield _gauge("tidings_groups", "Consumer groups, with or without members.", len(state.groups))
-    committed = (
+    everywhere = (
         (group_id, name, found.offset)
         for group_id, group in state.groups.items()
         for name, found in group.committed.items()
         if found.offset >= 0  # negative ones stand for the beginning or the end
     )
+    committed = list(islice(everywhere, SERIES_MAX))
     yield Family(
         "tidings_group_lag_records",
         "gauge",
         "Records of a partition that a group has still to read; deleted ones do not count.",
         [
             Sample(_lag(state, name, offset), {"group": group_id, **_labels(name)})
-            for group_id, name, offset in islice(committed, SERIES_MAX)
+            for group_id, name, offset in committed
+        ],
+    )
+    yield Family(
+        "tidings_group_beyond_end_records",
+        "gauge",
+        "How far a committed offset lies past the end of its partition; absent if it does not.",
+        [
+            Sample(offset - state.end_offset(name), {"group": group_id, **_labels(name)})
+            for group_id, name, offset in committed
+            if offset > state.end_offset(name)
         ],
     )
 
