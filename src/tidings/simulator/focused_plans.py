@@ -21,7 +21,7 @@ def draw_upkeep(seed: int) -> Plan:
     settings = Settings(
         linger_s=0.01,
         gossip=rng.random() < 0.7,
-        checkpoint_pages=1,
+        checkpoint_pages=rng.choice((1, 1, 8)),
         collect_interval_s=0.1,
         retention_interval_s=0.1,
         collect_orphans_after_s=rng.choice((0.1, 0.5)),

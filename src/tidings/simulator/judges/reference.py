@@ -12,6 +12,7 @@ from tidings.core.blob_numbers import data_blob
 from tidings.core.checkpoint import decode_checkpoint, restore_checkpoint
 from tidings.core.entry import (
     ANY_TOPIC,
+    AddToTransaction,
     Append,
     BlobRange,
     CommitOffsets,
@@ -39,6 +40,7 @@ from tidings.core.results import (
     Done,
     GroupSaved,
     Placed,
+    ProducerRegistered,
     Reason,
     RecordsDeleted,
     Refused,
@@ -102,6 +104,10 @@ class Reference:
         # For each producer the writes of its open transaction, and all committed ones.
         self._written: dict[int, list[tuple[TopicPartition, bytes]]] = {}
         self._outputs: dict[TopicPartition, list[bytes]] = {}
+        # The newest epoch of each transactional producer id.
+        self._epochs: dict[int, int] = {}
+        # Whether each producer id and epoch committed, if the end raised the epoch.
+        self._outcomes: dict[tuple[int, int], bool] = {}
         # The batches of idempotent producers, by topic id and partition.
         self._stamps: dict[tuple[bytes, int, ProducerStamp], None] = {}
         # By topic id, what was appended to topics that are compacted; and the blobs of extents.
@@ -132,6 +138,7 @@ class Reference:
                 else:
                     self._check_blob_number(submission, results, page)
                 for operation, result in zip(submission.operations, results or (), strict=False):
+                    self._check_fencing(operation, result)
                     self._check_operation(operation, result, page)
             if self.state.is_at_page_boundary:
                 self._keep_page(self.state.unwritten[page], entries)
@@ -317,6 +324,22 @@ class Reference:
         if submission.origin in self._refused:
             del self._refused[submission.origin]
             self._trace.count("doomed blob stored again")
+
+    def _check_fencing(self, operation: Operation, result: Result) -> None:
+        """Check that only the newest epoch writes, and that a transaction has one outcome (A9)."""
+        if isinstance(operation, Append | AddToTransaction | CommitOffsets):
+            claim = operation.transaction
+            is_duplicate = isinstance(result, Placed) and result.duplicate
+            if claim is not None and not isinstance(result, Refused) and not is_duplicate:
+                newest = self._epochs[claim.producer_id]
+                assert claim.epoch == newest, f"A9: {claim} was accepted in epoch {newest}"
+        if not isinstance(result, ProducerRegistered | TransactionEnded):
+            return
+        self._epochs[result.producer_id] = result.epoch
+        if isinstance(operation, EndTransaction) and operation.raises_epoch:
+            ended = operation.producer_id, operation.epoch
+            outcome = self._outcomes.setdefault(ended, operation.is_commit)
+            assert outcome == operation.is_commit, f"A9: {ended} was both committed and aborted"
 
     def _check_operation(self, operation: Operation, result: Result, page: int) -> None:
         match operation, result:
