@@ -36,7 +36,7 @@ from tidings.stores.etcd.messages import (
     RANGE,
     TXN,
     Fields,
-    Found,
+    RangeResponse,
     delete_range_request,
     range_request,
 )
@@ -182,7 +182,7 @@ def test_etcd_trim_of_many_slots_deletes_their_keys(url: str) -> None:
             assert await store.read(Slot(end - 2), 9) == Trimmed()
             assert await store.read(Slot(end - 1), 9) == [b"x"]
             every = range_request(store._slots.encode(), store._slots.encode() + b":")
-            found = Found.decode(await store._client.call(RANGE, every))
+            found = RangeResponse.decode(await store._client.call(RANGE, every))
             assert [slot_of(pair) for pair in found.pairs] == [end - 1]
 
     run_real(main())

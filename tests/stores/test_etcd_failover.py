@@ -28,9 +28,9 @@ class WatchedClient(EtcdClient):
         super().__init__(address, timeout_s=timeout_s)
         self.asked: list[int] = []
 
-    async def _send_once(self, place: int, method: str, request: bytes) -> bytes:
-        self.asked.append(place)
-        return await super()._send_once(place, method, request)
+    async def _send_once(self, index: int, method: str, request: bytes) -> bytes:
+        self.asked.append(index)
+        return await super()._send_once(index, method, request)
 
     def taken(self) -> list[int]:
         """Return who was asked since the last time."""
@@ -125,7 +125,7 @@ def test_etcd_append_to_a_member_that_hangs_is_unsettled_and_sent_once(
             try:
                 assert isinstance(await store.append(Slot(1), b"b"), Unsettled)
                 assert client.taken() == [place]
-                client._members.note_answer(place, 0)
+                client._members.note_response(place, 0)
                 client._members.move_to(place)
                 with pytest.raises(Indeterminate):
                     await store.swap_cell("any", None, b"x")

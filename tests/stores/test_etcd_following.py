@@ -11,7 +11,7 @@ from remote_stores import Ear, answered, etcd_stores, etcd_url
 
 from tidings.stores.etcd import EtcdOrderStore
 from tidings.stores.etcd.following import Follower
-from tidings.stores.etcd.messages import RANGE, Found, _number, range_request
+from tidings.stores.etcd.messages import RANGE, RangeResponse, _number, range_request
 from tidings.types import Slot
 
 pytestmark = pytest.mark.real
@@ -166,5 +166,5 @@ def test_etcd_follower_notices_a_hanging_member_without_calls(
 async def compact(store: EtcdOrderStore) -> None:
     """Have etcd forget all that is not current."""
     answer = await store._client.call(RANGE, range_request(b"x"))
-    revision = Found.decode(answer).revision
+    revision = RangeResponse.decode(answer).revision
     await store._client.call("/etcdserverpb.KV/Compact", _number(1, revision) + _number(2, 1))

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from tidings.stores.etcd.members import AVOID_S, PATIENCE_DOUBLINGS_MAX, SILENCE_SHARE, Members
+from tidings.stores.etcd.members import AVOID_S, TIMEOUT_DOUBLINGS_MAX, TIMEOUT_SHARE, Members
 from tidings.testing.loop import run
 
 TIMEOUT_S = 5.0
-FIRST_S = TIMEOUT_S * SILENCE_SHARE
+FIRST_S = TIMEOUT_S * TIMEOUT_SHARE
 
 
 class Time:
@@ -33,9 +33,9 @@ def members(time: Time) -> Members:
 
 def silent(members: Members, time: Time, place: int) -> None:
     """Ask a member that does not answer."""
-    asked_at = time()
-    time.now_s += members.patience_s(place)
-    members.note_silence(place, asked_at)
+    sent_at = time()
+    time.now_s += members.timeout_s(place)
+    members.note_timeout(place, sent_at)
 
 
 def test_member_that_was_silent_comes_last_for_a_while(members: Members, time: Time) -> None:
@@ -60,22 +60,22 @@ def test_members_that_were_all_silent_are_asked_again_in_turn(members: Members, 
 
 def test_member_that_answers_is_not_avoided(members: Members, time: Time) -> None:
     silent(members, time, 0)
-    members.note_answer(0, time())
+    members.note_response(0, time())
     assert members.in_order() == [0, 1, 2]
 
 
 def test_silence_of_many_calls_of_one_moment_counts_once(members: Members, time: Time) -> None:
-    asked_at = time()
+    sent_at = time()
     time.now_s += FIRST_S
     for _ in range(10):
-        members.note_silence(0, asked_at)
-    assert members.patience_s(0) == 2 * FIRST_S
+        members.note_timeout(0, sent_at)
+    assert members.timeout_s(0) == 2 * FIRST_S
 
 
 def test_patience_grows_with_silence_up_to_the_deadline(members: Members, time: Time) -> None:
     found = []
-    for _ in range(PATIENCE_DOUBLINGS_MAX + 2):
-        found.append(members.patience_s(0))
+    for _ in range(TIMEOUT_DOUBLINGS_MAX + 2):
+        found.append(members.timeout_s(0))
         silent(members, time, 0)
     assert found[:4] == [FIRST_S, 2 * FIRST_S, 4 * FIRST_S, 8 * FIRST_S]
     assert found[-1] == TIMEOUT_S
@@ -83,22 +83,22 @@ def test_patience_grows_with_silence_up_to_the_deadline(members: Members, time: 
 
 def test_patience_stays_long_with_answers_that_come_late(members: Members, time: Time) -> None:
     silent(members, time, 0)
-    asked_at = time()
+    sent_at = time()
     time.now_s += 1.5 * FIRST_S
-    members.note_answer(0, asked_at)
-    assert members.patience_s(0) == 2 * FIRST_S
-    members.note_answer(0, time())
-    assert members.patience_s(0) == FIRST_S
+    members.note_response(0, sent_at)
+    assert members.timeout_s(0) == 2 * FIRST_S
+    members.note_response(0, time())
+    assert members.timeout_s(0) == FIRST_S
 
 
 def test_only_member_gets_the_whole_deadline(time: Time) -> None:
-    assert Members(1, timeout_s=TIMEOUT_S, now=time).patience_s(0) == TIMEOUT_S
+    assert Members(1, timeout_s=TIMEOUT_S, now=time).timeout_s(0) == TIMEOUT_S
 
 
 def test_watcher_of_a_member_learns_when_calls_leave_it(members: Members) -> None:
     async def main() -> None:
         async with asyncio.TaskGroup() as tasks:
-            leaving = tasks.create_task(members.left(0))
+            leaving = tasks.create_task(members.wait_for_switch(0))
             await asyncio.sleep(1)
             assert not leaving.done()
             members.move_on(1)

@@ -6,11 +6,11 @@ from hypothesis import strategies as st
 
 from tidings.errors import Corrupt
 from tidings.stores.etcd.messages import (
-    Carried,
     Fields,
-    Found,
     KeyValue,
-    Watched,
+    RangeResponse,
+    TxnResponse,
+    WatchResponse,
     _bytes,
     _number,
     is_below,
@@ -37,7 +37,7 @@ def test_etcd_bytes_come_back_in_their_order(values: list[bytes]) -> None:
 
 @given(st.binary(max_size=100))
 def test_etcd_answer_of_any_bytes_is_read_or_refused(data: bytes) -> None:
-    for kind in (Carried, Found, KeyValue, Watched):
+    for kind in (TxnResponse, RangeResponse, KeyValue, WatchResponse):
         try:
             kind.decode(data)
         except Corrupt:

@@ -3,8 +3,8 @@
     etcd://[user:password@]host:port[,host:port …][/prefix]
     etcds://…[?ca=FILE][&cert=FILE&key=FILE]
 
-`etcds` uses TLS: `ca` has the authority of the members' certificates, `cert` and `key` are this
-client's. All keys begin with the prefix; without one, with `tidings`.
+`etcds` uses TLS: `ca` is the CA certificate for the members, and `cert` and `key` identify this
+client. All keys begin with the prefix, which is `tidings` by default.
 """
 
 from dataclasses import dataclass, field
@@ -24,7 +24,7 @@ class EtcdAddress:
     """A parsed URL."""
 
     members: tuple[str, ...]
-    """HOST:PORT of each."""
+    """The HOST:PORT of each member."""
     prefix: str = PREFIX
     user: str = ""
     password: str = field(default="", repr=False)
@@ -35,28 +35,27 @@ class EtcdAddress:
 
     @classmethod
     def parse(cls, url: str) -> "EtcdAddress":
-        """Parse a URL, and read the files that it names.
+        """Parse a URL, and read the files that it refers to.
 
         Raises:
-            InvalidRequest: It is invalid, or a file cannot be read; the message says what to
-                change.
+            InvalidRequest: The URL is invalid, or a file is unreadable.
         """
-        # Not by urlsplit: newer Pythons refuse an address in brackets that is not the only host.
+        # Not urlsplit: newer versions of Python reject a bracketed address in a list of hosts.
         scheme, _, rest = url.partition("://")
         if scheme not in SCHEMES:
-            raise InvalidRequest(f"{url!r} does not begin with etcd:// or etcds://")
-        place, _, query = rest.partition("?")
-        authority, _, path = place.partition("/")
+            raise InvalidRequest("the URL does not begin with etcd:// or etcds://")
+        location, _, query = rest.partition("?")
+        authority, _, path = location.partition("/")
         credentials, _, hosts = authority.rpartition("@")
         user, _, password = credentials.partition(":")
         options = parse_qs(query, keep_blank_values=True)
         is_encrypted = scheme == "etcds"
         for name in options:
             if name not in FILES or not is_encrypted:
-                raise InvalidRequest(f"{name}= is not an option here; etcds:// takes {FILES}")
+                raise InvalidRequest(f"{name}= is not an option: use etcds:// with ca, cert or key")
         files = {name: _read(values[-1]) for name, values in options.items()}
         if ("cert" in files) != ("key" in files):
-            raise InvalidRequest("cert= and key= need each other")
+            raise InvalidRequest("cert= and key= must be given together")
         return cls(
             members=tuple(_member(host) for host in hosts.split(",")),
             prefix=unquote(path).strip("/") or PREFIX,

@@ -1,9 +1,8 @@
-"""Calls to the members of an etcd cluster, with deadlines, and the meaning of errors.
+"""Sends requests to the members of an etcd cluster, with deadlines, and classifies their errors.
 
-A call goes to the member that answered last. If that accepts no connection for a part of the
-deadline (`tidings.stores.etcd.members` says how long), nothing was sent, and another member is
-called. A call without an answer may have been carried out. It is sent again, to another member,
-only if its caller allows that.
+A request goes to the member that responded last. If that member accepts no connection within its
+timeout (see `members`), nothing was sent, and the next member is tried. A request without a
+response may have been executed, so it is sent to another member only if the caller allows retries.
 """
 
 import asyncio
@@ -21,9 +20,9 @@ from tidings.stores.etcd.members import Members
 from tidings.stores.etcd.messages import AUTHENTICATE, WATCH, Fields, authenticate_request
 
 CHANNEL_OPTIONS: Mapping[str, int] = {
-    # gRPC must not repeat calls on its own.
+    # gRPC must not retry calls on its own.
     "grpc.enable_retries": 0,
-    # An answer may hold many entries.
+    # A response may contain many entries.
     "grpc.max_receive_message_length": -1,
     "grpc.initial_reconnect_backoff_ms": 100,
     "grpc.min_reconnect_backoff_ms": 1000,
@@ -35,7 +34,7 @@ CHANNEL_OPTIONS: Mapping[str, int] = {
 _DENIALS = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED)
 
 LEARNER = "not supported for learner"
-"""The answer of a member that does not vote yet.
+"""The error message of a member that does not vote yet.
 
 Its code is UNAVAILABLE up to etcd 3.5, and FAILED_PRECONDITION from 3.6 on.
 """
@@ -50,53 +49,54 @@ REFUSALS = (
     grpc.StatusCode.UNIMPLEMENTED,
     grpc.StatusCode.DATA_LOSS,
 )
-"""Codes that prove that a request changed nothing and never will.
+"""Status codes that prove that a request changed nothing and never will.
 
-etcd answers with them before it proposes a request to the cluster, or when it applies one and finds
-it not permitted or invalid before the first change; DATA_LOSS is its alarm about a corrupt member,
-under which it applies nothing. Every other code leaves it open. UNAVAILABLE (`no leader`, `request
-timed out`), DEADLINE_EXCEEDED, CANCELLED, UNKNOWN and INTERNAL may come while the proposal is on
-its way. For RESOURCE_EXHAUSTED see `REFUSED_TEXTS`.
+etcd returns them before it proposes a request to the cluster, or when it finds a request forbidden
+or invalid before the first change. DATA_LOSS is the alarm for a corrupt member, under which it
+applies nothing. Any other code leaves the outcome unknown: UNAVAILABLE (`no leader`, `request timed
+out`), DEADLINE_EXCEEDED, CANCELLED, UNKNOWN and INTERNAL can occur while the proposal is in
+progress. For RESOURCE_EXHAUSTED, see `REFUSED_TEXTS`.
 """
 
 TOO_LARGE = ("request is too large", "received message larger than max")
 REFUSED_TEXTS = (*TOO_LARGE, "too many requests", LEARNER)
-"""Error texts that prove the same, whatever the code is.
+"""Error messages that prove the same, whatever their code.
 
-Others with RESOURCE_EXHAUSTED do not: `NO_SPACE` does not, and a proxy sends that code when it has
-cut a call off.
+Other RESOURCE_EXHAUSTED errors do not: see `NO_SPACE`, and a proxy returns that code after aborting
+a call.
 """
 
 NO_SPACE = "database space exceeded"
-"""etcd refuses a request with this text, or has just carried it out: the request that exceeds the
-quota is applied, and then answered so."""
+"""etcd returns this message both for the request that exceeds the quota, which is applied, and for
+later ones, which are not.
+"""
 
 OLD_TOKEN = ("invalid auth token", "revision of auth store is old")
 
 ROUNDS = 2
-"""How often a call that may be repeated is sent for each member, if its deadline allows."""
+"""Attempts per member for a retriable request, if its deadline allows."""
 
-_TEXTS: Any = None
-"""Requests and answers are bytes already, so gRPC need not encode them."""
+_NO_SERIALIZER: Any = None
+"""Requests and responses are already encoded, so gRPC needs no serializer."""
 
 
 class OutOfSpace(Indeterminate):
-    """etcd has exceeded its quota. It carried the request out before it answered, or never will."""
+    """etcd has exceeded its quota. The request has either been executed, or never will be."""
 
 
-class _LearnerAsked(Exception):
+class _IsLearner(Exception):
     """The member is a learner, and did nothing."""
 
 
 class EtcdClient:
-    """A client of one cluster. Make it in the event loop that uses it, and close it."""
+    """A client of one cluster. Create it in the event loop that uses it, and close it after use."""
 
     def __init__(self, address: EtcdAddress, *, timeout_s: float) -> None:
-        """Connects when it is first used.
+        """Connects on first use.
 
         Args:
             address: The members and the credentials.
-            timeout_s: How long a call may take, connecting included.
+            timeout_s: The timeout of a call, including the time to connect.
         """
         self._address = address
         self._timeout_s = timeout_s
@@ -111,17 +111,17 @@ class EtcdClient:
             await channel.close()
 
     async def call(self, method: str, request: bytes, *, may_repeat: bool = False) -> bytes:
-        """Send a request to one member, once, and return its answer.
+        """Send a request to one member and return the response.
 
-        With `may_repeat` it is sent again, to other members, until one answers. The request must be
-        idempotent, however late it arrives.
+        With `may_repeat`, the request is retried on other members until one responds. It must then
+        be idempotent, however late it arrives.
 
         Raises:
-            InvalidRequest: It is too large for the cluster; nothing was done.
-            Unavailable: It was refused, or no member can be reached; nothing was done, unless an
-                earlier try of this call was.
-            OutOfSpace: It was carried out already, or never will be; a read shows which.
-            Indeterminate: No answer; it may have been carried out, or still be.
+            InvalidRequest: It is too large for the cluster, and was not executed.
+            Unavailable: It was rejected, or no member is reachable. It was not executed, except
+                perhaps by an earlier attempt.
+            OutOfSpace: It has either been executed or never will be; a read shows which.
+            Indeterminate: There was no response. It may have been executed, or may still be.
         """
         deadline = self._now() + self._timeout_s
         for _ in range(ROUNDS * len(self._channels) - 1 if may_repeat else 0):
@@ -136,105 +136,105 @@ class EtcdClient:
 
     async def _try(self, method: str, request: bytes, deadline: float) -> bytes:
         for _ in self._channels:
-            place = await self._ready(deadline)
+            index = await self._ready(deadline)
             try:
-                return await self._ask(place, method, request, deadline)
-            except _LearnerAsked:
-                self._members.avoid(place)
+                return await self._request(index, method, request, deadline)
+            except _IsLearner:
+                self._members.avoid(index)
         raise Unavailable(
             f"etcd's voting members cannot be reached: only learners at {self._address.members}"
         )
 
-    async def _ask(self, place: int, method: str, request: bytes, deadline: float) -> bytes:
-        asked_at = self._now()
+    async def _request(self, index: int, method: str, request: bytes, deadline: float) -> bytes:
+        sent_at = self._now()
         try:
-            async with asyncio.timeout_at(self._until(place, deadline)):
-                answer = await self._send(place, method, request)
+            async with asyncio.timeout_at(self._until(index, deadline)):
+                response = await self._send(index, method, request)
         except TimeoutError:
-            self._members.note_silence(place, asked_at)
-            member = self._address.members[place]
-            raise Indeterminate(f"etcd at {member} did not answer in time") from None
-        self._members.note_answer(place, asked_at)
-        return answer
+            self._members.note_timeout(index, sent_at)
+            member = self._address.members[index]
+            raise Indeterminate(f"etcd at {member} did not respond in time") from None
+        self._members.note_response(index, sent_at)
+        return response
 
-    def _until(self, place: int, deadline: float) -> float:
-        """Return the loop time until which to wait for a member."""
-        return min(self._now() + self._members.patience_s(place), deadline)
+    def _until(self, index: int, deadline: float) -> float:
+        """Return the loop time at which a call to a member times out."""
+        return min(self._now() + self._members.timeout_s(index), deadline)
 
-    async def _send(self, place: int, method: str, request: bytes) -> bytes:
+    async def _send(self, index: int, method: str, request: bytes) -> bytes:
         try:
-            return await self._send_once(place, method, request)
+            return await self._send_once(index, method, request)
         except grpc.aio.AioRpcError as error:
             if _is_old_token(error) and self._address.user:
-                # It was refused for that, and so not carried out.
+                # The request was rejected because of the token, so it was not executed.
                 self._token = None
             else:
-                raise self._failure(place, error) from error
+                raise self._failure(index, error) from error
         try:
-            await self._authenticate(place)
-            return await self._send_once(place, method, request)
+            await self._authenticate(index)
+            return await self._send_once(index, method, request)
         except grpc.aio.AioRpcError as error:
-            raise self._failure(place, error) from error
+            raise self._failure(index, error) from error
 
-    async def _send_once(self, place: int, method: str, request: bytes) -> bytes:
-        stub = self._channels[place].unary_unary(method, _TEXTS, _TEXTS)
-        answer: bytes = await stub(request, metadata=self._metadata(), timeout=self._timeout_s)
-        return answer
+    async def _send_once(self, index: int, method: str, request: bytes) -> bytes:
+        stub = self._channels[index].unary_unary(method, _NO_SERIALIZER, _NO_SERIALIZER)
+        response: bytes = await stub(request, metadata=self._metadata(), timeout=self._timeout_s)
+        return response
 
     def _metadata(self) -> Sequence[tuple[str, str]]:
         return () if self._token is None else (("token", self._token),)
 
-    async def _authenticate(self, place: int) -> None:
+    async def _authenticate(self, index: int) -> None:
         request = authenticate_request(self._address.user, self._address.password)
         try:
-            answer = await self._send_once(place, AUTHENTICATE, request)
+            response = await self._send_once(index, AUTHENTICATE, request)
         except grpc.aio.AioRpcError as error:
             if _is_from_learner(error) or not _is_refusal(error):
                 raise
-            raise AccessDenied(f"etcd does not let this user in: {error.details()}") from error
-        self._token = Fields(answer).one(2).decode()
+            raise AccessDenied(f"etcd rejected the credentials: {error.details()}") from error
+        self._token = Fields(response).one(2).decode()
 
     async def _ready(self, deadline: float) -> int:
-        """Return the index of a member that can be called, which becomes the current one.
+        """Return the index of a usable member, which becomes the current one.
 
         Raises:
-            Unavailable: None can be reached, or the credentials are refused.
+            Unavailable: No member is reachable, or the credentials are rejected.
         """
-        for place in self._members.in_order():
-            asked_at = self._now()
+        for index in self._members.in_order():
+            sent_at = self._now()
             try:
-                async with asyncio.timeout_at(self._until(place, deadline)):
-                    is_ready = await self._lets_in(place)
+                async with asyncio.timeout_at(self._until(index, deadline)):
+                    is_ready = await self._log_in(index)
             except TimeoutError:
-                self._members.note_silence(place, asked_at)
+                self._members.note_timeout(index, sent_at)
                 if self._now() >= deadline:
                     break
             else:
                 if is_ready:
-                    self._members.move_to(place)
-                    return place
+                    self._members.move_to(index)
+                    return index
         raise Unavailable(f"none of etcd's members can be reached: {self._address.members}")
 
-    async def _lets_in(self, place: int) -> bool:
-        """Wait until a member can be called; return False if it cannot be reached.
+    async def _log_in(self, index: int) -> bool:
+        """Connect and authenticate to a member; return False if it is unreachable.
 
         Raises:
-            Unavailable: It refuses the credentials.
+            Unavailable: It rejects the credentials.
         """
-        if not await self._connects(place):
+        if not await self._connects(index):
             return False
         if self._address.user and self._token is None:
             try:
-                await self._authenticate(place)
+                await self._authenticate(index)
             except grpc.aio.AioRpcError as error:
                 if _is_from_learner(error):
-                    self._members.avoid(place)
+                    self._members.avoid(index)
                 return False
         return True
 
-    async def _connects(self, place: int) -> bool:
-        """Wait until there is a connection to a member; return False if there cannot be."""
-        channel = self._channels[place]
+    async def _connects(self, index: int) -> bool:
+        """Wait for a connection to a member; return False if connecting fails."""
+        channel = self._channels[index]
         state = channel.get_state(try_to_connect=True)
         while state in {grpc.ChannelConnectivity.IDLE, grpc.ChannelConnectivity.CONNECTING}:
             await channel.wait_for_state_change(state)
@@ -242,70 +242,68 @@ class EtcdClient:
         return state is grpc.ChannelConnectivity.READY
 
     def move_on(self) -> None:
-        """Call another member first from now on, because this one lags behind."""
+        """Switch to the next member, because the current one is lagging."""
         self._members.move_on(self._members.current)
 
-    def _failure(self, place: int, error: grpc.aio.AioRpcError) -> Exception:
-        text = error.details() or ""
+    def _failure(self, index: int, error: grpc.aio.AioRpcError) -> Exception:
+        details = error.details() or ""
         if _is_from_learner(error):
-            return _LearnerAsked()
-        if NO_SPACE in text:
+            return _IsLearner()
+        if NO_SPACE in details:
             return OutOfSpace(
                 "etcd is full: compact it, defragment every member, then disarm the alarm"
             )
         if not _is_refusal(error):
-            self._members.move_on(place)
-            return Indeterminate(f"etcd gave no answer: {error.code().name}: {text}")
-        if any(each in text for each in TOO_LARGE):
+            self._members.move_on(index)
+            return Indeterminate(f"etcd did not respond: {error.code().name}: {details}")
+        if any(message in details for message in TOO_LARGE):
             return InvalidRequest(
-                f"etcd takes no request of this size ({text}): raise its --max-request-bytes"
+                f"the request is too large for etcd ({details}): raise its --max-request-bytes"
             )
         kind = AccessDenied if error.code() in _DENIALS else Unavailable
-        return kind(f"etcd refused: {text}")
+        return kind(f"etcd refused: {details}")
 
     # Watching -----------------------------------------------------------------------------------
 
     @asynccontextmanager
     async def watch(self, request: bytes) -> AsyncIterator[tuple[int, AsyncIterable[bytes]]]:
-        """Yield the index of a member, and the messages of a watch until that ends.
+        """Open a watch; yield the index of its member, and its stream of messages.
 
-        The caller resumes the watch. A member that hangs sends nothing: see `left`.
+        The caller resumes a watch that ends. A member that hangs sends nothing; see
+        `wait_for_switch`.
 
         Raises:
-            Unavailable: The watch ended, or cannot be begun.
+            Unavailable: The watch ended, or could not be opened.
         """
-        place = await self._ready(self._now() + self._timeout_s)
-        stub = self._channels[place].stream_stream(WATCH, _TEXTS, _TEXTS)
+        index = await self._ready(self._now() + self._timeout_s)
+        stub = self._channels[index].stream_stream(WATCH, _NO_SERIALIZER, _NO_SERIALIZER)
         call = stub(metadata=self._metadata())
         try:
             await call.write(request)
-            yield place, call
+            yield index, call
         except grpc.aio.AioRpcError as error:
             if _is_from_learner(error):
-                self._members.avoid(place)
+                self._members.avoid(index)
             else:
-                self._members.move_on(place)
+                self._members.move_on(index)
             if _is_old_token(error):
                 self._token = None
             raise Unavailable(f"the watch ended: {error.details()}") from error
         finally:
             call.cancel()
 
-    async def left(self, place: int) -> str:
-        """Wait until calls go to another member than this one; return a text that says so.
-
-        It is silent, or gone.
-        """
-        await self._members.left(place)
+    async def wait_for_switch(self, index: int) -> str:
+        """Wait until the client has switched away from a member; return a message for the log."""
+        await self._members.wait_for_switch(index)
         members = self._address.members
-        now = members[self._members.current]
-        return f"{members[place]} gave no answer, and {now} is asked from now on"
+        current = members[self._members.current]
+        return f"{members[index]} did not respond, switching to {current}"
 
 
 def _is_refusal(error: grpc.aio.AioRpcError) -> bool:
-    """Whether an answer proves that nothing was done, and that nothing will be."""
-    text = error.details() or ""
-    return error.code() in REFUSALS or any(each in text for each in REFUSED_TEXTS)
+    """Whether an error proves that the request was not executed, and never will be."""
+    details = error.details() or ""
+    return error.code() in REFUSALS or any(message in details for message in REFUSED_TEXTS)
 
 
 def _is_from_learner(error: grpc.aio.AioRpcError) -> bool:
@@ -313,7 +311,7 @@ def _is_from_learner(error: grpc.aio.AioRpcError) -> bool:
 
 
 def _is_old_token(error: grpc.aio.AioRpcError) -> bool:
-    return any(each in (error.details() or "") for each in OLD_TOKEN)
+    return any(message in (error.details() or "") for message in OLD_TOKEN)
 
 
 def _channel(member: str, address: EtcdAddress) -> grpc.aio.Channel:

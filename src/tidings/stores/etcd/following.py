@@ -1,13 +1,13 @@
 """Follows the journal through a watch, which reports slots as they are filled.
 
-A watch shows one member's state, which may be old; a member that hangs shows nothing. So the watch
-moves to another member together with calls. The follower also reads at intervals, linearizably,
-whether a slot follows the last reported one. If the watch has not reported that slot by the next
-check, the follower changes the member. A new watch continues where the last one ended, or with the
-newest slot if etcd was compacted since.
+A watch shows one member's state, which may be stale, and a member that hangs reports nothing. The
+watch therefore switches members whenever the client does. In addition, a periodic linearizable read
+checks for a slot after the last reported one. If the watch has not reported that slot by the next
+check, the follower switches members. A new watch resumes where the last one ended, or at the newest
+slot if etcd has been compacted since.
 
-Requests here never sort a range, and always have a limit. Otherwise etcd loads the values of all
-keys in the range, even to return one key without its value.
+Range requests here never sort and always have a limit. Otherwise etcd loads the values of all keys
+in the range, even to return one key without its value.
 """
 
 import asyncio
@@ -19,8 +19,8 @@ from tidings.stores.etcd.client import EtcdClient
 from tidings.stores.etcd.keys import digits, slot_of
 from tidings.stores.etcd.messages import (
     RANGE,
-    Found,
-    Watched,
+    RangeResponse,
+    WatchResponse,
     keys_only,
     range_request,
     watch_request,
@@ -45,7 +45,7 @@ class Follower:
     def __init__(
         self, client: EtcdClient, slots: str, heard: Heard, *, check_s: float = CHECK_S
     ) -> None:
-        """Follow the keys that begin with `slots`, once `run` runs."""
+        """Follow the keys with the prefix `slots`. Nothing happens until `run` is called."""
         self._check_s = check_s
         self._client = client
         self._slots = slots.encode()
@@ -54,7 +54,7 @@ class Follower:
         # The revision up to which the watch has reported everything; 0: start with the newest slot.
         self._revision = 0
         # The last reported slot.
-        self._told = -1
+        self._reported = -1
 
     async def run(self) -> None:
         """Follow until cancelled."""
@@ -69,30 +69,30 @@ class Follower:
 
     async def _watch(self, tasks: asyncio.TaskGroup) -> None:
         if not self._revision:
-            found = await self._read_first(Slot(0))
-            self._revision = found.revision
-            if found.pairs:
+            first = await self._read_first(Slot(0))
+            self._revision = first.revision
+            if first.pairs:
                 # Keys have no gaps: slots are filled in order, and deleted from the oldest on.
-                self._tell(Slot(slot_of(found.pairs[0]) + found.count - 1), None)
+                self._report(Slot(slot_of(first.pairs[0]) + first.count - 1), None)
         request = watch_request(self._slots, self._end, self._revision + 1)
-        async with self._client.watch(request) as (place, messages):
-            tasks.create_task(self._leave(place))
+        async with self._client.watch(request) as (index, messages):
+            tasks.create_task(self._fail_on_switch(index))
             async for data in messages:
-                message = Watched.decode(data)
+                message = WatchResponse.decode(data)
                 for pair in message.put:
-                    self._tell(slot_of(pair), pair.value)
+                    self._report(slot_of(pair), pair.value)
                     self._revision = pair.mod_revision
                 if message.is_over:
                     self._revision = 0
                     raise Unavailable(f"the watch was cancelled: {message.reason}")
         raise Unavailable("the watch ended")
 
-    async def _leave(self, place: int) -> None:
-        """Return when calls leave the watched member."""
-        raise Unavailable(await self._client.left(place))
+    async def _fail_on_switch(self, index: int) -> None:
+        """Raise Unavailable when the client switches away from the watched member."""
+        raise Unavailable(await self._client.wait_for_switch(index))
 
-    def _tell(self, slot: Slot, entry: bytes | None) -> None:
-        self._told = max(self._told, slot)
+    def _report(self, slot: Slot, entry: bytes | None) -> None:
+        self._reported = max(self._reported, slot)
         self._heard(slot, entry)
 
     async def _check(self) -> None:
@@ -100,17 +100,17 @@ class Follower:
         seen = -1
         while True:
             await asyncio.sleep(self._check_s)
-            if seen > self._told:
+            if seen > self._reported:
                 self._client.move_on()
                 raise Unavailable(f"slot {seen} was filled, and the watch did not report it")
-            found = await self._read_first(Slot(self._told + 1))
-            seen = slot_of(found.pairs[0]) if found.pairs else -1
+            first = await self._read_first(Slot(self._reported + 1))
+            seen = slot_of(first.pairs[0]) if first.pairs else -1
 
-    async def _read_first(self, start: Slot) -> Found:
-        """Read the first key from a slot on, without its value, and the number of keys."""
-        place = (self._slots + digits(start), self._end)
+    async def _read_first(self, start: Slot) -> RangeResponse:
+        """Read the first key from a slot on, without its value, and count the keys."""
+        key_range = (self._slots + digits(start), self._end)
         try:
-            request = keys_only(range_request(*place, count_max=1))
-            return Found.decode(await self._client.call(RANGE, request, may_repeat=True))
+            request = keys_only(range_request(*key_range, count_max=1))
+            return RangeResponse.decode(await self._client.call(RANGE, request, may_repeat=True))
         except Indeterminate as error:
             raise Unavailable(str(error)) from error

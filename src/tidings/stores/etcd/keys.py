@@ -1,4 +1,4 @@
-"""Numbers slots in keys: with 20 digits, so that keys have the order of slots."""
+"""Slot numbers in keys. They are padded to 20 digits, so that keys sort in slot order."""
 
 from tidings.errors import Corrupt
 from tidings.stores.etcd.messages import KeyValue
@@ -8,7 +8,7 @@ SLOT_DIGITS = 20
 
 
 def digits(slot: int) -> bytes:
-    """Return the end of a slot's key."""
+    """Return a slot number as it appears in a key."""
     return b"%0*d" % (SLOT_DIGITS, slot)
 
 
@@ -18,7 +18,7 @@ def slot_of(pair: KeyValue) -> Slot:
     Raises:
         Corrupt: It is not the key of a slot.
     """
-    found = pair.key.rpartition(b"/")[2]
-    if not found.isdigit():
+    number = pair.key.rpartition(b"/")[2]
+    if not number.isdigit():
         raise Corrupt(f"etcd holds {pair.key!r}, which is not a slot")
-    return Slot(int(found))
+    return Slot(int(number))

@@ -1,33 +1,33 @@
-"""Chooses the member for the next call, by the outcomes of earlier calls. No I/O.
+"""Chooses the member for the next call from the outcomes of earlier ones. Does no I/O.
 
-Calls go to one member, the *current* one, while it answers. A member that is silent for its
-*patience* is avoided for `AVOID_S`, unless all are. Silence doubles a member's patience, so that a
-slow cluster, or one without a leader for a moment, does not get more and more calls. An answer
-within the first patience resets it.
+Calls go to the *current* member as long as it responds. A member that times out is avoided for
+`AVOID_S`, unless all members are. Each timeout doubles that member's timeout, so that a slow or
+briefly leaderless cluster is not flooded with retries. A response within the initial timeout resets
+it.
 """
 
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-SILENCE_SHARE = 0.1
-"""A member's first patience as a share of a call's deadline, if there are other members.
+TIMEOUT_SHARE = 0.1
+"""A member's initial timeout as a share of the call's timeout, if there are other members.
 
-It is half a second of five, some hundred times as long as an append on a good disk.
+That is 0.5 of 5 seconds, several hundred times the duration of an append on a good disk.
 """
 
-PATIENCE_DOUBLINGS_MAX = 6
-"""The most doublings of a member's patience."""
+TIMEOUT_DOUBLINGS_MAX = 6
+"""How often a member's timeout can double."""
 
 AVOID_S = 15.0
-"""How long a silent member, or one that cannot serve, is called only if there is no other."""
+"""For this long, a member that timed out or cannot serve is used only as a last resort."""
 
 
 @dataclass(slots=True)
 class _Member:
-    # How often it was silent since it last answered in time.
-    silences: int = 0
-    # Loop time until which it is avoided, and at which its silence was noted last.
+    # Its timeouts since it last responded in time.
+    timeouts: int = 0
+    # The loop times until which it is avoided, and of its last recorded timeout.
     avoided_until: float = 0.0
     noted_at: float = 0.0
 
@@ -36,64 +36,64 @@ class Members:
     """The state of each member, by its index in the address."""
 
     def __init__(self, count: int, *, timeout_s: float, now: Callable[[], float]) -> None:
-        """`timeout_s` is the deadline of a call; `now` returns loop time."""
+        """`timeout_s` is the timeout of a whole call. `now` returns the loop time."""
         self._now = now
         self._timeout_s = timeout_s
-        self._first_patience_s = timeout_s * SILENCE_SHARE if count > 1 else timeout_s
+        self._initial_timeout_s = timeout_s * TIMEOUT_SHARE if count > 1 else timeout_s
         self._members = [_Member() for _ in range(count)]
         self.current = 0
         # Set, and replaced, when another member becomes the current one.
         self._moved = asyncio.Event()
 
     def in_order(self) -> Sequence[int]:
-        """Return all indexes, the one to call first before the others."""
+        """Return all indexes, in the order in which to try them."""
         now, count = self._now(), len(self._members)
 
-        def rank(place: int) -> tuple[float, int]:
-            until = self._members[place].avoided_until
-            return (until if until > now else 0.0, (place - self.current) % count)
+        def rank(index: int) -> tuple[float, int]:
+            until = self._members[index].avoided_until
+            return (until if until > now else 0.0, (index - self.current) % count)
 
         return sorted(range(count), key=rank)
 
-    def patience_s(self, place: int) -> float:
+    def timeout_s(self, index: int) -> float:
         """Return how long to wait for a member."""
-        doublings = min(self._members[place].silences, PATIENCE_DOUBLINGS_MAX)
-        return min(self._first_patience_s * (1 << doublings), self._timeout_s)
+        doublings = min(self._members[index].timeouts, TIMEOUT_DOUBLINGS_MAX)
+        return min(self._initial_timeout_s * (1 << doublings), self._timeout_s)
 
-    def note_answer(self, place: int, asked_at: float) -> None:
-        """Note an answer, or refusal, to a call that was sent at that loop time."""
-        member = self._members[place]
+    def note_response(self, index: int, sent_at: float) -> None:
+        """Record a response, or a rejection, for a call that was sent at the given loop time."""
+        member = self._members[index]
         member.avoided_until = 0.0
-        if self._now() - asked_at <= self._first_patience_s:
-            member.silences = 0
+        if self._now() - sent_at <= self._initial_timeout_s:
+            member.timeouts = 0
 
-    def note_silence(self, place: int, asked_at: float) -> None:
-        """Note that a member did not answer within its patience; simultaneous calls count once."""
-        member = self._members[place]
-        if asked_at < member.noted_at:
+    def note_timeout(self, index: int, sent_at: float) -> None:
+        """Record that a member timed out. Concurrent calls count as one."""
+        member = self._members[index]
+        if sent_at < member.noted_at:
             return
-        member.silences += 1
+        member.timeouts += 1
         member.noted_at = self._now()
         member.avoided_until = member.noted_at + AVOID_S
 
-    def avoid(self, place: int) -> None:
-        """Avoid a member for a while, because it answers but cannot serve."""
-        self._members[place].avoided_until = self._now() + AVOID_S
-        self.move_on(place)
+    def avoid(self, index: int) -> None:
+        """Avoid a member for a while, because it responds but cannot serve."""
+        self._members[index].avoided_until = self._now() + AVOID_S
+        self.move_on(index)
 
-    def move_on(self, place: int) -> None:
-        """Make another member the current one, if this one is."""
-        if place == self.current:
-            self.move_to((place + 1) % len(self._members))
+    def move_on(self, index: int) -> None:
+        """Switch to the next member, if this one is the current one."""
+        if index == self.current:
+            self.move_to((index + 1) % len(self._members))
 
-    def move_to(self, place: int) -> None:
+    def move_to(self, index: int) -> None:
         """Make this member the current one."""
-        if place != self.current:
-            self.current = place
+        if index != self.current:
+            self.current = index
             self._moved.set()
             self._moved = asyncio.Event()
 
-    async def left(self, place: int) -> None:
-        """Return as soon as this member is not the current one."""
-        while self.current == place:
+    async def wait_for_switch(self, index: int) -> None:
+        """Wait until this member is no longer the current one."""
+        while self.current == index:
             await self._moved.wait()

@@ -1,7 +1,7 @@
 """Encodes and decodes the few messages of etcd's API that an order store needs.
 
-Protocol Buffers: a message is a sequence of fields, each a number, a type, and a value. Field
-numbers are those of etcd's `rpc.proto` and `kv.proto`. Other fields are skipped.
+A Protocol Buffers message is a sequence of fields, each with a number, a wire type and a value. The
+field numbers come from etcd's `rpc.proto` and `kv.proto`. Unknown fields are skipped.
 """
 
 from collections.abc import Iterable
@@ -22,7 +22,7 @@ _CREATE_REVISION, _VALUE = 1, 3
 _NO_DELETES = 1
 
 
-# To bytes -----------------------------------------------------------------------------------------
+# Encoding -----------------------------------------------------------------------------------------
 
 
 def _varint(number: int) -> bytes:
@@ -43,34 +43,34 @@ def _bytes(field: int, value: bytes) -> bytes:
 
 
 def is_absent(key: bytes) -> bytes:
-    """A condition: there is no such key."""
+    """A condition: the key does not exist."""
     return _number(1, _EQUAL) + _number(2, _CREATE_REVISION) + _bytes(3, key) + _number(5, 0)
 
 
 def is_present(key: bytes) -> bytes:
-    """A condition: there is such a key."""
+    """A condition: the key exists."""
     return _number(1, _GREATER) + _number(2, _CREATE_REVISION) + _bytes(3, key) + _number(5, 0)
 
 
 def holds(key: bytes, value: bytes) -> bytes:
-    """A condition: the key is there and has that value."""
+    """A condition: the key has this value."""
     return _number(1, _EQUAL) + _number(2, _VALUE) + _bytes(3, key) + _bytes(7, value)
 
 
 def is_below(key: bytes, value: bytes) -> bytes:
-    """A condition: the key is there and its value is smaller, byte by byte."""
+    """A condition: the key's value sorts before this one, byte by byte."""
     return _number(1, _LESS) + _number(2, _VALUE) + _bytes(3, key) + _bytes(7, value)
 
 
 def begins_with(key: bytes, value: bytes) -> list[bytes]:
-    """Conditions: the key is there, and has a longer value that begins like this."""
+    """Two conditions: the key's value has this proper prefix."""
     after = (int.from_bytes(value) + 1).to_bytes(len(value))
     above = _number(1, _GREATER) + _number(2, _VALUE) + _bytes(3, key) + _bytes(7, value)
     return [above, is_below(key, after)]
 
 
 def put(key: bytes, value: bytes) -> bytes:
-    """A step of a transaction."""
+    """A step of a transaction: write a key."""
     return _bytes(2, _bytes(1, key) + _bytes(2, value))
 
 
@@ -82,16 +82,11 @@ def get(key: bytes, end: bytes = b"") -> bytes:
 def transaction(
     conditions: Iterable[bytes], success: Iterable[bytes], failure: Iterable[bytes] = ()
 ) -> bytes:
-    """A request: if all conditions hold carry out one list of steps, and the other if not."""
+    """A request: execute `success` if all conditions hold, and `failure` otherwise."""
     parts = [_bytes(1, each) for each in conditions]
     parts += [_bytes(2, each) for each in success]
     parts += [_bytes(3, each) for each in failure]
     return b"".join(parts)
-
-
-def put_if_absent(key: bytes, value: bytes) -> bytes:
-    """A step of a transaction: a nested transaction that creates a key, and never overwrites it."""
-    return _bytes(4, transaction([is_absent(key)], [put(key, value)]))
 
 
 def range_request(key: bytes, end: bytes = b"", *, count_max: int = 0) -> bytes:
@@ -105,7 +100,7 @@ def range_request(key: bytes, end: bytes = b"", *, count_max: int = 0) -> bytes:
 
 
 def keys_only(range_of: bytes) -> bytes:
-    """Make a range request leave out the values."""
+    """Modify a range request to omit the values."""
     return range_of + _number(8, 1)
 
 
@@ -121,21 +116,21 @@ def watch_request(key: bytes, end: bytes, start_revision: int) -> bytes:
 
 
 def authenticate_request(name: str, password: str) -> bytes:
-    """A request for a token."""
+    """A request for an authentication token."""
     return _bytes(1, name.encode()) + _bytes(2, password.encode())
 
 
-# From bytes ---------------------------------------------------------------------------------------
+# Decoding -----------------------------------------------------------------------------------------
 
 
 class Fields:
-    """The fields of one message, by number; several with one number in their order."""
+    """The fields of one message, by number. Repeated fields keep their order."""
 
     def __init__(self, data: bytes) -> None:
         """Decode a message.
 
         Raises:
-            Corrupt: It is not a message.
+            Corrupt: It is malformed.
         """
         self._numbers: dict[int, int] = {}
         self._bytes: dict[int, list[bytes]] = {}
@@ -145,7 +140,7 @@ class Fields:
                 tag, position = _read_varint(data, position)
                 position = self._read_field(tag, data, position)
         except IndexError:
-            raise Corrupt("etcd answered with something that ends too early") from None
+            raise Corrupt("etcd sent a truncated response") from None
 
     def _read_field(self, tag: int, data: bytes, position: int) -> int:
         field, kind = tag >> 3, tag & 7
@@ -160,19 +155,19 @@ class Fields:
         elif kind in {_FIXED64, _FIXED32}:
             position += 8 if kind == _FIXED64 else 4
         else:
-            raise Corrupt(f"etcd answered with a field of the unknown kind {kind}")
+            raise Corrupt(f"etcd sent a field of the unknown wire type {kind}")
         return position
 
     def number(self, field: int) -> int:
-        """Return a number; 0 if there is none."""
+        """Return an integer field; 0 if it is absent."""
         return self._numbers.get(field, 0)
 
     def all(self, field: int) -> list[bytes]:
-        """Return every value of a field of bytes, texts or messages."""
+        """Return all values of a bytes, string or message field."""
         return self._bytes.get(field, [])
 
     def one(self, field: int) -> bytes:
-        """Return the last value of such a field; empty if there is none."""
+        """Return the last value of such a field; empty if it is absent."""
         values = self.all(field)
         return values[-1] if values else b""
 
@@ -199,52 +194,52 @@ class KeyValue:
 
     @classmethod
     def decode(cls, data: bytes) -> "KeyValue":
-        """Return the one that these bytes are."""
+        """Decode a KeyValue message."""
         fields = Fields(data)
         return cls(fields.one(1), fields.one(5), fields.number(3))
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class RangeResponse:
     """The keys and values in a range, in order."""
 
     pairs: list[KeyValue]
     count: int
-    """How many keys are in the range, also beyond the limit of the request."""
+    """The number of keys in the range, regardless of the request's limit."""
     revision: int
     """The revision at which it was read."""
 
     @classmethod
-    def decode(cls, data: bytes) -> "Found":
-        """Return what the answer to a range request says."""
+    def decode(cls, data: bytes) -> "RangeResponse":
+        """Decode a RangeResponse message."""
         fields = Fields(data)
         pairs = [KeyValue.decode(each) for each in fields.all(2)]
         return cls(pairs, fields.number(4), Fields(fields.one(1)).number(3))
 
     @property
     def value(self) -> bytes | None:
-        """The value of the one key that was asked for; None if it is not there."""
+        """The value of the single requested key; None if it does not exist."""
         return self.pairs[0].value if self.pairs else None
 
 
 @dataclass(frozen=True, slots=True)
-class Carried:
-    """Which list of steps a transaction carried out, and what its reads found."""
+class TxnResponse:
+    """Whether the conditions of a transaction held, and the results of its reads."""
 
     succeeded: bool
-    found: list[Found]
+    ranges: list[RangeResponse]
 
     @classmethod
-    def decode(cls, data: bytes) -> "Carried":
-        """Return what the answer to a transaction says."""
+    def decode(cls, data: bytes) -> "TxnResponse":
+        """Decode a TxnResponse message."""
         fields = Fields(data)
-        answers = [Fields(each) for each in fields.all(3)]
-        found = [Found.decode(each.one(1)) for each in answers if each.all(1)]
-        return cls(bool(fields.number(2)), found)
+        responses = [Fields(each) for each in fields.all(3)]
+        ranges = [RangeResponse.decode(each.one(1)) for each in responses if each.all(1)]
+        return cls(bool(fields.number(2)), ranges)
 
 
 @dataclass(frozen=True, slots=True)
-class Watched:
+class WatchResponse:
     """A message of a watch."""
 
     is_over: bool
@@ -253,8 +248,8 @@ class Watched:
     put: list[KeyValue]
 
     @classmethod
-    def decode(cls, data: bytes) -> "Watched":
-        """Return what one message of a watch says."""
+    def decode(cls, data: bytes) -> "WatchResponse":
+        """Decode a WatchResponse message."""
         fields = Fields(data)
         events = [Fields(each) for each in fields.all(11)]
         return cls(

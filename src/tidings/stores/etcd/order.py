@@ -1,13 +1,13 @@
-"""The order store in etcd: a key for each slot.
+"""The order store in etcd: one key per slot.
 
 <prefix>/<journal>/slot/<20 digits>   an entry; created once, deleted below the boundary
 <prefix>/<journal>/cell/<name>        a cell
-<prefix>/<journal>/boundary           20 digits: slots below were trimmed; always there
+<prefix>/<journal>/boundary           20 digits: slots below it are trimmed; always exists
 
-W1  One transaction fills a slot: if its key is absent and the boundary is not above it. Deleted
-keys are absent as well; only the boundary distinguishes them from slots that were never filled.
-W2  The boundary moves BEFORE the keys below it are deleted. Keys below it are no slots any
-more; a crash leaves some, and the next trim deletes them.
+W1  One transaction fills a slot if its key is absent and the boundary is not above it. Deleted
+keys are absent too, so only the boundary distinguishes them from slots that were never filled.
+W2  The boundary moves BEFORE the keys below it are deleted. Keys below it no longer count
+as slots. A crash may leave some, and the next trim deletes them.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -30,8 +30,8 @@ from tidings.stores.etcd.messages import (
     DELETE_RANGE,
     RANGE,
     TXN,
-    Carried,
-    Found,
+    RangeResponse,
+    TxnResponse,
     begins_with,
     delete_range_request,
     get,
@@ -41,7 +41,6 @@ from tidings.stores.etcd.messages import (
     is_present,
     keys_only,
     put,
-    put_if_absent,
     range_request,
     transaction,
 )
@@ -55,18 +54,18 @@ INLINE_BYTES_MAX = 16 * 1024
 """etcd keeps everything until it is compacted, and is full at 2 GiB by default."""
 
 READ_SLOTS_MAX = 64
-"""Slots read with one request, so that an answer has some 64 MiB at most."""
+"""Slots per read request, which limits a response to about 64 MiB."""
 
 TRIM_STEP_SLOTS = 256
-"""Keys deleted with one request. Longer requests delay all others."""
+"""Keys per delete request. Larger requests delay all others."""
 
 LOAD_SLOTS_MAX = 100
-"""Slots filled with one request. etcd allows 128 steps in a transaction (--max-txn-ops)."""
+"""Slots per load request. etcd allows 128 steps in a transaction (--max-txn-ops)."""
 
 TIMEOUT_S = 5.0
-"""How long a call may take: longer than some elections.
+"""The timeout of a call, which outlasts several leader elections.
 
-`members.SILENCE_SHARE` of it is for one member.
+One member gets `members.TIMEOUT_SHARE` of it at first.
 """
 
 
@@ -74,11 +73,11 @@ TIMEOUT_S = 5.0
 async def open_etcd(
     url: str, journal: str = "journal", *, timeout_s: float = TIMEOUT_S
 ) -> AsyncIterator["EtcdOrderStore"]:
-    """Open the order store of a journal; for `url` see `tidings.stores.etcd.address`.
+    """Open the order store of a journal. `tidings.stores.etcd.address` describes the URL.
 
     Raises:
-        InvalidRequest: The URL is wrong.
-        Unavailable: No member answers, or the credentials are refused.
+        InvalidRequest: The URL is invalid.
+        Unavailable: No member responds, or the credentials are rejected.
     """
     address = EtcdAddress.parse(url)
     client = EtcdClient(address, timeout_s=timeout_s)
@@ -91,7 +90,7 @@ async def open_etcd(
 
 
 class EtcdOrderStore:
-    """Slots and cells of one journal. `open_etcd` makes it."""
+    """The slots and cells of one journal. Create it with `open_etcd`."""
 
     entry_bytes_max = ENTRY_BYTES_MAX
     inline_bytes_max = INLINE_BYTES_MAX
@@ -106,13 +105,13 @@ class EtcdOrderStore:
         self._boundary = f"{prefix}/boundary".encode()
 
     async def prepare(self) -> None:
-        """Make the boundary if it is not there.
+        """Create the trim boundary if it does not exist.
 
         Raises:
-            Unavailable: No answer.
+            Unavailable: etcd did not respond.
         """
         request = transaction([is_absent(self._boundary)], [put(self._boundary, digits(0))])
-        await self._ask(TXN, request)
+        await self._request(TXN, request)
 
     def _slot_key(self, slot: int) -> bytes:
         return self._slots.encode() + digits(slot)
@@ -132,30 +131,30 @@ class EtcdOrderStore:
                 former = begins_with(key, before) if before else [is_present(key)]
             outcome = await self._append(slot, entry, former)
             if outcome is None:
-                # The slot before was trimmed, so the boundary may be here.
+                # If the previous slot was trimmed, the boundary may be at this one.
                 outcome = await self._append(slot, entry, [self._is_boundary(slot)])
         except OutOfSpace as error:
-            return await self._see_whether_filled(slot, error)
+            return await self._read_outcome(slot, error)
         except Indeterminate as error:
             return Unsettled(str(error))
         if outcome is None:
             raise Corrupt(
-                f"slot {slot - 1} does not hold what it held: was etcd restored from a backup"
-                " while nodes ran? Start them all again; what the backup lacks is lost"
+                f"slot {slot - 1} has changed: was etcd restored from a backup while nodes were"
+                " running? Restart all nodes. Everything written after the backup is lost"
             )
         return outcome
 
-    async def _see_whether_filled(self, slot: Slot, error: OutOfSpace) -> AppendOutcome:
-        """Read the slot after an append that etcd answered with `OutOfSpace`."""
+    async def _read_outcome(self, slot: Slot, error: OutOfSpace) -> AppendOutcome:
+        """Find the outcome of an append that failed with `OutOfSpace` by reading its slot."""
         try:
-            found = await self.read(slot, 1)
+            entries = await self.read(slot, 1)
         except Unavailable:
             return Unsettled(str(error))
-        if isinstance(found, Trimmed):
-            return found
-        if not found:
+        if isinstance(entries, Trimmed):
+            return entries
+        if not entries:
             raise Unavailable(str(error)) from error
-        return Occupied(found[0])
+        return Occupied(entries[0])
 
     def _is_boundary(self, slot: Slot) -> bytes:
         return holds(self._boundary, digits(slot))
@@ -163,37 +162,37 @@ class EtcdOrderStore:
     async def _append(
         self, slot: Slot, entry: bytes, former: list[bytes]
     ) -> Appended | Occupied | Trimmed | None:
-        """Fill a slot if the conditions `former` hold, too; return None if only those fail."""
+        """Fill a slot if the conditions `former` also hold; return None if only those fail."""
         key = self._slot_key(slot)
         request = transaction(
             [is_absent(key), is_below(self._boundary, digits(slot + 1)), *former],
             [put(key, entry)],
             [get(self._boundary), get(key)],
         )
-        carried = Carried.decode(await self._client.call(TXN, request))
-        if carried.succeeded:
+        result = TxnResponse.decode(await self._client.call(TXN, request))
+        if result.succeeded:
             return Appended()
-        boundary, held = carried.found
+        boundary, current = result.ranges
         if slot < self._below(boundary):
             return Trimmed()
-        return None if held.value is None else Occupied(held.value)
+        return None if current.value is None else Occupied(current.value)
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         """See `OrderStore`."""
         return await read_in_steps(self._read, start, count_max, step_max=READ_SLOTS_MAX)
 
     async def _read(self, start: Slot, count: int) -> list[bytes] | Trimmed:
-        place = (self._slot_key(start), self._slot_key(start + count))
-        answer = await self._ask(TXN, transaction([], [get(self._boundary), get(*place)]))
-        boundary, found = Carried.decode(answer).found
+        key_range = (self._slot_key(start), self._slot_key(start + count))
+        response = await self._request(TXN, transaction([], [get(self._boundary), get(*key_range)]))
+        boundary, slots = TxnResponse.decode(response).ranges
         if start < self._below(boundary):
             return Trimmed()
-        for expected, pair in enumerate(found.pairs, start):
+        for expected, pair in enumerate(slots.pairs, start):
             if slot_of(pair) != expected:
-                raise Corrupt(f"slot {expected} is missing, though slots after it are there")
-        return [pair.value for pair in found.pairs]
+                raise Corrupt(f"slot {expected} is missing, although later slots exist")
+        return [pair.value for pair in slots.pairs]
 
-    def _below(self, boundary: Found) -> Slot:
+    def _below(self, boundary: RangeResponse) -> Slot:
         value = boundary.value
         if value is None or len(value) != SLOT_DIGITS or not value.isdigit():
             raise Corrupt(f"etcd holds {value!r:.60} where the trim boundary should be")
@@ -202,54 +201,68 @@ class EtcdOrderStore:
     async def trim(self, below: Slot) -> None:
         """See `OrderStore`."""
         new = digits(below)
-        await self._ask(
+        await self._request(
             TXN, transaction([is_below(self._boundary, new)], [put(self._boundary, new)])
         )
-        boundary = Found.decode(await self._ask(RANGE, range_request(self._boundary)))
+        boundary = RangeResponse.decode(await self._request(RANGE, range_request(self._boundary)))
         end = self._below(boundary)
-        # Limited to one key, because etcd loads the value of each key that it finds.
+        # Limited to one key, because etcd loads the value of every key that it finds.
         oldest = keys_only(range_request(self._slot_key(0), self._slot_key(end), count_max=1))
-        while pairs := Found.decode(await self._ask(RANGE, oldest)).pairs:
+        while pairs := RangeResponse.decode(await self._request(RANGE, oldest)).pairs:
             last = min(slot_of(pairs[0]) + TRIM_STEP_SLOTS, end)
             step = delete_range_request(pairs[0].key, self._slot_key(last))
-            await self._ask(DELETE_RANGE, step)
+            await self._request(DELETE_RANGE, step)
 
     async def load(self, start: Slot, entries: Sequence[bytes]) -> None:
         """See `LoadableOrderStore`."""
         if start:
             here = digits(start)
             is_gap = [is_absent(self._slot_key(start - 1)), is_below(self._boundary, here)]
-            await self._ask(TXN, transaction(is_gap, [put(self._boundary, here)]))
-        steps: list[bytes] = []
+            await self._request(TXN, transaction(is_gap, [put(self._boundary, here)]))
+        chunk: dict[bytes, bytes] = {}
         size = 0
         for slot, entry in enumerate(entries, start):
-            if steps and (len(steps) == LOAD_SLOTS_MAX or size + len(entry) > ENTRY_BYTES_MAX):
-                await self._ask(TXN, transaction([], steps))
-                steps, size = [], 0
-            # Each slot has its own condition: an earlier load may have filled only some of them.
-            steps.append(put_if_absent(self._slot_key(slot), entry))
+            if len(chunk) == LOAD_SLOTS_MAX or size + len(entry) > ENTRY_BYTES_MAX:
+                await self._create_missing(chunk)
+                chunk, size = {}, 0
+            chunk[self._slot_key(slot)] = entry
             size += len(entry)
-        if steps:
-            await self._ask(TXN, transaction([], steps))
+        await self._create_missing(chunk)
+
+    async def _create_missing(self, values: dict[bytes, bytes]) -> None:
+        """Create those keys that do not exist. An earlier load may have created some."""
+        while values:
+            request = transaction(
+                map(is_absent, values),
+                [put(key, value) for key, value in values.items()],
+                [get(min(values), max(values) + b"\0")],
+            )
+            result = TxnResponse.decode(await self._request(TXN, request))
+            if result.succeeded:
+                return
+            existing = {pair.key for pair in result.ranges[0].pairs}
+            values = {key: value for key, value in values.items() if key not in existing}
 
     async def read_cell(self, name: str) -> bytes | None:
         """See `OrderStore`."""
-        return Found.decode(await self._ask(RANGE, range_request(self._cell_key(name)))).value
+        return RangeResponse.decode(
+            await self._request(RANGE, range_request(self._cell_key(name)))
+        ).value
 
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         """See `OrderStore`."""
         key = self._cell_key(name)
         condition = is_absent(key) if old is None else holds(key, old)
         try:
-            answer = await self._client.call(TXN, transaction([condition], [put(key, new)]))
+            response = await self._client.call(TXN, transaction([condition], [put(key, new)]))
         except OutOfSpace as error:
             if old is None and await self._is_known_unset(name):
                 raise Unavailable(str(error)) from error
             raise
-        return Carried.decode(answer).succeeded
+        return TxnResponse.decode(response).succeeded
 
     async def _is_known_unset(self, name: str) -> bool:
-        """Whether a cell was certainly never set; none is ever deleted."""
+        """Whether a cell was certainly never set. Cells are never deleted."""
         try:
             return await self.read_cell(name) is None
         except Unavailable:
@@ -258,8 +271,8 @@ class EtcdOrderStore:
     def _cell_key(self, name: str) -> bytes:
         return (self._cells + name).encode()
 
-    async def _ask(self, method: str, request: bytes) -> bytes:
-        """Make a call that may be repeated."""
+    async def _request(self, method: str, request: bytes) -> bytes:
+        """Send an idempotent request, with retries."""
         try:
             return await self._client.call(method, request, may_repeat=True)
         except Indeterminate as error:
@@ -268,10 +281,11 @@ class EtcdOrderStore:
     # Following ----------------------------------------------------------------------------------
 
     async def follow(self, heard: Heard) -> None:
-        """Call `heard` for filled slots until cancelled, which only makes reads fresher.
+        """Call `heard` for filled slots until cancelled. This only makes reads fresher.
 
-        While the watch lasts, all slots are reported with their entries. A new watch also reports
-        those filled meanwhile, or only the last of them if etcd was compacted since.
+        While a watch lasts, every slot is reported with its entry. A new watch also reports the
+        slots that were filled in between, or only the last of them if etcd has been compacted
+        since.
         """
         await Follower(self._client, self._slots, heard).run()
 
