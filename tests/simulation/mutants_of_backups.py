@@ -32,12 +32,10 @@ BACKUP_MUTANTS = [
         UPKEEP,
     ),
     Mutant(
-        "a resumed copy deletes the blobs that it had copied before",
+        "a resumed copy skips the sections of pages that it had copied before",
         BLOBS,
-        "        self._needed[name] = None\n        if self._is_verified.get(name):\n"
-        "            return None\n",
-        "        if self._is_verified.get(name):\n            return None\n"
-        "        self._needed[name] = None\n",
+        "        if data is None and self._is_verified.get(name):\n",
+        "        if False:\n",
         UPKEEP,
     ),
     Mutant(

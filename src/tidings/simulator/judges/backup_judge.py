@@ -37,8 +37,9 @@ VERIFY_INTERVAL_S: Final = 1.0
 COPY_SHARE: Final = 0.3
 """The share of these checks after which the backup makes some progress."""
 
-KILL_AT_MAX: Final = 100
-"""A copy that is killed has made at most this many calls."""
+BASE_CALLS: Final = 100
+CALLS_PER_BLOB: Final = 4
+"""Estimate the store calls of a copy, so that it can be killed in any phase."""
 
 KILLS_MAX: Final = 2
 """The final backup is killed at most this often."""
@@ -67,7 +68,7 @@ class BackupJudge:
             await asyncio.sleep(self._rng.uniform(0, 2 * VERIFY_INTERVAL_S))
             self._verify(self._storage.stores(), "A15: the stores are damaged")
             if self._rng.random() < COPY_SHARE:
-                await self._copy(self._storage.stores(), self._rng.randint(1, KILL_AT_MAX))
+                await self._copy(self._storage.stores(), self._draw_kill())
 
     async def check_final(self) -> None:
         """Verify the stores, finish the backup and compare both. All nodes must have ended."""
@@ -75,7 +76,7 @@ class BackupJudge:
         source = self._storage.stores()
         self._verify(source, "A15: the stores are damaged")
         for _ in range(self._rng.randint(0, KILLS_MAX)):
-            await self._copy(source, self._rng.randint(1, KILL_AT_MAX))
+            await self._copy(source, self._draw_kill())
             if self._is_complete:
                 break
         else:
@@ -85,6 +86,10 @@ class BackupJudge:
         assert copied_state == state, "A16: the backup has a different state"
         assert copied_records == records, "A16: the backup has different records"
         self._trace.count("backup compared")
+
+    def _draw_kill(self) -> int:
+        """Return the number of the call at which a copy is killed."""
+        return self._rng.randint(1, BASE_CALLS + CALLS_PER_BLOB * len(self._storage.blob_names()))
 
     @property
     def _is_complete(self) -> bool:
