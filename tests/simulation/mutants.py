@@ -157,6 +157,7 @@ MUTANTS = [
         "            if results:\n                return results\n",
         "            from tidings.core.results import Placed\n"
         "            return results or [Placed(0)] * len(operations)\n",
+        PUBLISHING,
     ),
     Mutant(
         "a submission is renewed while the old one can still be applied",

@@ -22,7 +22,7 @@ BACKUP_MUTANTS = [
         "maintenance/copy/slots.py",
         "            self.state.prune(index_entries_max=0)\n",
         "            pass\n",
-        UPKEEP,
+        test=f"{RESUMING}::test_records_of_a_page_rewritten_since_the_checkpoint_are_not_lost",
     ),
     Mutant(
         "verify trusts index entries whose page was rewritten",

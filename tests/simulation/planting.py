@@ -80,7 +80,8 @@ def _finish(result: Catch | None) -> None:
 def _run_test(test: str) -> Catch | None:
     import pytest  # noqa: PLC0415 -- its plugins import Tidings, which must wait for `_plant`
 
-    status = pytest.main(["-x", "-q", test])
+    # Otherwise pytest loads Tidings with its own loader, to rewrite assertions.
+    status = pytest.main(["-x", "-q", "--assert=plain", test])
     assert status in {pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED}, status
     return Catch("test", test.partition("::")[2]) if status else None
 

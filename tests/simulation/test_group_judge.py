@@ -50,7 +50,7 @@ def test_y3_committed_offset_that_goes_back_is_found() -> None:
     group.told("a", {0: 7}, floor)
     # Asked for before that was told.
     group.told("b", {0: 5}, floor)
-    with pytest.raises(AssertionError, match="Y3: b was told 5 of partition 0; 7 was committed"):
+    with pytest.raises(AssertionError, match="Y3: b received 5 for partition 0; 7 was committed"):
         group.told("b", {0: 5}, dict(group.known))
 
 
@@ -108,7 +108,7 @@ def test_y8_record_that_was_delivered_as_often_as_allowed_may_be_given_up() -> N
     with pytest.raises(AssertionError, match="Y8"):
         queue.check_end({"0": 1})
     # The last time its answer was lost.
-    queue.got_no_answer([0])
+    queue.lost_response([0])
     queue.check_end({"0": 1})
 
 

@@ -74,7 +74,7 @@ def test_link_that_is_cut_delivers_when_it_is_mended() -> None:
             async with asyncio.timeout(GIVE_UP_S / 2):
                 await reader.readexactly(4)
         scene.network.cut.clear()
-        scene.network.mend()
+        scene.network.repair()
         assert await reader.readexactly(4) == b"late"
 
     Scene().run(act)
@@ -165,7 +165,7 @@ def test_writer_waits_while_nobody_reads() -> None:
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(100):
                 await writer.drain()
-        scene.loop.go_on(scene.b)
+        scene.loop.resume(scene.b)
         await reader.readexactly(200_000)
         await writer.drain()
 
@@ -198,7 +198,7 @@ def test_process_that_is_stopped_does_nothing_until_it_goes_on() -> None:
         scene.b.is_stopped = True
         await asyncio.sleep(10)
         assert len(ticks) == 2
-        scene.loop.go_on(scene.b)
+        scene.loop.resume(scene.b)
         await asyncio.sleep(0.1)
         assert [round(at, 1) for at in ticks] == [1.0, 2.0, 12.5]
         ticking.cancel()

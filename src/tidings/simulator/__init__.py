@@ -1,14 +1,17 @@
-"""Simulates whole clusters on virtual time, from a seed: `tidings sim`.
+"""`tidings sim`: simulates whole clusters on virtual time, reproducibly from a seed.
 
-`command` runs many seeds (`batch`), or one, which `shrink` makes smaller. A `plan` is drawn from
-the seed. `runs` lists the kinds of runs: `node_simulation`, of nodes of the engine,
-`cluster_simulation`, of brokers, with its `cluster_plan`, and `group_simulation`, of the groups of
-one broker. `simulation` has the phases that they share, and `trace` records what happens.
+`command` runs a `batch` of seeds, or replays one and can `shrink` it. A seed determines a `plan`,
+and `trace` records what happens. `runs` lists the kinds of runs:
 
-`world` has what all nodes have in common: they die and come back.
+- `node_simulation` runs Maelstrom nodes, also with `focused_plans`.
+- `cluster_simulation` runs Kafka brokers with groups, from a `cluster_plan`.
+- `delivery_simulation` runs brokers with pipelining producers and waiting consumers.
+- `group_simulation` runs the groups of one broker.
 
-- `nodes` has nodes of the engine, and `brokers` has brokers with their sockets.
-- `clients` runs the workload.
-- `faults` disturbs all of them.
-- `judges` compares what clients saw, and what the nodes hold, with what is allowed.
+They share the phases in `simulation`, and the base class in `world`.
+
+- `nodes` has the world of Maelstrom nodes, and `brokers` that of brokers with their sockets.
+- `clients` generates the load.
+- `faults` injects faults.
+- `judges` checks the clients' observations, the nodes' states and the stored data.
 """

@@ -116,7 +116,7 @@ class Batch:
     failures: dict[int, str] = field(default_factory=dict)
     """The failures by seed."""
     is_interrupted: bool = False
-    """Whether Ctrl-C ended it before all runs were done."""
+    """Whether Ctrl-C interrupted the batch before all runs were done."""
 
     def add(self, other: "Batch") -> None:
         """Add the results of another batch."""
@@ -156,9 +156,9 @@ def run_seeds(design: str, seeds: Sequence[int]) -> Batch:
 def run_batch(
     design: str, seeds: range, *, jobs: int, show: Callable[[Batch], None] = lambda _: None
 ) -> Batch:
-    """Run seeds over `jobs` processes; `show` is called with the results so far.
+    """Run seeds in `jobs` processes, and call `show` with the results so far.
 
-    After Ctrl-C, return what there is by then.
+    After Ctrl-C, return the partial results.
     """
     batch = Batch(design)
     try:
@@ -171,7 +171,7 @@ def run_batch(
 
 
 def _parts(design: str, chunks: Iterator[range], jobs: int) -> Iterator[Batch]:
-    """Run seeds, some at a time; yield the results in order."""
+    """Run seeds in chunks; yield the results in order."""
     if jobs == 1:
         yield from (run_seeds(design, chunk) for chunk in chunks)
         return

@@ -1,4 +1,4 @@
-"""The plan of a simulated cluster of brokers. Everything follows from one seed."""
+"""The plan of a simulated cluster of brokers, derived entirely from one seed."""
 
 from dataclasses import dataclass, field, replace
 from random import Random
@@ -12,45 +12,45 @@ from tidings.simulator.plan import CHANCES, LATENCIES, Plan
 CLASSIC: Final = "classic"
 CONSUMER: Final = "consumer"
 STREAMS: Final = "streams"
-"""The protocols of groups that read a topic."""
+"""The group protocols."""
 
 STREAMS_SHARE: Final = 0.2
-"""The share of runs in which the group is one of Kafka Streams."""
+"""The share of runs with a Kafka Streams group."""
 
 CROWD_SHARE: Final = 0.8
-"""The share of runs with a share group in which its members crowd."""
+"""Among runs with a share group, the share in which all its members read one partition."""
 
 CLUSTER: Final = "cluster"
-"""The name of these runs, in place of a design."""
+"""The name of these runs for `tidings sim --design`."""
 
 SIM_CHANCES: Final = {
     "connection-reset": "a connection between two processes breaks, and loses what is on its way",
     "push-lost": "a broker is not notified of a filled slot",
     "push-late": "a broker is notified of a slot after later ones",
 }
-"""Faults of single messages, each with a chance; besides those of nodes."""
+"""Faults of single messages, in addition to those of nodes. Each has a probability."""
 
 CLUSTER_TROUBLES: Final = {
-    "halves": "the brokers fall into two groups that do not hear each other",
+    "halves": "the brokers split into two groups that cannot communicate",
     "one-way": "one broker hears no other, but all hear it, or the reverse",
     "alone": "one broker and the rest do not hear each other",
     "unreachable": "no client hears a broker, and it hears no client",
     "crash": "one broker is killed and started again",
     "crash-all": "all brokers are killed and started again",
     "vanish": "one broker dies with its host: connections to it stay half open",
-    "end": "one broker is stopped in an orderly way, and started again",
+    "end": "one broker is shut down gracefully and restarted",
     "pause": "a broker is paused as a whole, with its timers, and resumed",
     "store-away": "one broker reaches no store",
     "store-slow": "the stores take ten times as long, for all",
-    "store-dying": "one broker or all get no answer from the stores, and then a refusal",
+    "store-dying": "one broker or all get no response from the stores, and then a refusal",
     "clock-jump": "a broker's wall clock jumps, forward or back, by up to an hour",
-    "unheard": "a broker's heartbeats get no answer from the store, its other calls do",
+    "unheard": "a broker's heartbeats get no response from the store, its other calls do",
     "watch-gap": "a broker is notified of no slots, and then of the newest one only",
 }
-"""Faults that last, each with a mean interval between two of them."""
+"""Lasting faults. Each has a mean interval between occurrences."""
 
 _NODE_CHANCES: Final = tuple(name for name in CHANCES if name != "message-doubled")
-"""The faults of nodes that apply here: TCP duplicates no bytes."""
+"""The node faults that apply here. TCP does not duplicate bytes."""
 
 CLUSTER_FAULTS: Final = (*_NODE_CHANCES, *SIM_CHANCES, *CLUSTER_TROUBLES)
 
@@ -108,7 +108,7 @@ class ClusterPlan(Plan):
     """One run of a cluster."""
 
     consumer_count: int = 3
-    """Members of the group that reads."""
+    """The number of members in the consumer group."""
     partition_count: int = 6
     presence: PresenceSettings = field(default_factory=PresenceSettings)
     peers: PeerSettings = field(default_factory=PeerSettings)
@@ -117,17 +117,17 @@ class ClusterPlan(Plan):
     cache_bytes: int = 1_000_000
     """The size of a broker's cache."""
     protocols: tuple[str, ...] = (CLASSIC,)
-    """The protocols of the members, in turn: CLASSIC, CONSUMER, both, or STREAMS."""
+    """The protocols that members use, in rotation: CLASSIC, CONSUMER, both, or STREAMS."""
     sharer_count: int = 0
-    """Members of a share group, beside the consumer group."""
+    """The number of members in an additional share group."""
     sharers_crowd: bool = False
-    """Whether they all read one partition, so that they act during each other's requests."""
+    """Whether they all read one partition, so that their requests overlap."""
     is_standalone: bool = False
     """Whether there is one broker with exclusive stores, as on a data folder."""
 
 
 def draw_cluster(seed: int) -> ClusterPlan:
-    """Return the run that belongs to a seed."""
+    """Return the plan for a seed."""
     rng = Random(f"{seed}/cluster plan")
     plan = ClusterPlan(
         design=CLUSTER,
@@ -160,7 +160,7 @@ def draw_cluster(seed: int) -> ClusterPlan:
             plan.chances[name] = rng.uniform(0, 0.01 if name == "connection-reset" else 0.4)
     plan.settings = _draw_settings(rng)
     if rng.random() < 0.7:
-        # Brokers soon count as dead, so that coordinators move while members stay.
+        # Brokers are declared dead quickly, so that coordinators move while members stay.
         plan.presence = PresenceSettings(
             beat_interval_s=0.3, session_s=rng.choice((1.0, 3.0)), unlinked_session_s=0.8
         )
@@ -173,7 +173,7 @@ def draw_cluster(seed: int) -> ClusterPlan:
     if rng.random() < STREAMS_SHARE:
         plan.protocols = (STREAMS,)
     if plan.sharer_count > 1 and rng.random() < CROWD_SHARE:
-        # Each read takes time, in which others act.
+        # Every read takes time, during which other members act.
         plan.sharers_crowd = True
         plan.cache_bytes, plan.inline_bytes_max = 100, -1
         plan.settings = replace(plan.settings, fresh_blob_bytes=1)
@@ -181,18 +181,18 @@ def draw_cluster(seed: int) -> ClusterPlan:
 
 
 def _draw_chance(rng: Random, name: str) -> float:
-    """Return 0 in half of all runs, often little, sometimes much."""
+    """Return 0 in half of all runs, otherwise a low or a high probability."""
     most = {"append": 0.3, "call": 0.01, "message": 0.2, "crash": 0.002}[name.partition("-")[0]]
     return rng.choice((0.0, 0.0, rng.uniform(0, most / 10), rng.uniform(0, most)))
 
 
 def _draw_interval_s(rng: Random) -> float:
-    """Return 0, for never, in two thirds of all runs."""
+    """Return a mean interval, or 0 (never) in two thirds of all runs."""
     return 0.0 if rng.random() < 2 / 3 else 10 ** rng.uniform(0.3, 1.3)
 
 
 def _draw_settings(rng: Random) -> Settings:
-    """Return the settings of brokers on shared stores, of which a few are changed."""
+    """Return the engine settings for shared stores, with a few random changes."""
     settings = Settings(
         linger_s=0.005,
         gossip_interval_s=0.02,

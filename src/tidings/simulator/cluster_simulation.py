@@ -1,4 +1,4 @@
-"""One simulated run of a cluster of brokers, with members of groups beside the workload."""
+"""One simulated run of a cluster of brokers, with group members alongside the workload."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -31,17 +31,17 @@ from tidings.simulator.simulation import (
 )
 
 MEMBERS: Final = {CLASSIC: GroupMember, CONSUMER: ConsumerMember, STREAMS: StreamsMember}
-"""The members of groups, by their protocol."""
+"""The class of a group member, by protocol."""
 
 QUEUE_S: Final = 300.0
-"""Within this time after that, the share group has finished every record."""
+"""After that, the share group finishes every record within this time."""
 
 GROUP_S: Final = 60.0
-"""Within this time after every broker returned all records, the group has read them too."""
+"""After every broker has returned all records, the consumer group reads them within this time."""
 
 
 async def run_cluster(plan: ClusterPlan, outcome: Outcome) -> None:
-    """Carry out a run."""
+    """Execute a run."""
     async with asyncio.TaskGroup() as tasks:
         world = ClusterWorld(plan, tasks, outcome.trace)
         clients = ClusterClients(world)
@@ -49,8 +49,8 @@ async def run_cluster(plan: ClusterPlan, outcome: Outcome) -> None:
         judge = GroupJudge(outcome.trace, is_assigned_by_broker=plan.protocols != (CLASSIC,))
         queue = QueueJudge(outcome.trace, DELIVERIES_MAX)
 
-        def begin(act: Coroutine[Any, Any, None], host: str) -> asyncio.Task[None]:
-            return tasks.create_task(act, name=host, context=world.context(host))
+        def begin(client: Coroutine[Any, Any, None], host: str) -> asyncio.Task[None]:
+            return tasks.create_task(client, name=host, context=world.context(host))
 
         world.start_all()
         await begin(create_topic(world), "operator")
@@ -67,9 +67,9 @@ async def run_cluster(plan: ClusterPlan, outcome: Outcome) -> None:
         await main_phase(world, clients)
         await prove_service(world, clients)
         await read_everywhere(world, clients)
-        await _see_group_read_on(judge, clients)
+        await _await_group(judge, clients)
         if plan.sharer_count:
-            async with within(QUEUE_S, "the share group is done with everything"):
+            async with within(QUEUE_S, "the share group finishes all records"):
                 await begin(await_empty_queue(world, clients.ends), "operator")
             queue.check_end(clients.ends)
         for member in members:
@@ -79,7 +79,7 @@ async def run_cluster(plan: ClusterPlan, outcome: Outcome) -> None:
         await world.backups.check_final()
 
 
-async def _see_group_read_on(judge: GroupJudge, clients: ClusterClients) -> None:
+async def _await_group(judge: GroupJudge, clients: ClusterClients) -> None:
     """Wait until the group has committed the end of every partition."""
     ends = {int(key): end for key, end in clients.ends.items()}
     async with within(GROUP_S, "the group reads everything"):

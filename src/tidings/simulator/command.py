@@ -1,4 +1,4 @@
-"""Implements `tidings sim`: replays one seed, or runs many and sums them up."""
+"""Implements `tidings sim`: replays one seed, or runs many and summarizes them."""
 
 import os
 from collections.abc import Callable
@@ -16,7 +16,7 @@ SHRINK_TRIES: Final = 200
 FAILURES_SHOWN_MAX: Final = 20
 
 INTERRUPTED: Final = 130
-"""The exit status of a batch that was valid as far as it got."""
+"""The exit status of an interrupted batch without failures."""
 
 Say = Callable[[str], None]
 
@@ -29,7 +29,7 @@ def change(
     client_count: int | None,
     time_limit_s: float | None,
 ) -> Plan:
-    """Return the plan without some faults, and with other changes."""
+    """Return the plan with some faults removed and other overrides applied."""
     plan = without(plan, spared)
     return replace(
         plan,
@@ -61,8 +61,8 @@ def replay(plan: Plan, *, shrinks: bool, traces: bool, say: Say) -> int:
     outcome = simulate(plan, keep_trace=traces)
     if outcome.failure is not None and shrinks:
         say("it fails; looking for a smaller run that does")
-        tell: Callable[[Plan], None] = lambda plan: say(f"  {command_for(plan)}")  # noqa: E731
-        smallest = shrink(outcome, tries_max=SHRINK_TRIES, show=tell)
+        notify: Callable[[Plan], None] = lambda plan: say(f"  {command_for(plan)}")  # noqa: E731
+        smallest = shrink(outcome, tries_max=SHRINK_TRIES, show=notify)
         outcome = simulate(smallest.plan, keep_trace=traces)
     for line in outcome.trace.lines:
         say(line)
@@ -88,13 +88,13 @@ def _describe(outcome: Outcome, say: Say) -> None:
 
 
 def run_many(design: str, seeds: range, *, jobs: int | None, say: Say, progress: Say) -> int:
-    """Run many seeds and show the results, failures at once; return the exit status."""
-    told: set[int] = set()
+    """Run many seeds, report each failure at once, and print a summary; return the exit status."""
+    reported: set[int] = set()
 
     def show(batch: Batch) -> None:
-        for seed in batch.failures.keys() - told:
-            told.add(seed)
-            if len(told) <= FAILURES_SHOWN_MAX:
+        for seed in batch.failures.keys() - reported:
+            reported.add(seed)
+            if len(reported) <= FAILURES_SHOWN_MAX:
                 say(f"FAILED: {_last_line(batch.failures[seed])}")
                 say(f"  tidings sim --design {design} --seed {seed}")
         progress(f"{design}: {batch.run_count} of {len(seeds)} runs, {len(batch.failures)} failed")

@@ -1,10 +1,10 @@
-"""Simulates the groups of one broker: a queue with a backlog, and consumers that are idle for long.
+"""Simulates the groups of one broker: a queue with a backlog, and long-idle consumers.
 
-This is cheaper than a cluster, so that each seed has many of the moments that matter. Members of a
-share group read records that are in no cache, so others act while they read. The broker is killed
-and started again on the same stores. Later, consumers without a membership commit again at the
-moment in which the retention of offsets looks at their groups. A commit that was acknowledged must
-be found a moment later, and `judges.queue_judge` checks the share group.
+This is cheaper than a cluster, so each seed covers many critical moments. Members of a share group
+read uncached records, so other members act during each read. The broker is killed and restarted on
+the same stores. Later, standalone consumers commit just as offset retention examines their groups.
+An acknowledged commit must still be there a moment later, and `judges.queue_judge` checks the share
+group.
 """
 
 import asyncio
@@ -35,19 +35,19 @@ from tidings.simulator.simulation import Outcome, trouble
 from tidings.types import Offset, TopicPartition
 
 GROUPS: Final = "groups"
-"""The name of these runs, in place of a design."""
+"""The name of these runs for `tidings sim --design`."""
 
 NAME: Final = TopicPartition("work", 0)
 QUEUE: Final = "queue"
 
 DELIVERIES_MAX: Final = 5
 LOCK_S: Final = 30.0
-"""What share groups have without configs of their own."""
+"""The default configs of share groups."""
 
 RETENTION_MINUTES: Final = 30
 
 QUEUE_S: Final = 600.0
-"""Within this time without faults the queue is empty."""
+"""Without faults, the queue is drained within this time."""
 
 MOMENT_S: Final = 0.5
 
@@ -55,7 +55,7 @@ T = TypeVar("T")
 
 
 def draw_groups(seed: int) -> Plan:
-    """Return the run that belongs to a seed."""
+    """Return the plan for a seed."""
     rng = Random(f"{seed}/groups plan")
     return Plan(
         design=GROUPS,
@@ -69,7 +69,7 @@ def draw_groups(seed: int) -> Plan:
         intervals_s={"crash": rng.choice((0.5, 2.0, 100.0))},
         trouble_s=MOMENT_S / 2,
         inline_bytes_max=100,
-        # Records are in no cache, and nothing wakes an idle broker more often than necessary.
+        # Records are not cached, and an idle broker wakes as rarely as possible.
         settings=Settings(
             blob_cache_bytes=1,
             fresh_blob_bytes=1,
@@ -85,7 +85,7 @@ def draw_groups(seed: int) -> Plan:
 
 
 class _Member:
-    """One member of the share group after the other."""
+    """A succession of share group members."""
 
     def __init__(self, world: LoneWorld, judge: QueueJudge, number: int) -> None:
         self._world = world
@@ -113,14 +113,14 @@ class _Member:
                 await asyncio.sleep(self._rng.uniform(0, MOMENT_S))
 
     async def _fail(self) -> None:
-        """Die with the connection, or keep the records for longer than allowed."""
+        """Die and drop the connection, or hold the records beyond their lock."""
         if self._rng.random() < 0.5:
             gone, self._client = self._client, Client("127.0.0.1")
 
-            async def hang_up(broker: Broker) -> None:
+            async def disconnect(broker: Broker) -> None:
                 broker.sharing.note_departure(gone)
 
-            await self._world.ask(hang_up)
+            await self._world.ask(disconnect)
             self._begin()
         else:
             await asyncio.sleep(self._rng.uniform(0, 2 * LOCK_S))
@@ -139,46 +139,46 @@ class _Member:
         try:
             acquired = await self._world.ask(fetch)
         except NoAnswer:
-            self._judge.got_no_answer([0])
+            self._judge.lost_response([0])
             raise
         if acquired:
             self._held += self._judge.handed(who.member_id, 0, acquired, before)
             self._until_s = asyncio.get_running_loop().time() + LOCK_S
 
     async def _acknowledge(self) -> None:
-        """Accept or release its records; repeat the request if the answer is lost."""
-        said = sorted(self._held)
+        """Accept or release the held records, and retry if the response is lost."""
+        offsets = sorted(self._held)
         accepts = self._world.is_healed or self._rng.random() < 0.7
         verdict = Verdict.ACCEPT if accepts else Verdict.RELEASE
         who, is_late = self._who, asyncio.get_running_loop().time() > self._until_s
 
         async def acknowledge(broker: Broker) -> ErrorCode:
             topic_id = broker.log.state.topics[NAME.topic].topic_id
-            batches = [Acknowledgement(offset, offset, [verdict]) for offset in said]
+            batches = [Acknowledgement(offset, offset, [verdict]) for offset in offsets]
             (code,) = (await broker.sharing.acknowledge(who, {(topic_id, 0): batches})).values()
             return code
 
-        while said:
+        while offsets:
             if accepts:
-                self._judge.tries(0, said)
-            # A client that hears nothing for a while asks again, on another connection.
-            patience_s = self._rng.choice((self._world.plan.latency_s, 60.0))
+                self._judge.tries(0, offsets)
+            # A client that times out retries on another connection.
+            timeout_s = self._rng.choice((self._world.plan.latency_s, 60.0))
             try:
-                async with asyncio.timeout(patience_s):
+                async with asyncio.timeout(timeout_s):
                     code = await self._world.ask(acknowledge)
             except TimeoutError:
                 self._world.trace.count("asked again")
                 continue
             self._held = []
             if accepts and code is ErrorCode.none:
-                self._judge.accepted(who.member_id, 0, said, is_late=is_late)
+                self._judge.accepted(who.member_id, 0, offsets, is_late=is_late)
             elif accepts and code is ErrorCode.invalid_record_state:
-                self._judge.refused(0, said)
+                self._judge.refused(0, offsets)
             return
 
 
 async def _fill(broker: Broker, rng: Random) -> int:
-    """Make a backlog for a group that has begun to read; return how many records it has."""
+    """Create a backlog for a group that has started reading; return its number of records."""
     await broker.log.create_topic(NAME.topic)
     who, client = SessionKey(QUEUE, "first"), Client("127.0.0.1")
     broker.sharing.sessions.begin(who, client, loop_now_ms())
@@ -209,8 +209,8 @@ async def _await_empty_queue(world: LoneWorld, end: int) -> None:
 # Consumers that are idle --------------------------------------------------------------------------
 
 
-async def _commit_seldom(world: LoneWorld, number: int) -> None:
-    """Commit at the moment in which retention looks at a group that was idle for long."""
+async def _commit_rarely(world: LoneWorld, number: int) -> None:
+    """Commit just as offset retention examines a long-idle group."""
     rng = Random(f"{world.plan.seed}/idle consumer {number}")
     group_id = f"idle {number}"
     for offset in range(1, 5):
@@ -242,7 +242,7 @@ async def _commit_seldom(world: LoneWorld, number: int) -> None:
 
 
 async def run_groups(plan: Plan, outcome: Outcome) -> None:
-    """Carry out a run."""
+    """Execute a run."""
     judge = QueueJudge(outcome.trace, DELIVERIES_MAX)
     rng = Random(f"{plan.seed}/backlog")
     async with asyncio.TaskGroup() as tasks:
@@ -251,7 +251,7 @@ async def run_groups(plan: Plan, outcome: Outcome) -> None:
         world.start_all()
         await asyncio.sleep(0)
         end = await world.ask(lambda broker: _fill(broker, rng))
-        # Another life has no record in memory.
+        # After a restart, no record is cached.
         world.crash(world.node)
         world.start_all()
         members = [
@@ -259,13 +259,13 @@ async def run_groups(plan: Plan, outcome: Outcome) -> None:
             for number in range(plan.client_count)
         ]
         await trouble(world)
-        async with within(QUEUE_S, "the share group is done with everything"):
+        async with within(QUEUE_S, "the share group finishes all records"):
             await _await_empty_queue(world, end)
         judge.check_end({"0": end})
         for member in members:
             member.cancel()
         async with asyncio.TaskGroup() as consumers:
             for number in range(2):
-                consumers.create_task(_commit_seldom(world, number))
+                consumers.create_task(_commit_rarely(world, number))
         world.end()
         await world.backups.check_final()

@@ -1,4 +1,4 @@
-"""One simulated run of nodes of the engine, or of another design for Maelstrom."""
+"""One simulated run of Maelstrom nodes, with the engine or another design."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from tidings.engine.journal import CHECKPOINT_CELL, checkpoint_blob, checkpoint_slot
 from tidings.engine.log import Log
-from tidings.simulator.clients.churn import CHURNERS, churn, read_along, read_what_stays
+from tidings.simulator.clients.churn import CHURNERS, churn, read_all_retained, read_retained
 from tidings.simulator.clients.compaction_churn import (
     COMPACTION_CHURNERS,
     churn_compacted,
@@ -33,12 +33,13 @@ from tidings.simulator.simulation import (
 )
 
 COLLECT_S: Final = 600.0
-"""Within this time all garbage is deleted, orphans included, unless settings are tiny. It is this
-long for nodes that live for two seconds, and compact one key in each life."""
+"""All garbage, including orphans, is deleted within this time, unless the settings are tiny. Nodes
+that live for two seconds and compact one key per life need this long.
+"""
 
 
 async def run_nodes(plan: Plan, outcome: Outcome) -> None:
-    """Carry out a run."""
+    """Execute a run."""
     async with asyncio.TaskGroup() as tasks:
         world = NodeWorld(plan, tasks, outcome.trace)
         clients = NodeClients(world)
@@ -48,16 +49,16 @@ async def run_nodes(plan: Plan, outcome: Outcome) -> None:
                 clients.note_sent(*record)
             outcome.events_before = len(outcome.history)
         world.start_all()
-        await main_phase(world, clients, lambda tasks: _beside(world, tasks))
+        await main_phase(world, clients, lambda tasks: _extra_tasks(world, tasks))
         await prove_service(world, clients)
-        found = await read_everywhere(world, clients)
+        records = await read_everywhere(world, clients)
         if plan.design == "journal":
             if plan.collects_at_once:
                 await _collect_under_hardship(world)
                 # Collecting and rewriting must not have deleted any record.
-                check_same("the cluster", await read_everywhere(world, clients), found)
+                check_same("the cluster", await read_everywhere(world, clients), records)
                 for node in world.nodes:
-                    await read_what_stays(world, node)
+                    await read_all_retained(world, node)
                     await read_compacted(world, node.running_log)
             for node in world.nodes:
                 await check_transactions(world, node)
@@ -67,21 +68,23 @@ async def run_nodes(plan: Plan, outcome: Outcome) -> None:
             await world.backups.check_final()
 
 
-def _beside(world: NodeWorld, tasks: asyncio.TaskGroup) -> list[asyncio.Task[None]]:
-    """Start what uses the log beside the workload."""
-    acts: list[Coroutine[Any, Any, None]] = []
+def _extra_tasks(world: NodeWorld, tasks: asyncio.TaskGroup) -> list[asyncio.Task[None]]:
+    """Start the clients that use the log alongside the workload."""
+    clients: list[Coroutine[Any, Any, None]] = []
     if world.plan.trims:
         numbered = ((churn, CHURNERS), (churn_compacted, COMPACTION_CHURNERS))
-        for act, count in numbered:
-            acts += [act(world, node, number) for node in world.nodes for number in range(count)]
-        for also in (churn_groups, churn_transactions, churn_conditionally, read_along):
-            acts += [also(world, node) for node in world.nodes]
-    started = [tasks.create_task(act) for act in acts]
+        for client, count in numbered:
+            clients += [
+                client(world, node, number) for node in world.nodes for number in range(count)
+            ]
+        for extra in (churn_groups, churn_transactions, churn_conditionally, read_retained):
+            clients += [extra(world, node) for node in world.nodes]
+    started = [tasks.create_task(client) for client in clients]
     return started + (produce_steadily(world, tasks) if world.plan.steady_producers else [])
 
 
 async def _collect_under_hardship(world: NodeWorld) -> None:
-    """Collect under further faults; not in a sweep, which would fail each of these calls too."""
+    """Collect garbage under further faults, except in a sweep, which would fail each call."""
     if world.plan.failing_call is not None:
         await _collect(world)
         return
@@ -94,7 +97,7 @@ async def _collect_under_hardship(world: NodeWorld) -> None:
 
 async def _collect(world: NodeWorld) -> None:
     """Wait until all garbage is deleted (A7)."""
-    async with within(COLLECT_S, "all that is dead is collected"):
+    async with within(COLLECT_S, "all garbage is collected"):
         while True:
             logs = [node.log for node in world.nodes]
             if all(log is not None and _is_collected(log) for log in logs) and (
@@ -111,7 +114,7 @@ def _is_collected(log: Log) -> bool:
 
 
 def _has_no_orphans(world: NodeWorld) -> bool:
-    """Whether nothing is stored, nor may be, that nothing names or that took another's place."""
+    """Whether no orphan or superseded checkpoint is stored, or can still be stored."""
     numbers = [node.log.state.blob_numbers for node in world.nodes if node.log is not None]
     if any(each.reserved or each.doomed or each.unneeded for each in numbers):
         return False

@@ -1,7 +1,8 @@
-"""The plan of a simulated run. Everything follows from the design and one seed.
+"""The plan of a simulated run, derived entirely from the design and one seed.
 
-Each run draws the rate of every fault. So a run has many faults of some kinds and none of others: a
-third kind may hide a bug that needs two kinds at once (swarm testing; Groce et al., 2012).
+Each run draws its own rate for every fault, so it has many faults of some kinds and none of others.
+That matters because a third kind can hide a bug that needs two kinds at once (swarm testing; Groce
+et al., 2012).
 """
 
 from dataclasses import dataclass, field, replace
@@ -16,12 +17,12 @@ from tidings.engine.settings import Settings
 CORRECT_DESIGNS: Final = tuple(name for name in MODULES if name != "local-index")
 
 CHANCES: Final = {
-    "append-dropped": "a conditional append is lost, without an answer",
-    "append-unanswered": "a conditional append is applied, and its answer is lost",
+    "append-dropped": "a conditional append is lost, without a response",
+    "append-unanswered": "a conditional append is applied, and its response is lost",
     "append-late": "a conditional append is applied after its caller gave up",
     "call-dropped": "another call does not reach its store",
-    "call-unanswered": "another call is carried out, and its answer is lost",
-    "call-late": "another call is carried out after its caller gave up",
+    "call-unanswered": "another call is executed, and its response is lost",
+    "call-late": "another call is executed after its caller gave up",
     "call-slow": "a store takes up to a second longer",
     "message-lost": "a message between nodes is lost",
     "message-doubled": "a message between nodes arrives twice",
@@ -38,25 +39,27 @@ REJECTIONS: Final = {
 """More such faults, which only focused runs have."""
 
 TROUBLES: Final = {
-    "halves": "the nodes fall into two groups that do not hear each other",
+    "halves": "the nodes split into two groups that cannot communicate",
     "one-way": "one node hears no other, but all hear it, or the reverse",
     "bridge": "two groups hear each other only through one node",
     "alone": "one node and the rest do not hear each other",
-    "crash": "one node dies and comes back with empty memory",
-    "crash-all": "all nodes die and come back with empty memory",
-    "pause": "a node stands still, often for longer than every time-out",
+    "crash": "one node crashes and restarts with empty memory",
+    "crash-all": "all nodes crash and restart with empty memory",
+    "pause": "a node is paused, often for longer than every timeout",
     "store-away": "one node reaches no store",
     "store-slow": "the stores take ten times as long, for all",
     "clock-jump": "a node's wall clock jumps, forward or back, by up to an hour",
     "store-full": "a store definitely refuses all writes, as a full disk does",
 }
-"""Faults that last, each with a mean interval between two of them."""
+"""Lasting faults. Each has a mean interval between occurrences."""
 
 JOURNAL_TROUBLES: Final = {
     "forgotten": "all other nodes think that a node left, and then that it came back",
-    "store-dying": "one node or all get no answer from the stores, and then a refusal",
+    "store-dying": "one node or all get no response from the stores, and then a refusal",
 }
-"""Likewise, only for `journal`: only there nodes come and go, and stores refuse at once."""
+"""Lasting faults that apply only to `journal`, the one design with changing membership and stores
+that reject calls.
+"""
 
 FAULTS: Final = (*CHANCES, *TROUBLES, *JOURNAL_TROUBLES)
 
@@ -74,17 +77,17 @@ HARDSHIPS: Final = (
 """See `tidings.simulator.faults.hardship`."""
 
 ORPHANS_SOON_S: Final = 2.0
-"""With a setting up to this, orphans are deleted within the time of a run."""
+"""If `collect_orphans_after_s` is at most this, orphans are deleted during the run."""
 
 HEALED_LATENCY_S: Final = 0.005
 """The highest mean latency after all faults have ended."""
 
 
 class FailingCall(NamedTuple):
-    """A call without an answer, by its number among the stores' calls and the nodes' messages."""
+    """A call that gets no response. Store calls and messages between nodes are numbered."""
 
     number: int
-    """From 1."""
+    """Starts at 1."""
     takes_effect: bool
     """Whether it still takes effect."""
     is_for_good: bool
@@ -96,53 +99,53 @@ class Plan:
     """One run."""
 
     design: str
-    """What the nodes run; for brokers, the kind of the run."""
+    """The design that the nodes run, or the kind of run for brokers."""
     seed: int
     focus: str = ""
-    """The kind of a run that mostly does one thing, such as compaction."""
+    """The kind of a run that focuses on one area, such as compaction."""
     on_services: bool = True
-    """Whether nodes use lin-kv and seq-kv; else, only for `journal`, the stores in memory."""
+    """Whether nodes use lin-kv and seq-kv. Otherwise they use in-memory stores (`journal` only)."""
     node_count: int = 3
     client_count: int = 10
     operation_interval_s: float = 0.1
     """The mean pause of a client between two operations."""
     call_timeout_s: float = 2.0
-    """How long nodes wait for a store's answer; on the services always this long."""
+    """The timeout of store calls. On the services it is always the default."""
     client_timeout_s: float = 5.0
     """How long a client waits for a reply while there are faults."""
     time_limit_s: float = 6.0
-    """How long faults may happen."""
+    """How long the fault phase lasts."""
     latency: str = "none"
-    """Of `LATENCIES`."""
+    """One of `LATENCIES`."""
     latency_s: float = 0.0
     """The mean one-way delay of messages that involve no client."""
     chances: dict[str, float] = field(default_factory=dict)
-    """The chance of each of `CHANCES` that may happen."""
+    """The probability of each enabled fault in `CHANCES`."""
     intervals_s: dict[str, float] = field(default_factory=dict)
-    """The mean interval of each of `TROUBLES` that may happen."""
+    """The mean interval of each enabled fault in `TROUBLES`."""
     trouble_s: float = 1.0
     """How long a trouble lasts, on average."""
     failing_call: FailingCall | None = None
-    """See `tidings.simulator.faults.sweep`; no seed draws it."""
+    """Set only by `tidings.simulator.faults.sweep`, never by a seed."""
     # Only for `journal`
     hardship: str = ""
-    """Of `tidings.simulator.faults.hardship`; only where nodes trim and pages are short."""
+    """One of `HARDSHIPS`. Applies only if nodes trim and pages are short."""
     slow_reads: float = 0.0
-    """The chance of a pause between finding a blob and reading its bytes; stores in memory only."""
+    """The probability of a pause between opening a blob and reading it. In-memory stores only."""
     settings: Settings = field(default_factory=Settings)
     inline_bytes_max: int = 4096
-    """Stores in memory only. Negative: all record bytes go into blobs."""
+    """In-memory stores only. If negative, all record bytes go into blobs."""
     filled_slots: int = 0
     """Slots that are filled before the nodes start, so that pages end during the run."""
     upgraded_after_s: float = 0.0
-    """When the last node that supports only the former format level has left."""
+    """The time at which the last node of the former format level has left."""
     former_level: int = FIRST_LEVEL
     trims: bool = False
-    """Whether pages have segments, so that nodes trim; only with the stores in memory."""
+    """Whether pages have segments, which lets nodes trim. In-memory stores only."""
     page_slots: int = PAGE_SLOTS
-    """The slots of a page; few here, because the ends of pages matter."""
+    """Slots per page. Small, because page boundaries are where bugs occur."""
     steady_producers: int = 0
-    """How many producers of `tidings.simulator.clients.steady_producers` there are."""
+    """The number of producers from `tidings.simulator.clients.steady_producers`."""
 
     @property
     def kind(self) -> str:
@@ -172,7 +175,7 @@ class Plan:
 
 
 def draw_nodes(design: str, seed: int) -> Plan:
-    """Return the run of a seed."""
+    """Return the plan for a seed."""
     rng = Random(f"{seed}/plan")
     plan = Plan(
         design=design,
@@ -194,20 +197,20 @@ def draw_nodes(design: str, seed: int) -> Plan:
 
 
 def _draw_latency_s(rng: Random) -> float:
-    """Between a tenth of a millisecond and 50 ms; in one run of five up to two seconds."""
+    """Return 0.1 to 50 ms, or up to two seconds in one run of five."""
     return (
         float(10 ** rng.uniform(-1.3, 0.3)) if rng.random() < 0.2 else 10 ** rng.uniform(-4, -1.3)
     )
 
 
 def _draw_chance(rng: Random, name: str) -> float:
-    """Return 0 in a third of all runs, often little, sometimes much."""
+    """Return 0 in a third of all runs, otherwise a low or a high probability."""
     most = {"append": 0.4, "call": 0.01, "message": 0.4, "crash": 0.01}[name.partition("-")[0]]
     return rng.choice((0.0, rng.uniform(0, most / 10), rng.uniform(0, most)))
 
 
 def _draw_interval_s(rng: Random) -> float:
-    """Return 0, for never, in two thirds of all runs."""
+    """Return a mean interval, or 0 (never) in two thirds of all runs."""
     return 0.0 if rng.random() < 2 / 3 else 10 ** rng.uniform(-0.3, 1)
 
 
@@ -217,14 +220,14 @@ def _draw_journal(plan: Plan, rng: Random) -> None:
         plan.call_timeout_s = rng.choice((0.1, 0.5, 2.0))
     plan.inline_bytes_max = rng.choice((-1, -1, 2, 4096))
     plan.page_slots = rng.choice((16, 32, 64, PAGE_SLOTS))
-    # On the services each slot is a call of its own, for each life of each node.
+    # On the services, every starting node reads each slot with a separate call.
     if rng.random() < (0.2 if plan.on_services else 0.6):
         pages = rng.choice((1, 1, 1, 2))
         plan.filled_slots = pages * plan.page_slots - rng.randint(1, min(30, plan.page_slots))
     plan.trims = not plan.on_services and rng.random() < 0.7
     plan.settings = draw_settings(rng)
     if plan.trims:
-        # Checkpoints and trims come soon, so that a paused writer can miss both.
+        # Checkpoints and trims are frequent, so that a paused writer can miss both.
         plan.page_slots = rng.choice((8, 8, 16, 64, PAGE_SLOTS))
         plan.filled_slots = rng.choice((0, 1, 2)) * plan.page_slots + rng.randint(1, 7)
         # Other nodes wait a limited time for the entry that names a blob. Nodes that linger, or
@@ -242,7 +245,7 @@ def _draw_journal(plan: Plan, rng: Random) -> None:
             ),
             # An abandoned blob may still be stored.
             blob_patience_s=rng.choice((0.0, 0.0, plan.settings.blob_patience_s)),
-            # Few are collected soon, so that a writer may come later.
+            # Small reservations are collected quickly, so that a writer can be too late.
             blobs_reserved=rng.choice((1, 2, plan.settings.blobs_reserved)),
         )
         plan.intervals_s.setdefault("pause", 2.0)
@@ -274,7 +277,7 @@ def _draw_cluster(plan: Plan, rng: Random) -> None:
     )
     plan.upgraded_after_s = Random(f"{plan.seed}/upgrade").choice((0.0, 0.0, 1.0, 3.0))
     if rng.random() < 0.3:
-        # An operation takes some hundred bytes of these.
+        # One operation counts as several hundred bytes.
         plan.settings = replace(
             plan.settings,
             submission_bytes_max=rng.choice((200, 600)),
@@ -287,7 +290,7 @@ def _draw_disks(plan: Plan, rng: Random) -> None:
     plan.slow_reads = rng.choice((0.0, 0.1, 0.5))
     plan.hardship = rng.choice(HARDSHIPS)
     if plan.hardship == "short-lives" and plan.trims:
-        # As they are by default: longer than a life.
+        # The default intervals are longer than such a life.
         usual = Settings()
         plan.settings = replace(
             plan.settings,
@@ -297,7 +300,7 @@ def _draw_disks(plan: Plan, rng: Random) -> None:
 
 
 def draw_settings(rng: Random) -> Settings:
-    """Return settings of which some are tiny, some huge, and most the defaults."""
+    """Return settings with some extreme values, and defaults for the rest."""
     drawn = {
         "linger_s": (0.0, 0.1),
         "lanes": (2, 2, 5),

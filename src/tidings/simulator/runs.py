@@ -1,4 +1,4 @@
-"""The kinds of runs: nodes of a design, and what `tidings sim --design` offers beside these."""
+"""The kinds of runs that `tidings sim --design` offers."""
 
 from collections.abc import Callable
 from typing import Final, NamedTuple
@@ -18,17 +18,17 @@ from tidings.simulator.focused_plans import PUBLISHING, UPKEEP, draw_publishing,
 from tidings.simulator.group_simulation import GROUPS, draw_groups, run_groups
 from tidings.simulator.node_simulation import run_nodes
 from tidings.simulator.plan import FAULTS, REJECTIONS, Plan, draw_nodes
-from tidings.simulator.simulation import Outcome, Run, carry_out
+from tidings.simulator.simulation import Outcome, Run, execute
 from tidings.testing.loop import SimLoop, new_loop
 
 ALL_FAULTS: Final = tuple(dict.fromkeys((*FAULTS, *CLUSTER_FAULTS, *REJECTIONS)))
 
 
 class Kind(NamedTuple):
-    """A kind of runs."""
+    """One kind of run."""
 
     draw: Callable[[int], Plan]
-    """Returns the run of a seed."""
+    """Returns the plan for a seed."""
     run: Run
     make_loop: Callable[[], SimLoop] = new_loop
 
@@ -43,18 +43,18 @@ KINDS: Final[dict[str, Kind]] = {
     UPKEEP: Kind(draw_upkeep, run_nodes),
     PUBLISHING: Kind(draw_publishing, run_nodes),
 }
-"""All kinds but those of the designs."""
+"""All kinds other than the Maelstrom designs."""
 
 
 def draw_plan(kind: str, seed: int) -> Plan:
-    """Return the run of a seed; `kind` is one of `KINDS` or a design."""
+    """Return the plan for a seed. `kind` is one of `KINDS`, or a design."""
     return KINDS[kind].draw(seed) if kind in KINDS else draw_nodes(kind, seed)
 
 
 def simulate(plan: Plan, *, keep_trace: bool = False) -> Outcome:
-    """Carry out a run and judge it; whatever goes wrong is in the outcome."""
+    """Execute and judge a run. Failures are reported in the outcome, not raised."""
     run: Run = run_nodes
     make_loop: Callable[[], SimLoop] = new_loop
     if plan.kind in KINDS:
         _, run, make_loop = KINDS[plan.kind]
-    return carry_out(plan, run, make_loop=make_loop, keep_trace=keep_trace)
+    return execute(plan, run, make_loop=make_loop, keep_trace=keep_trace)

@@ -1,4 +1,4 @@
-"""Looks for a smaller run that still fails: fewer faults, nodes and clients, less time."""
+"""Searches for a smaller run that still fails: fewer faults, nodes or clients, or less time."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -18,7 +18,7 @@ def without(plan: Plan, faults: tuple[str, ...]) -> Plan:
 
 
 def _smaller(plan: Plan) -> Iterator[Plan]:
-    """Return plans that each are a little smaller."""
+    """Yield plans that are each one step smaller."""
     for name in (*plan.intervals_s, *plan.chances):
         yield without(plan, (name,))
     if plan.node_count > 1:
@@ -38,9 +38,9 @@ def shrink(outcome: Outcome, *, tries_max: int, show: Callable[[Plan], None]) ->
             if tries >= tries_max:
                 return outcome
             tries += 1
-            found = simulate(plan)
-            if found.failure is not None:
-                outcome, is_smaller = found, True
+            candidate = simulate(plan)
+            if candidate.failure is not None:
+                outcome, is_smaller = candidate, True
                 show(plan)
                 break
     return outcome

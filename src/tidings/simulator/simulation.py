@@ -1,9 +1,13 @@
 """One simulated run, from its plan to its verdict.
 
-start → anything may happen → heal → every node serves → late calls land → every node has
-everything, and all have the same → the checker judges the history
+It has these phases:
 
-`node_simulation`, `cluster_simulation` and `group_simulation` fill these phases.
+- Nodes start, and clients work under faults.
+- All faults end. Every node must accept a record, and delayed calls arrive.
+- Every node must return all records, and all must have the same state.
+- The stores are verified and copied, and the checker judges the history.
+
+The `*_simulation` modules combine these phases for their kinds of runs.
 """
 
 import asyncio
@@ -20,9 +24,9 @@ from tidings.challenge.checker.history import Event
 from tidings.challenge.checker.kafka import check
 from tidings.simulator.clients.clients import Clients, Records
 from tidings.simulator.clients.recording import within
-from tidings.simulator.faults.nemesis import haunt
+from tidings.simulator.faults.nemesis import inject_faults
 from tidings.simulator.judges.audit import digest
-from tidings.simulator.judges.reference import Held, Reference
+from tidings.simulator.judges.reference import NodeState, Reference
 from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
 from tidings.simulator.world import N, World
@@ -32,7 +36,7 @@ CONVERGE_S: Final = 30.0
 """Within this time after the last request, all nodes have folded the whole journal."""
 
 QUIET_S: Final = 1.0
-"""Pauses at the end."""
+"""The length of pauses in the final phases."""
 
 
 @dataclass(slots=True)
@@ -42,10 +46,10 @@ class Outcome:
     plan: Plan
     trace: Trace
     failure: str | None = None
-    """Why it failed, with the place in the code; None if it did not."""
+    """The failure with its traceback; None if the run passed."""
     history: list[Event] = field(default_factory=list)
     events_before: int = 0
-    """How many events of the history are records from before the start of the nodes."""
+    """How many events of the history are for records stored before the nodes started."""
     simulated_s: float = 0.0
 
     @property
@@ -61,33 +65,33 @@ class Outcome:
 
 
 Run = Callable[[Any, Outcome], Coroutine[Any, Any, None]]
-"""Carries out a plan, of the type that belongs to it."""
+"""Executes a plan of the matching type."""
 
 
-def carry_out(
+def execute(
     plan: Plan, run: Run, *, make_loop: Callable[[], SimLoop] = new_loop, keep_trace: bool = False
 ) -> Outcome:
-    """Carry out a plan and judge the history; whatever goes wrong is in the outcome."""
+    """Execute a plan and judge the history. Failures are reported in the outcome, not raised."""
     outcome = Outcome(plan, Trace(is_kept=keep_trace))
     with _without_collector():
-        _carry_out(outcome, make_loop, run)
+        _execute(outcome, make_loop, run)
     return outcome
 
 
-def _carry_out(outcome: Outcome, make_loop: Callable[[], SimLoop], run: Run) -> None:
-    # Separate from `carry_out`, so that nothing keeps the loop when garbage is collected.
+def _execute(outcome: Outcome, make_loop: Callable[[], SimLoop], run: Run) -> None:
+    # Separate from `execute`, so that no local variable holds the loop when garbage is collected.
     loop = make_loop()
     trace = outcome.trace
     trace.now_s = loop.time
-    with _logs_into(trace) as complaints:
+    with _logs_into(trace) as errors:
         try:
             loop.run_until_complete(run(outcome.plan, outcome))
             _judge(outcome)
-            assert not complaints, f"a node logged an error:\n{complaints[0]}"
+            assert not errors, f"a node logged an error:\n{errors[0]}"
         except Exception as error:  # noqa: BLE001 -- whatever went wrong is the outcome
-            outcome.failure = "".join(traceback.format_exception(_single(error)))
-            if complaints:
-                outcome.failure = f"{complaints[0]}\n{outcome.failure}"
+            outcome.failure = "".join(traceback.format_exception(_unwrap(error)))
+            if errors:
+                outcome.failure = f"{errors[0]}\n{outcome.failure}"
         finally:
             ended_s = outcome.simulated_s = loop.time()
             loop.cancel_all()
@@ -96,33 +100,33 @@ def _carry_out(outcome: Outcome, make_loop: Callable[[], SimLoop], run: Run) -> 
             trace.now_s = lambda: ended_s
 
 
-def _single(error: BaseException) -> BaseException:
-    """Return the error without the exception groups of one that task groups add."""
+def _unwrap(error: BaseException) -> BaseException:
+    """Unwrap an error from the single-member exception groups that task groups add."""
     while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
         error = error.exceptions[0]
     return error
 
 
-class _Listener(logging.Handler):
+class _LogHandler(logging.Handler):
     """Writes the logs of nodes into the trace. A logged error fails the run."""
 
     def __init__(self, trace: Trace) -> None:
         super().__init__()
         self._trace = trace
-        self.complaints: list[str] = []
+        self.errors: list[str] = []
 
     def emit(self, record: logging.LogRecord) -> None:
         if self._trace.is_kept:
             self._trace.add("log", record.levelname.lower(), record.getMessage())
         if record.levelno >= logging.ERROR:
-            self.complaints.append(self.format(record))
+            self.errors.append(self.format(record))
 
 
 @contextlib.contextmanager
 def _without_collector() -> Iterator[None]:
-    """Turn Python's garbage collector off: a run leaves a megabyte, and collecting costs a tenth.
+    """Disable Python's garbage collector, which costs 10 % of a run to free a megabyte.
 
-    At the end it collects only the youngest generation; a full collection would cost as much again.
+    At the end only the youngest generation is collected. A full collection would cost another 10 %.
     """
     was_enabled = gc.isenabled()
     gc.disable()
@@ -137,11 +141,11 @@ def _without_collector() -> Iterator[None]:
 @contextlib.contextmanager
 def _logs_into(trace: Trace) -> Iterator[list[str]]:
     logger = logging.getLogger("tidings")
-    listener = _Listener(trace)
+    listener = _LogHandler(trace)
     propagates, logger.propagate = logger.propagate, False
     logger.addHandler(listener)
     try:
-        yield listener.complaints
+        yield listener.errors
     finally:
         logger.removeHandler(listener)
         logger.propagate = propagates
@@ -157,19 +161,19 @@ def _judge(outcome: Outcome) -> None:
 
 # The phases of a run ------------------------------------------------------------------------------
 
-Beside = Callable[[asyncio.TaskGroup], Sequence[asyncio.Task[None]]]
-"""Starts what else happens during the faults."""
+ExtraTasks = Callable[[asyncio.TaskGroup], Sequence[asyncio.Task[None]]]
+"""Starts additional tasks for the fault phase."""
 
 
-async def trouble(world: World[N], beside: Beside = lambda _: ()) -> None:
-    """Let the faults of the plan happen for the time of the plan, and end them."""
+async def trouble(world: World[N], extra_tasks: ExtraTasks = lambda _: ()) -> None:
+    """Inject the plan's faults for its time limit, and then end them."""
     plan = world.plan
     async with asyncio.TaskGroup() as tasks:
         happening = [
-            tasks.create_task(haunt(world, kind, interval_s), name=kind)
+            tasks.create_task(inject_faults(world, kind, interval_s), name=kind)
             for kind, interval_s in plan.intervals_s.items()
         ]
-        happening += beside(tasks)
+        happening += extra_tasks(tasks)
         if plan.trims:
             happening.append(tasks.create_task(world.backups.watch(), name="backups"))
         await asyncio.sleep(plan.time_limit_s)
@@ -178,13 +182,15 @@ async def trouble(world: World[N], beside: Beside = lambda _: ()) -> None:
     world.heal()
 
 
-async def main_phase(world: World[N], clients: Clients[N], beside: Beside = lambda _: ()) -> None:
+async def main_phase(
+    world: World[N], clients: Clients[N], extra_tasks: ExtraTasks = lambda _: ()
+) -> None:
     """Let clients work under the faults of the plan."""
     async with asyncio.TaskGroup() as workers:
         for number in range(world.plan.client_count):
             context = world.context(f"c{number}")
             workers.create_task(clients.work(number), name=f"client {number}", context=context)
-        await trouble(world, beside)
+        await trouble(world, extra_tasks)
         clients.is_over = True
 
 
@@ -195,15 +201,15 @@ async def prove_service(world: World[N], clients: Clients[N]) -> None:
             name = f"proof {node.node_id}"
             context = world.context(name)
             proofs.create_task(clients.prove_service(node), name=name, context=context)
-    # Late calls still bring records; the judge wants them seen before the last operation.
+    # Delayed calls can still store records, which the checker must see in the final reads.
     await asyncio.sleep(max(0, world.weather.calm_s - asyncio.get_running_loop().time()) + QUIET_S)
 
 
 async def read_everywhere(world: World[N], clients: Clients[N]) -> Records:
-    """Read everything through every node; return it.
+    """Read all records through every node, and return them.
 
     Raises:
-        AssertionError: A node has other records than the first one, or none in time.
+        AssertionError: A node returns different records than the first, or times out.
     """
     async with asyncio.TaskGroup() as readers:
         reading = [
@@ -211,24 +217,24 @@ async def read_everywhere(world: World[N], clients: Clients[N]) -> Records:
             for node in world.nodes
         ]
     first, *others = [task.result() for task in reading]
-    for node, found in zip(world.nodes[1:], others, strict=True):
-        check_same(node.node_id, found, first)
+    for node, records in zip(world.nodes[1:], others, strict=True):
+        check_same(node.node_id, records, first)
     return first
 
 
 def check_same(who: str, found: Records, expected: Records) -> None:
-    """Check that no offset has another record than before."""
-    for key, there in found.items():
-        before = expected[key]
-        differing = [at for at in there if at in before and there[at] != before[at]]
-        assert not differing, f"{who} has other records in {key} at {differing}"
+    """Check that every offset still has the same record."""
+    for key, records in found.items():
+        previous = expected[key]
+        differing = [at for at in records if at in previous and records[at] != previous[at]]
+        assert not differing, f"{who} has different records in {key} at {differing}"
 
 
 async def converge(world: World[N], judge: type[Reference] = Reference) -> None:
-    """Wait until all nodes have folded the present journal, and compare their states.
+    """Wait until all nodes have folded the current journal, and compare their states.
 
-    Nodes without gossip and with tiny pages may keep collecting garbage of each other's collecting.
-    The journal grows meanwhile, and nodes have folded more or less of it.
+    Without gossip and with tiny pages, nodes may keep collecting the garbage that each other's
+    collections create. The journal then keeps growing, so each node is compared at its own slot.
     """
     await asyncio.sleep(QUIET_S)
     auditor = world.auditor
@@ -240,7 +246,7 @@ async def converge(world: World[N], judge: type[Reference] = Reference) -> None:
             await asyncio.sleep(QUIET_S)
     assert not auditor.lost, f"A5: {auditor.lost[0]}"
     states = [(node.node_id, node.running_log.journal.state) for node in world.nodes]
-    held = [Held(node_id, state.next_slot, digest(state)) for node_id, state in states]
+    held = [NodeState(node_id, state.next_slot, digest(state)) for node_id, state in states]
     reference = judge(world.storage, world.trace, world.plan.page_format)
     reference.check(
         auditor.entries(world.storage), auditor.read, held, compacted=auditor.read_compacted

@@ -1,4 +1,4 @@
-"""The trace of a run: counts, and on request one line for each event."""
+"""The trace of a run: event counts, and optionally one line per event."""
 
 import hashlib
 from collections import Counter
@@ -6,13 +6,13 @@ from collections.abc import Callable
 from typing import Final
 
 LINES_MAX: Final = 2_000_000
-"""How many lines a trace keeps; a run has some ten thousand."""
+"""The maximum number of lines. A typical run has tens of thousands."""
 
 
 class Trace:
-    """Counts events by kind; keeps lines only on request.
+    """Counts events by kind, and optionally keeps a line for each.
 
-    A line is: seconds of simulated time, the node or client, the event, and its details.
+    A line has the simulated time in seconds, the node or client, the event, and its details.
     """
 
     def __init__(self, *, is_kept: bool) -> None:
@@ -31,5 +31,5 @@ class Trace:
             self.lines.append(f"{self.now_s():12.6f}  {who:<8}  {event:<20}  {detail}".rstrip())
 
     def digest(self) -> str:
-        """Return a hash of all lines: the same run has the same."""
+        """Return a hash of all lines, which is equal for identical runs."""
         return hashlib.blake2b("\n".join(self.lines).encode(), digest_size=16).hexdigest()

@@ -1,6 +1,6 @@
-"""The world of a simulated run: its nodes die and come back, and in the end all faults are over.
+"""The base class of simulated worlds, whose nodes crash and restart until all faults end.
 
-`nodes.node_world` has nodes of the engine, and `brokers.cluster_world` whole brokers.
+`nodes.node_world` has Maelstrom nodes, and `brokers.cluster_world` has complete brokers.
 """
 
 import asyncio
@@ -23,14 +23,14 @@ from tidings.simulator.trace import Trace
 from tidings.testing.clock import SimClock
 
 RESTART_S_MAX: Final = 2.0
-"""How long a node stays down that did not die by the plan."""
+"""The longest downtime of a node after an unplanned exit."""
 
-Mend = Callable[[], None]
+Repair = Callable[[], None]
 """Ends a fault."""
 
 
 Pairs = Sequence[tuple[str, str]]
-"""Hosts (source, receiver) between which nothing arrives."""
+"""Pairs of hosts (sender, receiver) whose link is cut."""
 
 
 def between(one: Sequence[str], other: Sequence[str]) -> Pairs:
@@ -40,7 +40,7 @@ def between(one: Sequence[str], other: Sequence[str]) -> Pairs:
 
 
 class SimNode:
-    """A node or a broker: its current life, and what outlasts it."""
+    """A node or broker: its current life, and the state that survives restarts."""
 
     def __init__(self, node_id: str) -> None:
         self.node_id = node_id
@@ -57,13 +57,13 @@ class SimNode:
     @property
     def running_log(self) -> Log:
         """Its log. Once all faults have ended, every node must have one."""
-        assert self.log is not None, f"{self.node_id} is down though all healed"
+        assert self.log is not None, f"{self.node_id} is down although all faults have ended"
         return self.log
 
     @property
     def running_life(self) -> Life:
-        """Its life, likewise."""
-        assert self.life is not None, f"{self.node_id} is down though all healed"
+        """Its life. Once all faults have ended, every node must have one."""
+        assert self.life is not None, f"{self.node_id} is down although all faults have ended"
         return self.life
 
 
@@ -74,15 +74,15 @@ class Links:
     """The network between nodes."""
 
     def __init__(self) -> None:
-        # The pairs of all faults at present.
+        # The links that are currently cut.
         self.cut: dict[tuple[str, str], None] = {}
 
-    def mend(self) -> None:
-        """Deliver held-back messages that may pass now; most networks have lost them."""
+    def repair(self) -> None:
+        """Deliver held-back messages that can pass now. By default they are lost."""
 
 
 class World(ABC, Generic[N]):
-    """The nodes and what surrounds them."""
+    """The nodes, their network and their stores."""
 
     network: Links
     storage: Storage
@@ -96,7 +96,7 @@ class World(ABC, Generic[N]):
         self.nodes = nodes
         self.auditor = Auditor(trace)
         self.is_healed = False
-        # Whether no node may start any more, not even one that died and was to come back.
+        # Whether the run is over, so that even pending restarts are skipped.
         self._is_over = False
         self._tasks = tasks
         self._restarts = Random(f"{plan.seed}/restarts")
@@ -121,13 +121,13 @@ class World(ABC, Generic[N]):
         return [name for name in self.node_ids if name != node.node_id]
 
     def context(self, _client: str) -> contextvars.Context | None:
-        """Return the context in which a client's tasks run; None for the usual one."""
+        """Return the context for a client's tasks; None for the default."""
         return None
 
     # Lives --------------------------------------------------------------------------------------
 
     def start(self, node: N) -> None:
-        """Start a node with empty memory, unless it is up or all has ended."""
+        """Start a node with empty memory, unless it is up or the run is over."""
         if node.life is not None or self._is_over:
             return
         node.life_count += 1
@@ -136,7 +136,7 @@ class World(ABC, Generic[N]):
 
     @abstractmethod
     def _begin(self, node: N) -> Life:
-        """Begin a life of a node, with its task."""
+        """Create a new life of a node, and start its task."""
 
     def _new_life(self, node: N) -> Life:
         return Life(
@@ -148,20 +148,20 @@ class World(ABC, Generic[N]):
         )
 
     def crash(self, node: N) -> None:
-        """End a node's life at once, if it is up; calls on their way to a store go on."""
+        """Kill a node if it is up. Its calls that are on their way to a store still arrive."""
         life = node.life
         if life is not None:
             self.trace.add(node.node_id, "dies")
-            self._bury(node, life)
+            self._end_life(node, life)
             life.task.cancel()
 
-    def _bury(self, node: N, life: Life) -> None:
+    def _end_life(self, node: N, life: Life) -> None:
         """Forget a life that has ended."""
         node.life = None
         life.is_over = True
 
     def crash_in_call(self, life: Life, fault: str) -> None:
-        """End a life during a call to a store, and start the node again later."""
+        """Kill a node during a store call, and restart it later."""
         node = next(node for node in self.nodes if node.node_id == life.node_id)
         if node.life is life:
             self.trace.add(node.node_id, fault)
@@ -178,23 +178,23 @@ class World(ABC, Generic[N]):
             self.start(node)
 
     def end(self) -> None:
-        """End every node, for good."""
+        """Kill all nodes permanently."""
         self._is_over = True
         for node in self.nodes:
             self.crash(node)
 
     # Faults -------------------------------------------------------------------------------------
 
-    def cut(self, pairs: Pairs) -> Mend:
-        """Let nothing arrive between pairs of hosts."""
+    def cut(self, pairs: Pairs) -> Repair:
+        """Cut the links between pairs of hosts."""
         self.network.cut.update(dict.fromkeys(pairs))
 
-        def mend() -> None:
+        def repair() -> None:
             for pair in pairs:
                 self.network.cut.pop(pair, None)
-            self.network.mend()
+            self.network.repair()
 
-        return mend
+        return repair
 
     def heal(self) -> None:
         """End all faults."""
@@ -207,5 +207,5 @@ class World(ABC, Generic[N]):
             if node.life is not None:
                 node.life.reach_stores()
                 node.life.resume()
-        self.network.mend()
+        self.network.repair()
         self.start_all()

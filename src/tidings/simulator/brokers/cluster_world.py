@@ -1,4 +1,4 @@
-"""A simulated cluster of brokers: all their lives, their stores, and the network around them.
+"""A simulated cluster of brokers, with their stores and their network.
 
 The brokers run the production code from the listening socket to the stores, including
 `tidings.kafka.serve` and `tidings.kafka.cluster.joining`. Sockets, stores, time and randomness are
@@ -26,7 +26,7 @@ from tidings.simulator.brokers.tcp import TcpNetwork
 from tidings.simulator.brokers.watched_order import WatchedOrderStore, WatchedSlots, Watches
 from tidings.simulator.cluster_plan import ClusterPlan
 from tidings.simulator.faults.tcp_weather import TcpWeather
-from tidings.simulator.nodes.life import Answer, CarryOut, Crash, Life
+from tidings.simulator.nodes.life import Answer, Crash, Execute, Life
 from tidings.simulator.nodes.storage import MemoryStorage
 from tidings.simulator.trace import Trace
 from tidings.simulator.world import SimNode, World
@@ -39,7 +39,7 @@ CLIENT_PORT: Final = 9092
 BROKER_PORT: Final = 9093
 
 TOPIC: Final = "log"
-"""The one topic of all records."""
+"""The topic that holds all records."""
 
 
 class BrokerLife(Life):
@@ -52,12 +52,12 @@ class BrokerLife(Life):
         self.process = process
         self.has_local_stores = world.plan.is_standalone
         self._loop = world.loop
-        # Set to stop it in an orderly way.
-        self.told_to_end = asyncio.Event()
+        # Set to request a graceful shutdown.
+        self.shutdown_requested = asyncio.Event()
         # Whether it has joined the cluster.
-        self.is_taken_up = False
+        self.has_joined = False
         # Set once clients can connect.
-        self.at_work: Serving | None = None
+        self.server: Serving | None = None
         # Whether its host goes down with it.
         self.vanishes = False
 
@@ -68,12 +68,12 @@ class BrokerLife(Life):
     def resume(self) -> None:
         """See `Life`."""
         if not self.is_over:
-            self._loop.go_on(self.process)
+            self._loop.resume(self.process)
 
-    def call_store(self, kind: str, carry_out: CarryOut, refuse: Answer | None = None) -> None:
-        """See `Life`: a store continues while the process is paused."""
+    def call_store(self, kind: str, execute: Execute, refuse: Answer | None = None) -> None:
+        """See `Life`. The store keeps working while the process is paused."""
         begin = super().call_store
-        self._loop.call_soon(begin, kind, carry_out, refuse, context=self._loop.outside)
+        self._loop.call_soon(begin, kind, execute, refuse, context=self._loop.outside)
 
 
 class SimBroker(SimNode):
@@ -84,12 +84,12 @@ class SimBroker(SimNode):
     @property
     def log(self) -> Log | None:
         """See `SimNode`."""
-        at_work = None if self.life is None else self.life.at_work
-        return None if at_work is None else at_work.broker.log
+        server = None if self.life is None else self.life.server
+        return None if server is None else server.broker.log
 
 
 class ClusterWorld(World[SimBroker]):
-    """The brokers and what surrounds them."""
+    """The brokers, their network and their stores."""
 
     plan: ClusterPlan
 
@@ -140,7 +140,7 @@ class ClusterWorld(World[SimBroker]):
         return life
 
     async def _live(self, broker: SimBroker, life: BrokerLife) -> None:
-        """Be a broker; see `tidings.kafka.serve.serve`."""
+        """Run a broker, as `tidings.kafka.serve.serve` does."""
         plan = self.plan
         rng = Random(f"{plan.seed}/{broker.node_id}/{life.number}")
         runtime = Runtime(
@@ -162,7 +162,7 @@ class ClusterWorld(World[SimBroker]):
             if plan.is_standalone:
                 standalone = Nobody(settings)
                 standalone.engine = plan.settings
-                return cast("ClusterMembership", _Watched(standalone, watch))
+                return cast("ClusterMembership", _WatchedMembership(standalone, watch))
             member = await join(
                 storage,
                 place,
@@ -172,10 +172,10 @@ class ClusterWorld(World[SimBroker]):
                 presence_settings=plan.presence,
                 peer_settings=plan.peers,
             )
-            return cast("ClusterMembership", _Watched(member, watch))
+            return cast("ClusterMembership", _WatchedMembership(member, watch))
 
         def watch(log: Log) -> None:
-            life.is_taken_up = True
+            life.has_joined = True
             self.auditor.watch(broker.node_id, log)
             log.journal.jump_observers.append(lambda: self.storage.disown(life))
 
@@ -183,9 +183,9 @@ class ClusterWorld(World[SimBroker]):
         listening = [Listening(settings.every_listener[0], taken)]
         async with serving(
             storage, settings, listening, surround=surround, runtime=runtime
-        ) as at_work:
-            life.at_work = at_work
-            await life.told_to_end.wait()
+        ) as server:
+            life.server = server
+            await life.shutdown_requested.wait()
             self.trace.add(broker.node_id, "ends in peace")
         self.trace.count("ended in peace")
 
@@ -211,7 +211,7 @@ class ClusterWorld(World[SimBroker]):
         return SharedStorage(order, blobs, identity, self.plan.settings)
 
     async def _watch(self, broker: SimBroker, life: BrokerLife) -> None:
-        """Wait for the end of a life; after one that ended by itself, start another."""
+        """Wait until a life ends, and restart the broker if it exited by itself."""
         ended = asyncio.Event()
         life.task.add_done_callback(lambda _: ended.set(), context=self.loop.outside)
         await ended.wait()
@@ -223,29 +223,29 @@ class ClusterWorld(World[SimBroker]):
         error = None if life.task.cancelled() else life.task.exception()
         if error is not None:
             self._check_end(broker, life, error)
-        self._bury(broker, life)
+        self._end_life(broker, life)
         await self._restart(broker)
 
     def _check_end(self, broker: SimBroker, life: BrokerLife, error: BaseException) -> None:
-        """Only a broker that cannot reach its stores at its start may end by itself."""
-        is_known = all(isinstance(each, Unavailable | Indeterminate) for each in _leaves(error))
-        if not is_known or life.is_taken_up:
+        """A broker may exit by itself only if it cannot reach its stores at startup."""
+        is_known = all(isinstance(leaf, Unavailable | Indeterminate) for leaf in _leaves(error))
+        if not is_known or life.has_joined:
             raise AssertionError(f"{broker.node_id} ended by itself: {error!r}") from error
         self.trace.count("start given up")
         self.trace.add(broker.node_id, "gives up", repr(error))
 
     def vanish(self, broker: SimBroker) -> None:
-        """End a broker together with its host, so that connections to it stay half open."""
+        """Kill a broker together with its host, which leaves connections to it half open."""
         if broker.life is not None:
             broker.life.vanishes = True
         self.crash(broker)
 
-    def _bury(self, node: SimBroker, life: Life) -> None:
+    def _end_life(self, node: SimBroker, life: Life) -> None:
         assert isinstance(life, BrokerLife), "brokers have no other lives"
-        super()._bury(node, life)
+        super()._end_life(node, life)
         life.process.is_over = True
-        life.at_work = None
-        self.loop.go_on(life.process)
+        life.server = None
+        self.loop.resume(life.process)
         self.watches.end(life.process)
         self.network.end(life.process, vanishes=life.vanishes)
 
@@ -256,26 +256,26 @@ class ClusterWorld(World[SimBroker]):
         self.watches.heal()
 
 
-class _Watched:
-    """The surroundings of a broker, which report its log before it is used."""
+class _WatchedMembership:
+    """Wraps a broker's cluster membership, to pass its log to a callback before it is used."""
 
     def __init__(self, around: ClusterMembership, watch: Callable[[Log], None]) -> None:
-        self._around = around
+        self._membership = around
         self._watch = watch
 
     def running(self, log: Log, broker: Broker) -> Sequence[Coroutine[Any, Any, None]]:
         """See `ClusterMembership`."""
         self._watch(log)
-        return self._around.running(log, broker)
+        return self._membership.running(log, broker)
 
     def __getattr__(self, name: str) -> Any:  # noqa: ANN401 -- whatever it is there
-        return getattr(self._around, name)
+        return getattr(self._membership, name)
 
 
 def _leaves(error: BaseException) -> Iterator[BaseException]:
-    """Yield the errors in a group, and in groups of groups."""
+    """Yield the errors in nested exception groups."""
     if isinstance(error, BaseExceptionGroup):
-        for each in error.exceptions:
-            yield from _leaves(each)
+        for member in error.exceptions:
+            yield from _leaves(member)
     else:
         yield error

@@ -1,6 +1,6 @@
-"""A simulated broker without sockets: its clients call its parts.
+"""A simulated broker without sockets, whose clients call its components directly.
 
-This is much cheaper than `cluster_world`, so that a run can have many requests.
+This is much cheaper than `cluster_world`, so a run can have many more requests.
 """
 
 import asyncio
@@ -35,16 +35,16 @@ class _NoPeers:
         self.node_ids = [node_id]
 
     def send(self, node_id: str, message: bytes) -> None:
-        raise AssertionError(f"there is no {node_id} to tell {message!r}")
+        raise AssertionError(f"a lone broker sent {message!r} to {node_id}")
 
 
 class LoneBroker(SimNode):
-    """The broker through all its lives."""
+    """The broker, across restarts."""
 
     broker: Broker
     begun_s: float
     tasks: asyncio.TaskGroup | None = None
-    """Everything that ends with its present life."""
+    """The tasks that end with its current life."""
 
     @property
     def log(self) -> Log | None:
@@ -65,7 +65,7 @@ class LoneWorld(World[LoneBroker]):
 
     @property
     def node(self) -> LoneBroker:
-        """The broker through all its lives."""
+        """The broker, across restarts."""
         return self.nodes[0]
 
     @property
@@ -94,24 +94,24 @@ class LoneWorld(World[LoneBroker]):
             node.tasks.create_task(node.broker.log.run())
             node.tasks.create_task(node.broker.run())
 
-    def _bury(self, node: LoneBroker, life: Life) -> None:
-        super()._bury(node, life)
+    def _end_life(self, node: LoneBroker, life: Life) -> None:
+        super()._end_life(node, life)
         node.tasks = None
 
     async def ask(self, request: Callable[[Broker], Awaitable[T]]) -> T:
-        """Carry out a request, which ends with the broker.
+        """Execute a request, which is cancelled if the broker is killed.
 
         Raises:
-            NoAnswer: There is no telling whether it was carried out.
+            NoAnswer: The outcome is unknown.
         """
         if self.node.tasks is None:
             raise NoAnswer
 
-        async def carry_out(broker: Broker) -> T:
+        async def execute(broker: Broker) -> T:
             await broker.log.wait_until_recovered()
             return await request(broker)
 
-        task = self.node.tasks.create_task(carry_out(self.node.broker))
+        task = self.node.tasks.create_task(execute(self.node.broker))
         ended = asyncio.Event()
         task.add_done_callback(lambda _: ended.set())
         await ended.wait()

@@ -48,7 +48,7 @@ class Listening(Protocol):
         """Accept connections from now on."""
 
     def close(self) -> None:
-        """Take no more."""
+        """Stop accepting connections."""
 
 
 Connect = Callable[
@@ -77,7 +77,7 @@ class ProcessLoop(SimLoop):
         process.held.append(handle)
         return True
 
-    def go_on(self, process: Process) -> None:
+    def resume(self, process: Process) -> None:
         """Resume a paused process: run the callbacks that are due."""
         process.is_stopped = False
         held, process.held = process.held, []
@@ -88,7 +88,7 @@ class ProcessLoop(SimLoop):
         """See `SimLoop`; paused processes are resumed for that."""
         self._is_ending = True
         for process in list(self._stopped):
-            self.go_on(process)
+            self.resume(process)
         super().cancel_all()
 
     async def create_connection(  # type: ignore[override]  # of what asyncio can, what is used

@@ -1,9 +1,9 @@
-"""TCP on virtual time: streams of bytes between simulated processes.
+"""TCP on virtual time: byte streams between simulated processes.
 
-Bytes arrive in order, late, in other pieces, or never; the writer learns of a loss late or never. A
-link that is cut holds bytes back until it is repaired or the writer gives up. When a process ends,
-its connections are reset. If its host is gone too, the other side notices only when it sends
-something after the host is back (a half-open connection).
+Bytes arrive in order, but late, split differently, or never, and the sender learns of a loss late
+or never. A cut link holds bytes back until it is repaired or the sender times out. When a process
+ends, its connections are reset. If its host is gone too, the peer notices only when it sends
+something after the host has returned (a half-open connection).
 """
 
 import asyncio
@@ -22,7 +22,7 @@ GIVE_UP_S: Final = 6.0
 """After this time without an acknowledgement a side closes its connection."""
 
 BUFFER_BYTES: Final = 64 * 1024
-"""How much may be on its way; further bytes wait in the writer's process."""
+"""The maximum bytes in flight. Further bytes wait in the sender's process."""
 
 FIRST_PORT: Final = 40_000
 """The first ephemeral port."""
@@ -31,7 +31,7 @@ Address = tuple[str, int]
 
 
 class _End(NamedTuple):
-    """The last segment of a stream; with an error the connection was reset."""
+    """The last segment of a stream. An error means that the connection was reset."""
 
     error: OSError | None
 
@@ -88,7 +88,7 @@ class SimTransport(asyncio.Transport):
         self.write(b"".join(list_of_data))
 
     def get_write_buffer_size(self) -> int:
-        """See `asyncio`: the bytes beyond the buffers of the system."""
+        """See `asyncio`. Counts the bytes that do not fit into the kernel's buffers."""
         return max(0, self._stream.size_bytes - BUFFER_BYTES)
 
     def is_closing(self) -> bool:
@@ -141,7 +141,7 @@ class SimTransport(asyncio.Transport):
             self._is_gone = True
 
     def take(self, segment: bytes | _End) -> None:
-        """Take a segment; runs in its process."""
+        """Receive a segment. Runs in the receiving process."""
         if self.is_lost or self.process.is_over:
             return
         if self._is_reading and not self._unread and self._protocol is not None:
@@ -175,13 +175,13 @@ class _Stream:
     def __init__(self, network: "TcpNetwork", sender: SimTransport) -> None:
         self._network = network
         self._sender = sender
-        # The segments on their way, in order, each with its time of arrival.
+        # The segments in flight, in order, with their arrival times.
         self._segments: deque[tuple[float, bytes | _End]] = deque()
         self._last_s = 0.0
         self.size_bytes = 0
 
     def send(self, segment: bytes | _End) -> None:
-        """Put a segment on its way."""
+        """Send a segment."""
         network, sender = self._network, self._sender
         if sender.process.is_over:
             return
@@ -207,10 +207,10 @@ class _Stream:
             network.call_later(self._last_s - now, self._arrive)
 
     def _arrive(self) -> None:
-        """Hand over the first segment, unless it cannot pass."""
+        """Deliver the first segment, unless the link is cut."""
         network, receiver = self._network, self._sender.peer
         if receiver.is_lost and not receiver.process.is_over:
-            # The other side is closed: it answers every segment with a reset.
+            # The peer is closed, and answers every segment with a reset.
             self._segments.clear()
             network.reset_soon(self._sender)
             return
@@ -266,7 +266,7 @@ class TcpNetwork(Links):
         self.vanished: dict[str, None] = {}
         self.listening: dict[Address, TcpListening] = {}
         self._ends: dict[SimTransport, None] = {}
-        # The ends with a held-back stream, since when, and the callback that continues it.
+        # For each transport with a held-back stream: since when, and the callback that resumes it.
         self._held_back: dict[SimTransport, tuple[float, Callable[[], object]]] = {}
         self._next_port = FIRST_PORT
         loop.connect = self.connect
@@ -286,10 +286,10 @@ class TcpNetwork(Links):
     # Connecting ---------------------------------------------------------------------------------
 
     def listen(self, host: str, port: int) -> TcpListening:
-        """Take an address for the process that calls; port 0 takes any.
+        """Bind an address for the calling process; port 0 picks a free one.
 
         Raises:
-            OSError: It is taken.
+            OSError: The address is in use.
         """
         if port == 0:
             port = self._new_port()
@@ -306,20 +306,22 @@ class TcpNetwork(Links):
     async def connect(
         self, factory: ProtocolFactory, host: str, port: int
     ) -> tuple[asyncio.Transport, asyncio.BaseProtocol]:
-        """Connect the process that calls to a host.
+        """Connect the calling process to a host.
 
         Raises:
-            OSError: The connection was refused, or there was no answer.
+            OSError: The connection was refused or timed out.
         """
         process = current_process()
         own = (process.host, self._new_port())
         client = SimTransport(self, process, own, (host, port))
-        answer: asyncio.Future[None] = self.loop.create_future()
+        response: asyncio.Future[None] = self.loop.create_future()
         delay_s = self.weather.segment_delay_s()
         until_s = self.loop.time() + GIVE_UP_S
-        self.call_later(delay_s, partial(self._knock, client, (host, port), answer, until_s))
+        self.call_later(
+            delay_s, partial(self._request_connection, client, (host, port), response, until_s)
+        )
         try:
-            await answer
+            await response
         except asyncio.CancelledError:
             if hasattr(client, "peer"):
                 client.abort()
@@ -334,25 +336,25 @@ class TcpNetwork(Links):
             client.resume_reading()
         return client, protocol
 
-    def _knock(
-        self, client: SimTransport, address: Address, answer: asyncio.Future[None], until_s: float
+    def _request_connection(
+        self, client: SimTransport, address: Address, response: asyncio.Future[None], until_s: float
     ) -> None:
-        """Arrive at the host to connect to."""
+        """Deliver a connection request to its host."""
         source, host = client.process.host, address[0]
-        if answer.done() or client.process.is_over:
+        if response.done() or client.process.is_over:
             return
         if not self.passes(source, host) or not self.passes(host, source):
             if self.loop.time() > until_s:
-                answer.set_exception(TimeoutError(errno.ETIMEDOUT, "connection timed out"))
+                response.set_exception(TimeoutError(errno.ETIMEDOUT, "connection timed out"))
             else:
-                again = partial(self._knock, client, address, answer, until_s)
+                again = partial(self._request_connection, client, address, response, until_s)
                 self.call_later(RETRANSMIT_S, again)
             return
         listening = self.listening.get(address)
         delay_s = self.weather.segment_delay_s()
         if listening is None or listening.factory is None:
             refusal = ConnectionRefusedError(errno.ECONNREFUSED, "connection refused")
-            self.call_later(delay_s, partial(_tell, answer, refusal))
+            self.call_later(delay_s, partial(_notify, response, refusal))
             return
         own = client.get_extra_info("sockname")
         server = SimTransport(self, listening.process, address, own)
@@ -360,7 +362,7 @@ class TcpNetwork(Links):
         self._ends[client] = self._ends[server] = None
         context = listening.process.context
         self.loop.call_soon(self._accept, listening, server, context=context)
-        self.call_later(delay_s, partial(_tell, answer, None))
+        self.call_later(delay_s, partial(_notify, response, None))
 
     def _accept(self, listening: TcpListening, server: SimTransport) -> None:
         if listening.factory is None or server.is_lost:
@@ -372,29 +374,29 @@ class TcpNetwork(Links):
 
     # Trouble ------------------------------------------------------------------------------------
 
-    def hold_back(self, sender: SimTransport, go_on: Callable[[], object]) -> None:
+    def hold_back(self, sender: SimTransport, resume: Callable[[], object]) -> None:
         """Hold back a stream until it can pass, or its sender gives up."""
         now = self.loop.time()
         self.trace.count("message-cut-off")
-        self._held_back[sender] = (now, go_on)
-        self.call_later(GIVE_UP_S, partial(self._give_up, sender, now))
+        self._held_back[sender] = (now, resume)
+        self.call_later(GIVE_UP_S, partial(self._time_out, sender, now))
 
-    def _give_up(self, sender: SimTransport, since_s: float) -> None:
+    def _time_out(self, sender: SimTransport, since_s: float) -> None:
         held = self._held_back.get(sender)
         if held is not None and held[0] == since_s:
             del self._held_back[sender]
             self.trace.count("connection timed out")
             sender.lose(TimeoutError(errno.ETIMEDOUT, "no answer"))
 
-    def mend(self) -> None:
+    def repair(self) -> None:
         """Continue the held-back streams whose links are up."""
         for sender in list(self._held_back):
             if self.passes(sender.process.host, sender.peer.process.host):
-                _, go_on = self._held_back.pop(sender)
-                self.call_later(self.weather.retransmit_s(), go_on)
+                _, resume = self._held_back.pop(sender)
+                self.call_later(self.weather.retransmit_s(), resume)
 
     def end(self, process: Process, *, vanishes: bool) -> None:
-        """End all connections of a process, which must be marked as ended before."""
+        """Close all connections of a process, which must already be marked as ended."""
         if vanishes:
             self.vanished[process.host] = None
         for address, listening in list(self.listening.items()):
@@ -409,17 +411,17 @@ class TcpNetwork(Links):
     def come_back(self, host: str) -> None:
         """Let a host answer again."""
         self.vanished.pop(host, None)
-        self.mend()
+        self.repair()
 
     def forget(self, end: SimTransport) -> None:
         """Drop a side that has ended."""
         self._ends.pop(end, None)
 
 
-def _tell(answer: asyncio.Future[None], error: OSError | None) -> None:
-    if answer.done():
+def _notify(response: asyncio.Future[None], error: OSError | None) -> None:
+    if response.done():
         return
     if error is None:
-        answer.set_result(None)
+        response.set_result(None)
     else:
-        answer.set_exception(error)
+        response.set_exception(error)

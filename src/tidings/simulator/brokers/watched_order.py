@@ -27,7 +27,7 @@ LATE_S_MAX: Final = 3.0
 BARE_SHARE: Final = 0.1
 """The share of notifications without their entry."""
 
-Tell = Callable[[Slot, bytes | None], None]
+Notify = Callable[[Slot, bytes | None], None]
 
 
 class Watches:
@@ -38,10 +38,10 @@ class Watches:
         self._loop = loop
         self._trace = trace
         self._chances = {name: plan.chances.get(name, 0.0) for name in ("push-lost", "push-late")}
-        # By process: its callback, and the life that decides whether notifications arrive.
-        self._watching: dict[Process, tuple[Life, Tell]] = {}
+        # For each process: the life that decides whether notifications arrive, and its callback.
+        self._watching: dict[Process, tuple[Life, Notify]] = {}
         self._newest = Slot(0)
-        # Processes that cannot tell others that they are alive.
+        # Processes whose heartbeats do not reach the store.
         self.unheard: dict[Process, None] = {}
         # Processes whose watch is broken.
         self._blind: dict[Process, None] = {}
@@ -51,11 +51,11 @@ class Watches:
         self._chances = dict.fromkeys(self._chances, 0.0)
         self.unheard.clear()
         for process in list(self._blind):
-            self.begin_anew(process)
+            self.restart(process)
 
-    def begin(self, process: Process, life: Life, tell: Tell) -> None:
+    def begin(self, process: Process, life: Life, notify: Notify) -> None:
         """Notify a process of slots from now on."""
-        self._watching[process] = (life, tell)
+        self._watching[process] = (life, notify)
 
     def end(self, process: Process) -> None:
         """Stop notifying a process."""
@@ -64,24 +64,24 @@ class Watches:
         self.unheard.pop(process, None)
 
     def blind(self, process: Process) -> None:
-        """Notify a process of nothing until its watch restarts."""
+        """Withhold all notifications from a process until its watch restarts."""
         self._blind[process] = None
 
-    def begin_anew(self, process: Process) -> None:
-        """Notify a process of the newest slot only: the older ones were compacted."""
+    def restart(self, process: Process) -> None:
+        """Restart a watch, and report only the newest slot, as after a compaction."""
         if self._blind.pop(process, process) is None and process in self._watching:
             self._trace.count("watch gap")
-            self._tell(process, self._newest, None)
+            self._notify(process, self._newest, None)
 
     def filled(self, slot: Slot, entry: bytes) -> None:
         """Notify all processes of a slot."""
         self._newest = slot
         for process in self._watching:
             if process not in self._blind:
-                self._tell(process, slot, None if self._rng.random() < BARE_SHARE else entry)
+                self._notify(process, slot, None if self._rng.random() < BARE_SHARE else entry)
 
-    def _tell(self, process: Process, slot: Slot, entry: bytes | None) -> None:
-        life, tell = self._watching[process]
+    def _notify(self, process: Process, slot: Slot, entry: bytes | None) -> None:
+        life, notify = self._watching[process]
         if life.is_cut_off or self._strikes("push-lost"):
             return
         delay_s = self._rng.uniform(0, 0.02)
@@ -91,7 +91,7 @@ class Watches:
         def arrive() -> None:
             if process in self._watching:
                 self._trace.count("push" if entry is not None else "push without entry")
-                tell(slot, entry)
+                notify(slot, entry)
 
         self._loop.call_later(delay_s, arrive, context=process.context)
 

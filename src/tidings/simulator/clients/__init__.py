@@ -1,9 +1,10 @@
 """The load on simulated clusters.
 
-- `clients` performs the workload, through `node_clients` or `cluster_clients`, and `recording`
-  writes the history.
+- `clients` performs the workload through `node_clients` or `cluster_clients`, and `recording`
+  writes its history.
 - `churn`, `group_churn`, `transaction_churn`, `conditional_churn`, `compaction_churn`,
-  `loop_producer` and `steady_producers` do everything else that clients of the engine do.
-- `kafka_process`, `kafka_caller`, `group_member`, `consumer_member`, `streams_member` and
-  `queue_member` speak Kafka's protocol.
+  `loop_producer`, `steady_producers` and `eager_producer` use the rest of the engine's API.
+- `kafka_process`, `group_member`, `consumer_member`, `streams_member` and `queue_member` speak
+  Kafka's protocol through `kafka_caller`, with one request in flight.
+- `pipelining_producer` and `waiting_consumer` speak it through a `pipeline`.
 """

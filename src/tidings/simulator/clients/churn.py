@@ -1,7 +1,7 @@
-"""Creates and deletes topics and records beside the workload, so that pages and blobs are deleted.
+"""Creates and deletes topics and records alongside the workload, so that pages become garbage.
 
-At the end the clients of the workload read everything from the beginning, so none of their records
-may be deleted. These topics have no such clients. Reads of them are checked at the end (A6).
+The workload's clients read everything from the beginning at the end of a run, so their records must
+not be deleted. These topics are separate, and their reads are checked at the end (A6).
 """
 
 import asyncio
@@ -22,16 +22,16 @@ KEPT: Final = "kept"
 KEPT_BYTES: Final = 40
 
 STAYS: Final = "stays"
-"""A topic from which nothing is deleted, and of which nothing is committed."""
+"""A topic without deletions or committed offsets."""
 
 CHURNERS: Final = 3
-"""How many use each node: one that waits for an answer does nothing else."""
+"""Concurrent clients per node. Each has one operation in flight."""
 
 OPERATIONS_PER_S: Final = 10.0
-"""The rate of each churner, unless it has to wait."""
+"""The rate of each client while it is not blocked."""
 
 READS_PER_S: Final = 20.0
-"""The rate of the readers of each node, likewise."""
+"""The rate of each node's reader while it is not blocked."""
 
 CALL_S: Final = 3.0
 """After this time an operation is abandoned."""
@@ -54,8 +54,8 @@ async def churn(world: NodeWorld, node: EngineNode, number: int) -> None:
             world.trace.count("churn failed")
 
 
-async def read_along(world: NodeWorld, node: EngineNode) -> None:
-    """Read records that are not deleted, while others beside them are, until cancelled."""
+async def read_retained(world: NodeWorld, node: EngineNode) -> None:
+    """Read retained records while their neighbors in a page are deleted, until cancelled."""
     rng = Random(f"{world.plan.seed}/read along/{node.node_id}")
     while True:
         log = await node.turn(rng, READS_PER_S)
@@ -90,7 +90,7 @@ async def _operate(world: NodeWorld, log: Log, topic: str, rng: Random) -> None:
         world.trace.count("churn delete topic")
 
 
-async def read_what_stays(world: NodeWorld, node: EngineNode) -> None:
+async def read_all_retained(world: NodeWorld, node: EngineNode) -> None:
     """Read the whole topic through one node, and note the records."""
     name = TopicPartition(STAYS, 0)
     topic = node.running_log.state.topics.get(STAYS)
@@ -108,12 +108,12 @@ async def _read(world: NodeWorld, log: Log, name: TopicPartition, rng: Random) -
     if before is None or start >= end:
         return
     try:
-        found = await log.fetch(name, Offset(rng.randrange(start, end)), FETCH_BYTES_MAX)
+        batches = await log.fetch(name, Offset(rng.randrange(start, end)), FETCH_BYTES_MAX)
     except OffsetOutOfRange:
         world.trace.count("churn read too late")
         return
     after = log.state.topics.get(name.topic)
     if after is not None and after.topic_id == before.topic_id:
-        for batch in found:
+        for batch in batches:
             world.auditor.read[before.topic_id, batch.base_offset] = batch.data
         world.trace.count("churn read")

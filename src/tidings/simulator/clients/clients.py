@@ -1,6 +1,6 @@
-"""Clients of a simulated run: they perform the kafka workload, and finally demand progress.
+"""The clients of a simulated run, which perform the kafka workload and finally require progress.
 
-The workload is that of the workbench, which follows Maelstrom's. `node_clients` speak Maelstrom's
+The workload is the workbench's, which follows Maelstrom's. `node_clients` speak Maelstrom's
 protocol, and `cluster_clients` Kafka's.
 """
 
@@ -18,15 +18,15 @@ from tidings.simulator.world import N, World
 from tidings.types import Json
 
 SERVE_S: Final = 30.0
-"""Within this time after all faults healed, every node takes a record …"""
+"""After all faults have ended, every node accepts a record within this time."""
 
 READ_S: Final = 60.0
-"""… and within this time more, every node has given all that was acknowledged."""
+"""After that, every node returns all acknowledged records within this time."""
 
 RETRY_S: Final = 0.1
 
 FIRST_PROOF: Final = 1_000_000
-"""The first of the messages that are sent once all faults healed."""
+"""The first message that is sent after all faults have ended."""
 
 Records = dict[str, dict[int, Json]]
 """Messages by key and offset."""
@@ -61,7 +61,7 @@ class Clients(ABC, Generic[N]):
 
     @abstractmethod
     def _connect(self, rng: Random, timeout_s: float, node: N | None = None) -> RecordedClient:
-        """Return a new client, of one node or of any."""
+        """Return a new client for one node, or for any."""
 
     # The main phase -----------------------------------------------------------------------------
 
@@ -72,11 +72,11 @@ class Clients(ABC, Generic[N]):
     def _next_operation(self) -> Operation:
         return self._workload.next_operation(self._loop.time())
 
-    async def _look_around(self, client: RecordedClient, rng: Random) -> None:
-        """Check whatever a kind of clients has to check before an operation."""
+    async def _check_before_operation(self, client: RecordedClient, rng: Random) -> None:
+        """Run the additional checks of a subclass before an operation."""
 
     async def work(self, number: int) -> None:
-        """Run one client after the other until `is_over`."""
+        """Run one client after another until `is_over` is set."""
         plan = self._plan
         rng = Random(f"{plan.seed}/client/{number}")
         while not self.is_over:
@@ -84,20 +84,20 @@ class Clients(ABC, Generic[N]):
             await client.perform(Operation("assign", self._first_keys(rng)))
             while client.is_sound and not self.is_over:
                 await asyncio.sleep(rng.expovariate(1 / plan.operation_interval_s))
-                await self._look_around(client, rng)
+                await self._check_before_operation(client, rng)
                 await client.perform(self._next_operation())
             client.close()
 
     # The end ------------------------------------------------------------------------------------
 
     async def prove_service(self, node: N) -> None:
-        """Append a record through a node, with as many tries as necessary.
+        """Append a record through a node, with as many attempts as necessary.
 
         Raises:
-            AssertionError: It did not within `SERVE_S`.
+            AssertionError: No attempt succeeded within `SERVE_S`.
         """
         rng = Random(f"{self._plan.seed}/proof/{node.node_id}")
-        async with within(SERVE_S, f"{node.node_id} takes a record"):
+        async with within(SERVE_S, f"{node.node_id} accepts a record"):
             while True:
                 self._proof += 1
                 send = ["send", str(self._proof % self._key_count), self._proof]
@@ -115,26 +115,28 @@ class Clients(ABC, Generic[N]):
             AssertionError: It did not return every acknowledged record within `READ_S`.
         """
         rng = Random(f"{self._plan.seed}/reader/{node.node_id}")
-        async with within(READ_S, f"{node.node_id} gives all that was acknowledged"):
+        async with within(READ_S, f"{node.node_id} returns all acknowledged records"):
             while True:
                 client = self._connect(rng, CLIENT_TIMEOUT_S, node)
-                found = await self._read_through(client)
+                records = await self._read_through(client)
                 client.close()
                 if client.is_sound:
-                    return found
+                    return records
 
     async def _read_through(self, client: RecordedClient) -> Records:
-        """Read until everything is there, or until the client is not sound any more."""
+        """Read until all records have arrived, or the client becomes unusable."""
         targets = self._workload.highest_offsets
-        found: Records = {key: {} for key in targets}
+        received: Records = {key: {} for key in targets}
         await client.perform(Operation("assign", list(targets), seek_to_beginning=True))
-        while client.is_sound and any(max(found[key], default=-1) < targets[key] for key in found):
+        while client.is_sound and any(
+            max(received[key], default=-1) < targets[key] for key in received
+        ):
             event = await client.perform(Operation("poll", [["poll"]]))
             if event.type == "ok":
                 [[_, polled]] = event.value
                 for key, records in polled.items():
-                    found[key].update(records)
+                    received[key].update(records)
                 if polled_offsets(event):
                     continue
             await asyncio.sleep(RETRY_S)
-        return found
+        return received

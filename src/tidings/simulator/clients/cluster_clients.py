@@ -24,13 +24,13 @@ async def create_topic(world: ClusterWorld) -> None:
     }
     while True:
         try:
-            answer = await calls.ask(
+            response = await calls.ask(
                 world.node_ids[0], "create_topics", topics=[topic], timeout=5_000
             )
         except NoAnswer:
             await asyncio.sleep(RETRY_S)
             continue
-        if answer.topics[0].error_code in (0, 36):
+        if response.topics[0].error_code in (0, 36):
             calls.close()
             return
 
@@ -45,7 +45,7 @@ class ClusterClients(Clients[SimBroker]):
 
     @property
     def ends(self) -> dict[str, int]:
-        """The offset after the highest that is known of each key."""
+        """For each key, the offset after the highest known record."""
         return {key: at + 1 for key, at in self._workload.highest_offsets.items()}
 
     def _connect(
@@ -57,11 +57,11 @@ class ClusterClients(Clients[SimBroker]):
         )
 
     def _first_keys(self, rng: Random) -> list[str]:
-        keys = [str(each) for each in range(self._key_count)]
+        keys = [str(number) for number in range(self._key_count)]
         return rng.sample(keys, rng.randint(1, len(keys)))
 
     def _next_operation(self) -> Operation:
-        # The workload names ever more keys; here there are only so many partitions.
+        # The workload keeps introducing keys, but the number of partitions is fixed.
         operation, count = super()._next_operation(), self._key_count
         if operation.f == "send":
             [[_, key, _]] = operation.value

@@ -1,8 +1,8 @@
-"""Writes and removes keys of a compacted topic beside the workload.
+"""Writes and deletes keys of a compacted topic alongside the workload.
 
-Some records are written in transactions, of which some are aborted. Any node reads the topic from
-its beginning, as a consumer of committed records does, while it is compacted. What such a reader
-has seen is checked at the end (A11).
+Some records are written in transactions, and some of those are aborted. While the topic is
+compacted, each node reads it from the beginning as a `read_committed` consumer does. These reads
+are checked at the end (A11).
 """
 
 import asyncio
@@ -41,19 +41,19 @@ CONFIGS: Final = {
 KEYS: Final = [b"%d" % number for number in range(12)]
 
 COMPACTION_CHURNERS: Final = 4
-"""How many use each node: one that waits for an answer does nothing else."""
+"""Concurrent clients per node. Each has one operation in flight."""
 
 CHANGES_PER_S: Final = 10.0
-"""The rate of each of them, unless it has to wait."""
+"""The rate of each client while it is not blocked."""
 
 CALL_S: Final = 4.0
 """After this time a change or a read is abandoned."""
 
 REFILLS: Final = 5
-"""Appends to a topic that is made again, each of some batches."""
+"""How many appends follow when the topic is recreated. Each has several batches."""
 
 TIMEOUT_MS: Final = 1_000
-"""How long a transaction may be open."""
+"""The transaction timeout."""
 
 FETCH_BYTES_MAX: Final = 300
 
@@ -62,13 +62,13 @@ ABORT: Final = b"\x00\x00\x00\x00"
 
 
 COMPACTION: Final = "compaction"
-"""The name of runs in which a partition is compacted all the time."""
+"""The name of runs that compact a partition continuously."""
 
 
 def draw_compaction(seed: int) -> Plan:
-    """Return the run of a seed with much compaction, and few faults that delay it.
+    """Return a plan with frequent compaction, and few faults that delay it.
 
-    It ends without waiting until all garbage is collected; other runs do.
+    Unlike other runs, it does not wait until all garbage is collected.
     """
     while not (plan := draw_nodes("journal", seed)).trims:
         seed += 2**32
@@ -126,7 +126,7 @@ async def _operate(world: NodeWorld, node: EngineNode, log: Log, rng: Random) ->
         start, end = log.state.log_start_offset(name), log.state.end_offset(name)
         await log.delete_records(name, Offset(rng.randint(start, end)))
     else:
-        # What is compacted at the moment must not get into the next topic of this name.
+        # A compaction that is in progress must not affect the recreated topic.
         await log.delete_topic(COMPACTED)
         await log.create_topic(COMPACTED, configs=CONFIGS)
         for _ in range(REFILLS):
@@ -190,15 +190,15 @@ async def read_compacted(world: NodeWorld, log: Log) -> None:
         offset = Offset(batches[-1].last_offset + 1)
     now = log.state.partitions.get(name)
     if now is not None and log.state.topics[COMPACTED].topic_id == topic.topic_id:
-        is_of_a_moment = now.extents == extents
-        read = CompactedRead(topic.topic_id, start, offset, records, is_of_a_moment, began_ms)
+        is_snapshot = now.extents == extents
+        read = CompactedRead(topic.topic_id, start, offset, records, is_snapshot, began_ms)
         world.auditor.read_compacted.append(read)
 
 
 def _committed(
     batches: Sequence[RecordBatch], aborted: Sequence[AbortedTransaction]
 ) -> Iterator[KeyedRecord]:
-    """Yield the records that a consumer shows, as Kafka's Java client chooses them."""
+    """Yield the records that a consumer returns, filtered as in Kafka's Java client."""
     coming = sorted(aborted, key=lambda each: each.first_offset)
     hidden: dict[int, None] = {}
     for batch in batches:

@@ -1,8 +1,8 @@
-"""Makes conditional changes beside the workload.
+"""Makes conditional changes alongside the workload.
 
-Each writer appends the end offset that it expects, on condition that it is the end. It also
-increments a number in a document that all nodes share, on condition that the document did not
-change. So the record at each offset contains that offset, and no two writers get the same number
+Each writer appends a record that contains the expected end offset, on condition that this is the
+end. It also increments a counter in a shared document, on condition that the document has not
+changed. So each record contains its own offset, and no two writers get the same counter value
 (A10).
 """
 
@@ -19,7 +19,7 @@ TOPIC: Final = "conditional"
 DOCUMENT: Final = "count"
 
 CHANGES_PER_S: Final = 20.0
-"""The rate of each node, unless it has to wait."""
+"""The rate per node while the client is not blocked."""
 
 CALL_S: Final = 3.0
 """After this time a change is abandoned."""
@@ -52,8 +52,8 @@ async def _append(world: NodeWorld, log: Log, rng: Random) -> None:
     if end:
         offset = Offset(rng.randrange(end))
         for batch in await log.fetch(name, offset, FETCH_BYTES_MAX):
-            found = (batch.base_offset, batch.data)
-            assert batch.data == b"%d" % batch.base_offset, f"A10: {found} was expected elsewhere"
+            record = (batch.base_offset, batch.data)
+            assert batch.data == b"%d" % batch.base_offset, f"A10: {record} was expected elsewhere"
     (outcome,) = await log.append_all([NewBatch(name, b"%d" % end, expected_offset=end)])
     if isinstance(outcome, TidingsError):
         raise outcome
@@ -62,9 +62,9 @@ async def _append(world: NodeWorld, log: Log, rng: Random) -> None:
 
 
 async def _count(world: NodeWorld, log: Log) -> None:
-    known = log.state.shared.by_name.get(DOCUMENT)
-    count = int(known.content) + 1 if known else 1
-    versions = {DOCUMENT: known.version if known else 0}
+    document = log.state.shared.by_name.get(DOCUMENT)
+    count = int(document.content) + 1 if document else 1
+    versions = {DOCUMENT: document.version if document else 0}
     await log.save_documents({DOCUMENT: b"%d" % count}, versions=versions)
     counted = world.auditor.counted
     assert count not in counted, f"A10: two writers counted to {count}"

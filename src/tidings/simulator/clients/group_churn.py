@@ -1,7 +1,7 @@
-"""Creates, uses and deletes groups beside the workload.
+"""Creates, uses and deletes groups alongside the workload.
 
-The metadata of a commit names the document that it is based on. At the end this is compared with
-the document of the group when the commit took effect (A8).
+A commit's metadata identifies the group document that it is based on. At the end, this is compared
+with the group's document when the commit took effect (A8).
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from tidings.types import Offset, TopicPartition
 GROUP: Final = "churn"
 
 OPERATIONS_PER_S: Final = 3.0
-"""The rate through each node, unless it has to wait."""
+"""The rate per node while the client is not blocked."""
 
 NAME: Final = TopicPartition(STAYS, 0)
 
@@ -25,7 +25,7 @@ NAME: Final = TopicPartition(STAYS, 0)
 async def churn_groups(world: NodeWorld, node: EngineNode) -> None:
     """Save, use and delete a group through one node, until cancelled."""
     rng = Random(f"{world.plan.seed}/groups/{node.node_id}")
-    # The group's document as this node left it: its version and its text.
+    # The version and text of the group's document, as this node last saved it.
     held: tuple[int, str] | None = None
     while True:
         log = await node.turn(rng, OPERATIONS_PER_S)
@@ -36,7 +36,7 @@ async def churn_groups(world: NodeWorld, node: EngineNode) -> None:
         except Corrupt:
             raise
         except TimeoutError:
-            # This node still takes itself for the coordinator.
+            # This node still believes that it is the coordinator.
             world.trace.count("churn group given up")
         except TidingsError:
             held = None

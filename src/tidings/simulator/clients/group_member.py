@@ -1,4 +1,4 @@
-"""A member of a simulated consumer group: it joins, reads its partitions and commits.
+"""A member of a simulated consumer group, which joins, reads its partitions and commits.
 
 After a commit of unknown outcome a member joins again as a new one: the commit may still arrive,
 and only a new generation certainly refuses it.
@@ -35,18 +35,18 @@ SLEEP_SHARE: Final = 0.02
 COMMIT_AGAIN_SHARE: Final = 0.7
 """How often a member repeats a commit."""
 
-LOOK_S: Final = 1.5
+POLL_S: Final = 1.5
 """The longest pause of an observer between two requests."""
 
-LOOK_PATIENCE_S: Final = 10.0
-"""How long it waits for an answer: longer than most brokers are paused."""
+OBSERVER_TIMEOUT_S: Final = 10.0
+"""An observer's request timeout, which outlasts most pauses of a broker."""
 
 COORDINATOR_SHARE: Final = 0.7
 """The share of offset requests that go to the coordinator; any broker can answer them."""
 
 
-class SentAway(Exception):
-    """The request was refused with this code."""
+class GroupRequestError(Exception):
+    """The request was rejected with this error code."""
 
     def __init__(self, code: ErrorCode) -> None:
         super().__init__(code.name)
@@ -54,7 +54,7 @@ class SentAway(Exception):
 
 
 class GroupMember:
-    """One consumer through all its memberships."""
+    """One consumer, across its memberships."""
 
     def __init__(self, world: ClusterWorld, judge: GroupJudge, host: str) -> None:
         plan = world.plan
@@ -64,7 +64,8 @@ class GroupMember:
         self._rng = Random(f"{plan.seed}/{host}")
         self._session_s = plan.session_ms / 1000
         self._calls = KafkaCaller(plan.client_timeout_s)
-        # Apart, as in Kafka's clients: on one connection a heartbeat waits for the fetch before it.
+        # Separate, as in Kafka's clients: on one connection a heartbeat would wait for the
+        # preceding fetch.
         self._fetches = KafkaCaller(plan.client_timeout_s)
         self._coordinator: str | None = None
         self._member_id = ""
@@ -74,19 +75,19 @@ class GroupMember:
         self._committed: dict[int, int] = {}
 
     async def run(self) -> None:
-        """Live until cancelled."""
+        """Run until cancelled."""
         while True:
             try:
                 await self._join()
-                await self._read_on()
+                await self._consume()
             except NoAnswer:
                 self._coordinator = None
-            except SentAway as away:
+            except GroupRequestError as away:
                 self._world.trace.count(f"sent away: {away.code.name}")
-                self._take_in(away.code)
+                self._handle_error(away.code)
             await asyncio.sleep(self._rng.uniform(0, RETRY_S))
 
-    def _take_in(self, code: ErrorCode) -> None:
+    def _handle_error(self, code: ErrorCode) -> None:
         match code:
             case ErrorCode.not_coordinator | ErrorCode.coordinator_not_available:
                 self._coordinator = None
@@ -103,7 +104,7 @@ class GroupMember:
                 raise AssertionError(f"{self.host} was refused: {code.name}")
 
     async def _ask(self, module: str, timeout_s: float = 0, **values: object) -> Entity:
-        """Ask the coordinator about the group."""
+        """Send a request for the group to its coordinator."""
         coordinator = await self._find_coordinator()
         return await self._calls.ask(
             coordinator, module, timeout_s, group_id=GROUP, member_id=self._member_id, **values
@@ -112,14 +113,14 @@ class GroupMember:
     async def _find_coordinator(self) -> str:
         if self._coordinator is None:
             any_broker = self._rng.choice(self._world.node_ids)
-            found = await self._calls.ask(any_broker, "find_coordinator", key=GROUP, key_type=0)
-            self._coordinator = str(found.host)
+            response = await self._calls.ask(any_broker, "find_coordinator", key=GROUP, key_type=0)
+            self._coordinator = str(response.host)
         return self._coordinator
 
     # Joining ------------------------------------------------------------------------------------
 
     async def _join(self) -> None:
-        place = await self._ask(
+        joined = await self._ask(
             "join_group",
             3 * self._session_s + 1,
             session_timeout=round(1000 * self._session_s),
@@ -127,37 +128,37 @@ class GroupMember:
             protocol_type="consumer",
             protocols=[{"name": "any", "metadata": write_subscription([TOPIC])}],
         )
-        code = ErrorCode(place.error_code)
+        code = ErrorCode(joined.error_code)
         if code is ErrorCode.member_id_required:
-            self._member_id = place.member_id
+            self._member_id = joined.member_id
             await self._join()
             return
         _check(code)
-        self._member_id = place.member_id
-        assignments = self._assign(place) if place.leader == place.member_id else []
-        answer = await self._ask(
+        self._member_id = joined.member_id
+        assignments = self._assign(joined) if joined.leader == joined.member_id else []
+        synced = await self._ask(
             "sync_group",
             2 * self._session_s + 1,
-            generation_id=place.generation_id,
+            generation_id=joined.generation_id,
             protocol_type="consumer",
             protocol_name="any",
             assignments=assignments,
         )
-        _check(ErrorCode(answer.error_code))
-        self._generation = place.generation_id
-        owned = [partition for _, partition in read_assignment(answer.assignment) or []]
+        _check(ErrorCode(synced.error_code))
+        self._generation = joined.generation_id
+        owned = [partition for _, partition in read_assignment(synced.assignment) or []]
         self._judge.owns(self._member_id, self._generation, owned)
         self._positions = await self._committed_offsets(owned)
         self._committed = dict(self._positions)
 
     def _assign(self, place: Entity) -> list[dict[str, object]]:
         """Assign the partitions at random, differently each time."""
-        dealt: dict[str, list[int]] = {each.member_id: [] for each in place.members}
+        assigned: dict[str, list[int]] = {member.member_id: [] for member in place.members}
         for partition in range(self._world.plan.partition_count):
-            dealt[self._rng.choice(list(dealt))].append(partition)
+            assigned[self._rng.choice(list(assigned))].append(partition)
         return [
             {"member_id": name, "assignment": write_assignment({TOPIC: partitions})}
-            for name, partitions in dealt.items()
+            for name, partitions in assigned.items()
         ]
 
     async def _committed_offsets(self, partitions: list[int]) -> dict[int, int]:
@@ -170,7 +171,7 @@ class GroupMember:
 
     # Reading ------------------------------------------------------------------------------------
 
-    async def _read_on(self) -> None:
+    async def _consume(self) -> None:
         """Read and commit until a request is refused, or the outcome of a commit is unknown."""
         while True:
             await asyncio.sleep(self._rng.uniform(0, ROUND_S))
@@ -181,13 +182,13 @@ class GroupMember:
             try:
                 await self._beat()
                 await self._commit()
-            except SentAway as away:
+            except GroupRequestError as away:
                 if away.code not in (
                     ErrorCode.not_coordinator,
                     ErrorCode.coordinator_not_available,
                 ):
                     raise
-                # Another broker coordinates; the generation goes on.
+                # The coordinator has moved, but the generation continues.
                 self._coordinator = None
 
     async def _read(self) -> None:
@@ -197,25 +198,25 @@ class GroupMember:
         async with asyncio.TaskGroup() as tasks:
             beats = tasks.create_task(self._beat_meanwhile())
             try:
-                found = await fetch(self._fetches, self._rng.choice(self._world.node_ids), wanted)
+                fetched = await fetch(self._fetches, self._rng.choice(self._world.node_ids), wanted)
             except NoAnswer:
-                found = {}
+                fetched = {}
             finally:
                 beats.cancel()
         if not beats.cancelled():
             raise beats.result()
-        for key, pairs in found.items():
+        for key, pairs in fetched.items():
             # A heartbeat may have taken the partition away meanwhile, and even given it back.
             if self._positions.get(int(key)) == wanted[key]:
                 self._positions[int(key)] = pairs[-1][0] + 1
 
-    async def _beat_meanwhile(self) -> SentAway | NoAnswer:
-        """Keep the membership while a slow fetch goes on; return what ends that."""
+    async def _beat_meanwhile(self) -> GroupRequestError | NoAnswer:
+        """Send heartbeats during a slow fetch; return the error that ends them."""
         while True:
             await asyncio.sleep(self._session_s / 3)
             try:
                 await self._beat()
-            except (SentAway, NoAnswer) as error:
+            except (GroupRequestError, NoAnswer) as error:
                 return error
 
     async def _beat(self) -> None:
@@ -238,7 +239,7 @@ class GroupMember:
         if code is ErrorCode.coordinator_not_available:
             self._world.trace.count("commit unknown")
             self._member_id = ""
-            raise SentAway(ErrorCode.unknown_member_id)
+            raise GroupRequestError(ErrorCode.unknown_member_id)
         _check(code)
         self._committed |= offsets
         self._judge.committed(self._member_id, self._generation, offsets, newest)
@@ -250,7 +251,7 @@ class GroupMember:
         ]
         await self._find_coordinator()
         try:
-            answer = await self._ask(
+            response = await self._ask(
                 "offset_commit",
                 generation_id_or_member_epoch=self._generation,
                 topics=[{"name": TOPIC, "partitions": partitions}],
@@ -259,7 +260,9 @@ class GroupMember:
             self._coordinator = None
             refused = ErrorCode.not_coordinator
             return ErrorCode.coordinator_not_available if error.was_sent else refused
-        codes = [ErrorCode(each.error_code) for topic in answer.topics for each in topic.partitions]
+        codes = [
+            ErrorCode(result.error_code) for topic in response.topics for result in topic.partitions
+        ]
         assert codes.count(codes[0]) == len(codes), f"a commit had several outcomes: {codes}"
         return codes[0]
 
@@ -267,38 +270,40 @@ class GroupMember:
 async def observe(world: ClusterWorld, judge: GroupJudge, host: str) -> None:
     """Repeatedly ask one broker for the committed offsets, until cancelled."""
     rng = Random(f"{world.plan.seed}/observer of {host}")
-    calls = KafkaCaller(LOOK_PATIENCE_S)
+    calls = KafkaCaller(OBSERVER_TIMEOUT_S)
     partitions = list(range(world.plan.partition_count))
     while True:
-        await asyncio.sleep(rng.uniform(0, LOOK_S))
-        with contextlib.suppress(NoAnswer, SentAway):
+        await asyncio.sleep(rng.uniform(0, POLL_S))
+        with contextlib.suppress(NoAnswer, GroupRequestError):
             await _committed_offsets(calls, judge, f"observer of {host}", host, partitions)
 
 
 async def _committed_offsets(
     calls: KafkaCaller, judge: GroupJudge, who: str, host: str, partitions: list[int]
 ) -> dict[int, int]:
-    """Ask a broker, which need not be the coordinator, for committed offsets.
+    """Fetch committed offsets from a broker, which need not be the coordinator.
 
     Raises:
-        NoAnswer, SentAway: It gave no offsets.
+        NoAnswer, GroupRequestError: It returned no offsets.
     """
     floor = dict(judge.known)
-    answer = await calls.ask(
+    response = await calls.ask(
         host,
         "offset_fetch",
         group_id=GROUP,
         topics=[{"name": TOPIC, "partition_indexes": partitions}],
     )
-    [topic] = answer.topics
-    for each in topic.partitions:
-        _check(ErrorCode(each.error_code))
-    offsets = {each.partition_index: max(0, each.committed_offset) for each in topic.partitions}
+    [topic] = response.topics
+    for result in topic.partitions:
+        _check(ErrorCode(result.error_code))
+    offsets = {
+        result.partition_index: max(0, result.committed_offset) for result in topic.partitions
+    }
     judge.told(who, offsets, floor)
     return offsets
 
 
 def _check(code: ErrorCode) -> None:
-    """Raise a refusal."""
+    """Raise an error unless the code means success."""
     if code is not ErrorCode.none:
-        raise SentAway(code)
+        raise GroupRequestError(code)

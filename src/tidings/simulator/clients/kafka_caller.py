@@ -1,4 +1,4 @@
-"""A simulated client's connections to brokers, with the usual codec of Kafka's protocol."""
+"""A simulated client's connections to brokers, with one request in flight on each."""
 
 import asyncio
 
@@ -9,10 +9,10 @@ from tidings.simulator.brokers.cluster_world import CLIENT_PORT
 
 
 class NoAnswer(Exception):
-    """A request got no answer.
+    """A request got no response.
 
     Attributes:
-        was_sent: Whether the broker may have carried it out, or still may.
+        was_sent: Whether the broker may have executed it, or may still do so.
     """
 
     def __init__(self, text: str, *, was_sent: bool) -> None:
@@ -21,17 +21,17 @@ class NoAnswer(Exception):
 
 
 class KafkaCaller:
-    """One connection to each broker that it sent a request to."""
+    """Keeps one connection to each broker that it has used."""
 
     def __init__(self, timeout_s: float) -> None:
         self.timeout_s = timeout_s
         self._connections: dict[str, Connection] = {}
 
     async def ask(self, host: str, module: str, timeout_s: float = 0, **values: object) -> Entity:
-        """Ask a broker, and return the response; `module` is kio's name of the API.
+        """Send a request and return the response. `module` is kio's name for the API.
 
         Raises:
-            NoAnswer: It was not reached, or did not answer in time.
+            NoAnswer: The broker was unreachable, or the request timed out.
         """
         was_sent = False
         try:
@@ -40,10 +40,10 @@ class KafkaCaller:
                 was_sent = True
                 return await connection.ask(module, **values)
         except (TimeoutError, Unavailable) as error:
-            self.hang_up(host)
-            raise NoAnswer(str(error) or "no answer in time", was_sent=was_sent) from error
+            self.disconnect(host)
+            raise NoAnswer(str(error) or "the request timed out", was_sent=was_sent) from error
         except asyncio.CancelledError:
-            self.hang_up(host)
+            self.disconnect(host)
             raise
 
     async def _connection(self, host: str) -> Connection:
@@ -51,8 +51,8 @@ class KafkaCaller:
             self._connections[host] = await connect(host, CLIENT_PORT)
         return self._connections[host]
 
-    def hang_up(self, host: str) -> None:
-        """Close the connection to a broker, so that no late answer is taken for another."""
+    def disconnect(self, host: str) -> None:
+        """Close the connection to a broker, so that a late response cannot be mismatched."""
         connection = self._connections.pop(host, None)
         if connection is not None:
             connection.close()
@@ -60,4 +60,4 @@ class KafkaCaller:
     def close(self) -> None:
         """Close all connections."""
         for host in list(self._connections):
-            self.hang_up(host)
+            self.disconnect(host)

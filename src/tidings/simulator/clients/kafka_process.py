@@ -1,7 +1,7 @@
-"""A process of the kafka workload as a Kafka client, which keeps its own offsets.
+"""A process of the kafka workload as a Kafka client that keeps its own offsets.
 
-Half of them produce as idempotent producers do: after no answer or a retriable error they send the
-same batch again, to any broker, until it is acknowledged. The others try once.
+Half of the processes are idempotent producers: after a timeout or a retriable error they resend the
+batch to any broker until it is acknowledged. The others try once.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ PASSING: Final = (*NOT_DONE, ErrorCode.request_timed_out)
 
 
 class _Failed(Exception):
-    """An operation without a result; `definite` if it certainly did not happen."""
+    """A failed operation. `definite` means that it certainly had no effect."""
 
     def __init__(self, text: str, *, definite: bool) -> None:
         super().__init__(text)
@@ -66,7 +66,7 @@ class KafkaProcess:
         self._sequences: dict[str, int] = {}
         # The next offset to read of each assigned key.
         self._offsets: dict[str, int] = {}
-        # The leader of each partition in the metadata, by host.
+        # The host of each partition's leader, according to the metadata.
         self._leaders: dict[str, str] = {}
 
     def close(self) -> None:
@@ -86,7 +86,7 @@ class KafkaProcess:
                 case "crash":
                     return Completion("info", operation.value)
                 case unknown:
-                    raise AssertionError(f"the workload makes no {unknown}")
+                    raise AssertionError(f"unknown operation {unknown}")
         except _Failed as failed:
             return Completion("fail" if failed.definite else "info", operation.value, str(failed))
         return Completion("ok", value)
@@ -210,7 +210,7 @@ async def fetch(
     """Return the next records of each key as [offset, message].
 
     Raises:
-        NoAnswer: None came, or one that says nothing.
+        NoAnswer: There was no response, or a retriable error.
     """
     partitions = [
         {
@@ -235,7 +235,9 @@ async def fetch(
     for each in [each for response in answer.responses for each in response.partitions]:
         code = ErrorCode(each.error_code)
         if code is not ErrorCode.none:
-            assert code in PASSING, f"{host} refused to give {each.partition_index}: {code.name}"
+            assert code in PASSING, (
+                f"{host} refused to fetch partition {each.partition_index}: {code.name}"
+            )
             raise NoAnswer(code.name, was_sent=True)
         key = str(each.partition_index)
         pairs = [

@@ -1,8 +1,8 @@
-"""The producer of a loop of `transaction_churn`, which acts as an older or a newer client.
+"""The producer of a loop in `transaction_churn`, which acts as an older or a newer client.
 
-A newer client (KIP-890) gets another epoch with each end of a transaction, and numbers its batches
-from 0 each time. An older one keeps its epoch and its numbering, and first names the partitions
-that it will write to.
+A newer client (KIP-890) gets a new epoch at the end of each transaction, and restarts its sequence
+numbers at 0. An older one keeps its epoch and sequence numbers, and adds its partitions before
+writing to them.
 """
 
 import contextlib
@@ -18,7 +18,7 @@ from tidings.topics.transactions.transaction_coordinator import TransactionCoord
 from tidings.types import Offset, TopicPartition
 
 TRIES: Final = 3
-"""How often a request is sent whose outcome is unknown."""
+"""The number of attempts for a request whose outcome is unknown."""
 
 
 def committed_number(log: Log, name: str) -> int:
@@ -50,7 +50,7 @@ class LoopProducer:
         identity = held.producer_id, held.epoch
         return cls(name, identity, committed_number(log, name), is_new=is_new)
 
-    async def write(self, log: Log, *, hears_late: bool = False) -> None:
+    async def write(self, log: Log, *, replays_end: bool = False) -> None:
         """Write the next number and commit it as the group's offset, in an open transaction.
 
         With `hears_late`, the request that ended the last transaction arrives again.
@@ -64,7 +64,7 @@ class LoopProducer:
             data = b"%d" % self._next_number
             batch = NewBatch(partition, data, 1, stamp, transaction=in_transaction)
             await _surely_append(log, batch)
-            if hears_late and self._last_end is not None:
+            if replays_end and self._last_end is not None:
                 with contextlib.suppress(TidingsError):
                     await log.end_transaction(self._last_end)
         offsets = {self._partitions[0]: Offset(self._next_number + 1)}

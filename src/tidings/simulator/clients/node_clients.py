@@ -1,4 +1,4 @@
-"""Clients of simulated nodes: those of the workbench, which also check what they were promised."""
+"""Clients of simulated nodes: the workbench's clients, with additional checks of the replies."""
 
 import asyncio
 from random import Random
@@ -17,13 +17,13 @@ from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
 from tidings.types import Json, TopicPartition
 
 ASK_END_SHARE: Final = 0.02
-"""The share of operations before which a client asks where a partition ends."""
+"""The share of operations before which a client queries a partition's end offset."""
 
 MESSAGES_PER_KEY: Final = 64
 
 
 class Promises:
-    """Answers to clients that no later answer may contradict."""
+    """Earlier replies that no later reply may contradict."""
 
     def __init__(self) -> None:
         self.committed: dict[str, int] = {}
@@ -55,8 +55,10 @@ class _CheckedConnection(Connection):
                 self._committed[key] = max(offset, self._committed.get(key, -1))
         elif isinstance(reply, CommittedOk):
             for key in body["keys"]:
-                told, before = reply.offsets.get(key, -1), floor.get(key, -1)
-                assert told >= before, f"A4: {key} is committed to {told}, but was to {before}"
+                reported, before = reply.offsets.get(key, -1), floor.get(key, -1)
+                assert reported >= before, (
+                    f"A4: {key} is committed to {reported}, but was to {before}"
+                )
         return reply
 
 
@@ -90,12 +92,12 @@ class NodeClients(Clients[EngineNode]):
         return _Client(self, self._world, node, timeout_s)
 
     def _first_keys(self, rng: Random) -> list[str]:
-        # With the workload alone most clients would have none.
+        # The workload alone would leave most clients without keys.
         keys = [str(number) for number in range(self._key_count)]
         newest = [key for key in self._workload.highest_offsets if key not in keys]
         return rng.sample(keys, rng.randint(1, len(keys))) + newest
 
-    async def _look_around(self, client: RecordedClient, rng: Random) -> None:
+    async def _check_before_operation(self, client: RecordedClient, rng: Random) -> None:
         assert isinstance(client, _Client), "it is one of these clients"
         if rng.random() < ASK_END_SHARE:
             await self._ask_end(client.node, str(rng.randrange(10)))

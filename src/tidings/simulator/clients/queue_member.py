@@ -26,30 +26,30 @@ PAUSE_S: Final = 0.4
 """The longest pause between two requests."""
 
 CROWD_PAUSE_S: Final = 0.05
-"""The same where all members read one partition."""
+"""The longest pause if all members read one partition."""
 
 ACCEPT, RELEASE = 1, 2
 
 RELEASE_SHARE: Final = 0.1
-"""How often a member gives its records back, before all faults have healed …"""
+"""The share of acknowledgements that release records while faults last."""
 
 CROWD_RELEASE_SHARE: Final = 0.3
-"""… and where all members read one partition."""
+"""The same share if all members read one partition."""
 
 DIES_SHARE: Final = 0.02
 """How often a member is replaced without leaving."""
 
 SLOW_SHARE: Final = 0.05
-"""How often a member may have its records for longer than it is allowed."""
+"""How often a member pauses for long enough that its locks may expire."""
 
-SAYS_AGAIN_SHARE: Final = 0.7
+ACK_RETRY_SHARE: Final = 0.7
 """How often a member repeats an acknowledgement that got no answer."""
 
 _GROUP_RESOURCE = 32
 
 
 class QueueMember:
-    """One share consumer after the other."""
+    """A succession of share consumers."""
 
     def __init__(self, world: ClusterWorld, judge: QueueJudge, host: str) -> None:
         self._world = world
@@ -65,15 +65,15 @@ class QueueMember:
         self._member_epoch = 0
         self._assigned: list[int] = []
         self._topic_id = uuid.UUID(int=0)
-        # By host of the broker: the epoch of the next request, and the partitions of the session.
+        # For each broker host: the epoch of the next request, and the partitions in the session.
         self._sessions: dict[str, int] = {}
         self._fetched: dict[str, dict[int, None]] = {}
-        # By partition: the locked records, and the time at which all locks have certainly ended.
+        # For each partition: the acquired records, and when all their locks have certainly expired.
         self._held: dict[int, list[int]] = {}
         self._until_s: dict[int, float] = {}
 
     async def run(self) -> None:
-        """Live until cancelled."""
+        """Run until cancelled."""
         plan = self._world.plan
         pause_s = CROWD_PAUSE_S if plan.sharers_crowd else PAUSE_S
         while True:
@@ -101,7 +101,7 @@ class QueueMember:
         coordinator = await self._calls.ask(any_broker, "find_coordinator", key=GROUP, key_type=0)
         if coordinator.error_code:
             return
-        answer = await self._calls.ask(
+        response = await self._calls.ask(
             coordinator.host,
             "share_group_heartbeat",
             group_id=GROUP,
@@ -109,12 +109,12 @@ class QueueMember:
             member_epoch=self._member_epoch,
             subscribed_topic_names=[TOPIC] if self._member_epoch == 0 else None,
         )
-        code = ErrorCode(answer.error_code)
+        code = ErrorCode(response.error_code)
         if code in (ErrorCode.unknown_member_id, ErrorCode.fenced_member_epoch):
             self._begin()
         elif code is ErrorCode.none:
-            self._member_epoch = answer.member_epoch
-            for topic in answer.assignment.topic_partitions if answer.assignment else ():
+            self._member_epoch = response.member_epoch
+            for topic in response.assignment.topic_partitions if response.assignment else ():
                 self._topic_id, self._assigned = topic.topic_id, list(topic.partitions)
         else:
             assert code in (ErrorCode.not_coordinator, ErrorCode.coordinator_not_available), code
@@ -123,49 +123,55 @@ class QueueMember:
         """Acknowledge the records of a partition, and fetch more."""
         leader = await self._leader_of(partition)
         epoch = self._sessions.get(leader, 0)
-        said = sorted(dict.fromkeys(self._held.pop(partition, []))) if epoch else []
+        offsets_to_ack = sorted(dict.fromkeys(self._held.pop(partition, []))) if epoch else []
         is_late = self._now_s() > self._until_s.get(partition, 0)
         release_share = CROWD_RELEASE_SHARE if self._world.plan.sharers_crowd else RELEASE_SHARE
         accepts = self._world.is_healed or self._rng.random() >= release_share
         if accepts:
-            self._judge.tries(partition, said)
+            self._judge.tries(partition, offsets_to_ack)
         before = self._judge.accepted_count
         self._fetched.setdefault(leader, {})[partition] = None
         try:
-            answer = await self._fetch(
-                leader, epoch, partition, said, ACCEPT if accepts else RELEASE
+            response = await self._fetch(
+                leader, epoch, partition, offsets_to_ack, ACCEPT if accepts else RELEASE
             )
         except NoAnswer:
-            self._judge.got_no_answer(self._fetched[leader])
-            if self._rng.random() < SAYS_AGAIN_SHARE:
-                self._held[partition] = said
+            self._judge.lost_response(self._fetched[leader])
+            if self._rng.random() < ACK_RETRY_SHARE:
+                self._held[partition] = offsets_to_ack
             raise
-        if ErrorCode(answer.error_code) is not ErrorCode.none:
-            # The acknowledgement was not looked at.
-            self._world.trace.count(f"queue: {ErrorCode(answer.error_code).name}")
+        if ErrorCode(response.error_code) is not ErrorCode.none:
+            # The acknowledgement was not processed.
+            self._world.trace.count(f"queue: {ErrorCode(response.error_code).name}")
             self._sessions.pop(leader, None)
             if accepts:
-                self._judge.refused(partition, said)
+                self._judge.refused(partition, offsets_to_ack)
             return
         self._sessions[leader] = epoch + 1
-        for topic in answer.responses:
-            for found in topic.partitions:
-                if found.partition_index == partition and said and accepts:
-                    code = ErrorCode(found.acknowledge_error_code)
+        for topic in response.responses:
+            for result in topic.partitions:
+                if result.partition_index == partition and offsets_to_ack and accepts:
+                    code = ErrorCode(result.acknowledge_error_code)
                     if code is ErrorCode.none:
-                        self._judge.accepted(self._member_id, partition, said, is_late=is_late)
+                        self._judge.accepted(
+                            self._member_id, partition, offsets_to_ack, is_late=is_late
+                        )
                     elif code is ErrorCode.invalid_record_state:
-                        self._judge.refused(partition, said)
+                        self._judge.refused(partition, offsets_to_ack)
                 acquired = [
-                    Acquired(each.first_offset, each.last_offset, each.delivery_count)
-                    for each in found.acquired_records
+                    Acquired(
+                        acquired_range.first_offset,
+                        acquired_range.last_offset,
+                        acquired_range.delivery_count,
+                    )
+                    for acquired_range in result.acquired_records
                 ]
                 offsets = self._judge.handed(
-                    self._member_id, found.partition_index, acquired, before
+                    self._member_id, result.partition_index, acquired, before
                 )
                 if offsets:
-                    self._held.setdefault(found.partition_index, []).extend(offsets)
-                    self._until_s[found.partition_index] = self._now_s() + self._lock_s
+                    self._held.setdefault(result.partition_index, []).extend(offsets)
+                    self._until_s[result.partition_index] = self._now_s() + self._lock_s
 
     @property
     def _lock_s(self) -> float:
@@ -199,9 +205,9 @@ class QueueMember:
 
     async def _leader_of(self, partition: int) -> str:
         any_broker = self._rng.choice(self._world.node_ids)
-        found = await self._calls.ask(any_broker, "metadata", topics=[{"name": TOPIC}])
-        hosts = {each.node_id: each.host for each in found.brokers}
-        for topic in found.topics:
+        metadata = await self._calls.ask(any_broker, "metadata", topics=[{"name": TOPIC}])
+        hosts = {each.node_id: each.host for each in metadata.brokers}
+        for topic in metadata.topics:
             for each in topic.partitions:
                 if each.partition_index == partition and each.leader_id in hosts:
                     return str(hosts[each.leader_id])

@@ -13,10 +13,10 @@ from tidings.types import Json
 
 @asynccontextmanager
 async def within(timeout_s: float, what: str) -> AsyncIterator[None]:
-    """Demand progress.
+    """Require the block to finish within a time limit.
 
     Raises:
-        AssertionError: The body took longer.
+        AssertionError: It took longer.
     """
     try:
         async with asyncio.timeout(timeout_s):

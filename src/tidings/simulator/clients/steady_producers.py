@@ -1,8 +1,8 @@
-"""Producers that no other client replaces: they work through every fault.
+"""Long-lived producers that no other client fences, and that work through every fault.
 
-Each sends its requests to any node, and repeats them at another one if there is no answer. So some
-arrive late. Their topic is deleted and created again at any time. Now and then no node reaches the
-order store for longer than a transaction may be open.
+Each sends its requests to any node, and retries at another after a timeout, so some requests arrive
+late. Their topic is deleted and recreated at random. Occasionally no node can reach the order store
+for longer than the transaction timeout.
 """
 
 import asyncio
@@ -38,10 +38,10 @@ TOPIC: Final = "made-again"
 PARTITIONS: Final = [TopicPartition(TOPIC, 0), TopicPartition(TOPIC, 1)]
 
 TIMEOUT_MS: Final = 300
-"""How long their transactions may be open."""
+"""The transaction timeout."""
 
-PATIENCES_S: Final = (0.02, 0.1, 1.0)
-"""After one of these times a producer asks another node."""
+REQUEST_TIMEOUTS_S: Final = (0.02, 0.1, 1.0)
+"""A producer retries at another node after one of these timeouts."""
 
 RETRY_S: Final = 0.01
 """The pause before a request is sent again."""
@@ -51,16 +51,16 @@ DELETIONS_PER_S: Final = 1.0
 OUTAGES_PER_S: Final = 0.4
 
 OUTAGE_S: Final = (TIMEOUT_MS / 1000, 3 * TIMEOUT_MS / 1000)
-"""The least and the longest time for which no node reaches a store."""
+"""The shortest and the longest duration of a store outage."""
 
 LATE_SHARE: Final = 0.1
-"""The share of the transactions of older clients whose first request also comes late."""
+"""The share of older clients' transactions whose first request also arrives late."""
 
 IDLE_S: Final = 2 * TIMEOUT_MS / 1000
-"""How long their producer waits then: a transaction that no client ends would time out."""
+"""How long the producer then waits: long enough for an abandoned transaction to time out."""
 
 CHECKS_PER_S: Final = 5.0
-"""How often each node looks for transactions that are open for too long."""
+"""How often each node looks for expired transactions."""
 
 T = TypeVar("T")
 
@@ -76,28 +76,28 @@ class Kind(Enum):
 
 
 class _Replaced(Exception):
-    """The producer was refused for a good reason, and has to register again."""
+    """The producer was rejected for a valid reason, and must register again."""
 
 
 def produce_steadily(world: NodeWorld, tasks: asyncio.TaskGroup) -> list[asyncio.Task[None]]:
-    """Begin all of this when all nodes are upgraded; return the tasks, to be cancelled."""
+    """Start these clients once all nodes are upgraded; return their tasks for cancellation."""
     acts: list[Coroutine[Any, Any, None]] = [
         *(keep_producing(world, number) for number in range(world.plan.steady_producers)),
         *(abort_overdue(world, node) for node in world.nodes),
         commit_eagerly(world),
-        make_topic_again(world),
-        outlast_time_outs(world),
+        recreate_topic(world),
+        cause_outages(world),
     ]
-    return [tasks.create_task(_once_upgraded(world, act)) for act in acts]
+    return [tasks.create_task(_once_upgraded(world, client)) for client in acts]
 
 
-async def _once_upgraded(world: NodeWorld, act: Coroutine[Any, Any, None]) -> None:
+async def _once_upgraded(world: NodeWorld, client: Coroutine[Any, Any, None]) -> None:
     try:
         await asyncio.sleep(world.plan.upgraded_after_s)
-        await act
+        await client
     finally:
-        # Otherwise Python warns if it never began.
-        act.close()
+        # Otherwise Python warns about a coroutine that was never awaited.
+        client.close()
 
 
 async def keep_producing(world: NodeWorld, number: int) -> None:
@@ -111,20 +111,20 @@ async def keep_producing(world: NodeWorld, number: int) -> None:
                     await producer.work()
 
 
-async def make_topic_again(world: NodeWorld) -> None:
-    """Delete the topic of these producers at any time, until cancelled; they make it again."""
+async def recreate_topic(world: NodeWorld) -> None:
+    """Delete the producers' topic at random times, until cancelled. They recreate it."""
     rng = Random(f"{world.plan.seed}/made again")
     while True:
         await asyncio.sleep(rng.expovariate(DELETIONS_PER_S))
         node = rng.choice(world.nodes)
         if node.log is not None:
             with contextlib.suppress(TidingsError, TimeoutError):
-                async with asyncio.timeout(max(PATIENCES_S)):
+                async with asyncio.timeout(max(REQUEST_TIMEOUTS_S)):
                     await node.log.delete_topic(TOPIC)
 
 
-async def outlast_time_outs(world: NodeWorld) -> None:
-    """Cut all nodes off from the stores for longer than a transaction may be open; and again."""
+async def cause_outages(world: NodeWorld) -> None:
+    """Repeatedly cut all nodes off from the stores for longer than the transaction timeout."""
     rng = Random(f"{world.plan.seed}/outages")
     while True:
         await asyncio.sleep(rng.expovariate(OUTAGES_PER_S))
@@ -138,7 +138,7 @@ async def outlast_time_outs(world: NodeWorld) -> None:
 
 
 async def abort_overdue(world: NodeWorld, node: EngineNode) -> None:
-    """Abort transactions that are open for too long, as each broker does, until cancelled."""
+    """Abort expired transactions, as each broker does, until cancelled."""
     rng = Random(f"{world.plan.seed}/overdue/{node.node_id}")
     while True:
         await asyncio.sleep(rng.expovariate(CHECKS_PER_S))
@@ -147,7 +147,7 @@ async def abort_overdue(world: NodeWorld, node: EngineNode) -> None:
 
 
 class SteadyProducer:
-    """One producer, through all its epochs."""
+    """One producer, across its epochs."""
 
     def __init__(self, world: NodeWorld, number: int, tasks: asyncio.TaskGroup) -> None:
         self._world = world
@@ -172,7 +172,7 @@ class SteadyProducer:
         self._held = found.producer_id, found.epoch
 
     async def work(self) -> None:
-        """Write some batches; in a transaction, if the producer has any."""
+        """Write some batches, in a transaction if the producer is transactional."""
         await asyncio.sleep(self._rng.uniform(0, 0.05))
         self._began_s = asyncio.get_running_loop().time()
         if self._kind is Kind.IDEMPOTENT:
@@ -183,11 +183,11 @@ class SteadyProducer:
         comes_late = None
         if not is_newer:
             if self._rng.random() < LATE_SHARE:
-                comes_late = self._ask_a_node_without_stores(claim)
+                comes_late = self._send_late_request(claim)
             await self._ask(partial(_add, claim))
         within = InTransaction(self._name, *self._held, joins=is_newer)
         for partition in PARTITIONS:
-            # A newer one numbers from 0, which a partition that is made again wants as well.
+            # A newer client starts at sequence 0, which a recreated partition requires of it.
             for _ in range(1 if is_newer else self._rng.randint(1, 3)):
                 await self._append(partition, within)
         is_commit = self._rng.random() < 0.8
@@ -204,8 +204,8 @@ class SteadyProducer:
             comes_late.reach_stores()
             await asyncio.sleep(IDLE_S)
 
-    def _ask_a_node_without_stores(self, claim: InTransaction) -> Life | None:
-        """Send the first request of a transaction so that it is carried out after the last one."""
+    def _send_late_request(self, claim: InTransaction) -> Life | None:
+        """Send a transaction's first request so that it is executed after the last one."""
         node = self._rng.choice(self._world.nodes)
         if node.life is not None and node.log is not None:
             self._world.trace.count("request that comes late")
@@ -219,9 +219,9 @@ class SteadyProducer:
         batch = NewBatch(name, b"%d" % stamp.base_sequence, 1, stamp, transaction=transaction)
 
         async def append(log: Log, _: TransactionCoordinator) -> None:
-            # As a broker does: it appends to no topic that it does not know.
+            # Like a broker, do not append to an unknown topic.
             if not log.state.has_partition(name):
-                raise UnknownTopicOrPartition("the node has not heard of it")
+                raise UnknownTopicOrPartition("the node does not know the topic")
             (outcome,) = await log.append_all([batch])
             if isinstance(outcome, TidingsError):
                 raise outcome
@@ -232,7 +232,7 @@ class SteadyProducer:
     async def _ask(
         self, request: Callable[[Log, TransactionCoordinator], Coroutine[Any, Any, T]]
     ) -> T:
-        """Send a request to any node, until one tells the outcome."""
+        """Send a request to random nodes until one returns a definite outcome."""
         while True:
             node = self._rng.choice(self._world.nodes)
             log = node.log
@@ -241,7 +241,7 @@ class SteadyProducer:
                     return await self._wait(request(log, TransactionCoordinator(log, node.clock)))
                 except UnknownTopicOrPartition:
                     with contextlib.suppress(TidingsError, TimeoutError):
-                        async with asyncio.timeout(max(PATIENCES_S)):
+                        async with asyncio.timeout(max(REQUEST_TIMEOUTS_S)):
                             await log.create_topic(TOPIC, len(PARTITIONS))
                 except (TimeoutError, Unavailable, Indeterminate):
                     self._world.trace.count("steady request sent again")
@@ -250,23 +250,23 @@ class SteadyProducer:
             await asyncio.sleep(RETRY_S)
 
     async def _wait(self, answer: Coroutine[Any, Any, T]) -> T:
-        """Return the answer to a request. A node goes on with it when the producer has left.
+        """Wait for the response to a request, which keeps running if the producer times out.
 
         Raises:
-            TimeoutError: It takes too long.
+            TimeoutError: The response did not arrive in time.
         """
         asked = self._tasks.create_task(_hold_error(answer))
-        async with asyncio.timeout(self._rng.choice(PATIENCES_S)):
+        async with asyncio.timeout(self._rng.choice(REQUEST_TIMEOUTS_S)):
             result, error = await asyncio.shield(asked)
         if error is not None:
             raise error
         return cast("T", result)
 
     def _judge(self, error: TidingsError) -> None:
-        """Check whether a refusal is right: another took its id, or its own time was up.
+        """Check that a rejection is justified: the producer was fenced, or timed out.
 
         Raises:
-            _Replaced: It is.
+            _Replaced: It is justified.
         """
         age_s = asyncio.get_running_loop().time() - self._began_s
         reason = ""

@@ -1,7 +1,7 @@
-"""A member of a simulated streams group (KIP-1071): a thread that has tasks, each of one partition.
+"""A member of a simulated streams group (KIP-1071): a thread with one task per partition.
 
-It reads, commits and fails as a `ConsumerMember`. Its application has a changelog, so the broker
-must create that topic before anybody has tasks.
+It reads, commits and fails like a `ConsumerMember`. Its topology has a changelog, so the broker
+must create that topic before it assigns any task.
 """
 
 from typing import Final
@@ -11,7 +11,7 @@ from kio.schema.errors import ErrorCode
 from tidings.protocol.wire.schema import Entity
 from tidings.simulator.brokers.cluster_world import TOPIC
 from tidings.simulator.clients.consumer_member import ConsumerMember, joins
-from tidings.simulator.clients.group_member import SentAway
+from tidings.simulator.clients.group_member import GroupRequestError
 
 _PART: Final = "0"
 
@@ -37,30 +37,30 @@ _TOPOLOGY: Final = {
 
 
 class StreamsMember(ConsumerMember):
-    """One thread through all its memberships."""
+    """One thread, across its memberships."""
 
     async def _heartbeat(self) -> Entity:
         is_new = joins(self._generation)
-        says_owned = is_new or self._says_owned_now()
+        sends_owned = is_new or self._sends_owned_now()
         owned = [{"subtopology_id": _PART, "partitions": list(self._positions)}]
-        answer = await self._ask(
+        response = await self._ask(
             "streams_group_heartbeat",
             member_epoch=self._generation,
             endpoint_information_epoch=-1,
             rebalance_timeout=round(1000 * self._session_s) if is_new else -1,
             topology=_TOPOLOGY if is_new else None,
             process_id=self.host if is_new else None,
-            active_tasks=(owned if self._positions else []) if says_owned else None,
-            standby_tasks=[] if says_owned else None,
-            warmup_tasks=[] if says_owned else None,
+            active_tasks=(owned if self._positions else []) if sends_owned else None,
+            standby_tasks=[] if sends_owned else None,
+            warmup_tasks=[] if sends_owned else None,
         )
-        code = ErrorCode(answer.error_code)
+        code = ErrorCode(response.error_code)
         if code is not ErrorCode.none:
-            raise SentAway(code)
-        self._says_owned = self._says_owned and not says_owned
-        return answer
+            raise GroupRequestError(code)
+        self._sends_owned = self._sends_owned and not sends_owned
+        return response
 
-    def _assigned(self, answer: Entity) -> list[int] | None:
-        if answer.active_tasks is None:
+    def _assigned(self, response: Entity) -> list[int] | None:
+        if response.active_tasks is None:
             return None
-        return [partition for task in answer.active_tasks for partition in task.partitions]
+        return [partition for task in response.active_tasks for partition in task.partitions]

@@ -1,4 +1,4 @@
-"""Read-process-write loops beside the workload: they test exactly-once processing.
+"""Read-process-write loops alongside the workload, which test exactly-once processing.
 
 A loop has a transactional id, a group and a topic of the same name. Each of its transactions
 appends the next number to both partitions of the topic, and commits the number after it as the
@@ -26,19 +26,19 @@ from tidings.types import Offset, TopicPartition
 LOOPS: Final = ("loop-0", "loop-1")
 
 TURNS_PER_S: Final = 4.0
-"""How often each node takes over a loop, unless it has to wait."""
+"""How often each node takes over a loop while it is not blocked."""
 
 TRANSACTIONS_MAX: Final = 5
-"""Transactions of one turn."""
+"""The maximum number of transactions per turn."""
 
 TURN_S: Final = 8.0
 """After this time a turn is abandoned, with any open transaction."""
 
 TIMEOUTS_MS: Final = (10, 2_000)
-"""How long transactions may be open."""
+"""The transaction timeouts to choose from."""
 
-IMPATIENCE_S: Final = 0.05
-"""After this time at most, some producers ask another node to end their transaction."""
+END_TIMEOUT_S_MAX: Final = 0.05
+"""Some producers retry the end of their transaction at another node within this time."""
 
 FETCH_BYTES_MAX: Final = 500
 
@@ -47,9 +47,9 @@ TRANSACTIONS: Final = "transactions"
 
 
 def draw_transactions(seed: int) -> Plan:
-    """Return the run of a seed with many transactions, and few faults that delay them.
+    """Return a plan with many transactions, and few faults that delay them.
 
-    It ends without waiting until all garbage is collected; other runs do.
+    Unlike other runs, it does not wait until all garbage is collected.
     """
     while not (plan := draw_nodes("journal", seed)).trims:
         seed += 2**32
@@ -87,17 +87,17 @@ async def churn_transactions(world: NodeWorld, node: EngineNode) -> None:
                 if rng.random() < 0.3:
                     await TransactionCoordinator(log, node.clock).abort_overdue()
                 else:
-                    await _take_up(world, node, log, rng, producers)
+                    await _take_over(world, node, log, rng, producers)
         except Corrupt as error:
             world.auditor.lost.append(str(error))
         except (TidingsError, TimeoutError):
             world.trace.count("transaction given up")
 
 
-async def _take_up(
+async def _take_over(
     world: NodeWorld, node: EngineNode, log: Log, rng: Random, producers: dict[str, LoopProducer]
 ) -> None:
-    """Carry out some transactions; `producers` has this node's producers that are still usable."""
+    """Run some transactions. `producers` has this node's producers that are still usable."""
     name = rng.choice(LOOPS)
     await _check(world, log, name)
     # After a failure the producer is dropped, because its state is unknown.
@@ -115,22 +115,22 @@ async def _take_up(
     for _ in range(rng.randint(1, TRANSACTIONS_MAX)):
         is_commit = rng.random() < 0.7
         try:
-            await producer.write(log, hears_late=rng.random() < 0.2)
+            await producer.write(log, replays_end=rng.random() < 0.2)
         except (ProducerFenced, UnknownProducer):
             world.trace.count("zombie fenced")
             return
         if rng.random() < 0.3:
             await _check(world, log, name)
         if rng.random() < 0.1:
-            # The application thinks for too long.
+            # The application stalls beyond the transaction timeout.
             await asyncio.sleep(min(TIMEOUTS_MS) / 1000)
             await TransactionCoordinator(log, node.clock).abort_overdue()
         if rng.random() < 0.2:
-            # The answer takes too long, so the producer asks another node.
+            # The request times out, so the producer retries at another node.
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(rng.uniform(0, IMPATIENCE_S)):
+                async with asyncio.timeout(rng.uniform(0, END_TIMEOUT_S_MAX)):
                     await producer.ask_to_end(log, node.clock, is_commit=is_commit)
-            logs = [(each.log, each.clock) for each in world.nodes if each.log is not None]
+            logs = [(other.log, other.clock) for other in world.nodes if other.log is not None]
             await producer.end(*rng.choice(logs or [(log, node.clock)]), is_commit=is_commit)
         else:
             await producer.end(log, node.clock, is_commit=is_commit)
@@ -149,12 +149,12 @@ async def _check(world: NodeWorld, log: Log, name: str) -> None:
     """Read a loop's committed records through this node (A9)."""
     for partition in (TopicPartition(name, 0), TopicPartition(name, 1)):
         committed_before = committed_number(log, name)
-        found = await read_committed(log, partition)
-        expected = [b"%d" % number for number in range(len(found))]
-        assert found == expected, f"A9: {partition} has the committed records {found}"
+        records = await read_committed(log, partition)
+        expected = [b"%d" % number for number in range(len(records))]
+        assert records == expected, f"A9: {partition} has the committed records {records}"
         committed_after = committed_number(log, name)
-        assert committed_before <= len(found) <= committed_after, (
-            f"A9: {partition} has {len(found)} committed records, and the group's offset went "
+        assert committed_before <= len(records) <= committed_after, (
+            f"A9: {partition} has {len(records)} committed records, and the group's offset went "
             f"from {committed_before} to {committed_after} meanwhile"
         )
     world.trace.count("committed records read")
@@ -172,7 +172,7 @@ async def read_committed(log: Log, name: TopicPartition) -> list[bytes]:
             if batch.base_offset >= stable:
                 break
             is_aborted = any(
-                each.first_offset <= batch.base_offset < each.marker_offset for each in aborted
+                other.first_offset <= batch.base_offset < other.marker_offset for other in aborted
             )
             # Markers are Kafka's batches; all other records are numbers.
             if batch.data.isdigit() and not is_aborted:

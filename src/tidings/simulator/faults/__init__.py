@@ -1,8 +1,8 @@
-"""What disturbs simulated clusters.
+"""Fault injection for simulated clusters.
 
-- `nemesis` causes lasting faults by the plan. `weather` and `tcp_weather` delay and lose
-  messages.
-- `hardship` has faults that last until the nodes have done their work.
-- `sweep` fails each call of a run in turn. `damage` runs upkeep beside a page that cannot be read,
-  and in `restored` the order store goes back to an earlier state.
+- `nemesis` injects the plan's lasting faults. `weather` and `tcp_weather` delay and drop messages.
+- `hardship` has faults that last until the nodes have made progress.
+- `sweep` fails each call of a run in turn.
+- `damage` makes a page unreadable, and `restored` rolls the order store back.
+- `copy_faults` fails the store calls of `tidings copy`, and kills it.
 """

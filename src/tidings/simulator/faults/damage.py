@@ -1,4 +1,4 @@
-"""Makes one index page unreadable: all garbage that does not depend on it must still be deleted."""
+"""Makes one index page unreadable, and checks that all other garbage is still deleted."""
 
 import asyncio
 import contextlib
@@ -14,7 +14,7 @@ from tidings.simulator.nodes.node_world import NodeWorld
 from tidings.types import TopicPartition
 
 PAGES: Final = 4
-"""How many pages end before one of them is damaged."""
+"""How many pages are filled before one of them is damaged."""
 
 PAGE_SLOTS_MAX: Final = 16
 """Larger pages take long to fill."""
@@ -37,7 +37,7 @@ async def collect_beside_damage(world: NodeWorld) -> None:
         while NAME.topic not in log.state.topics:
             with contextlib.suppress(Indeterminate, Unavailable):
                 await log.create_topic(NAME.topic)
-    # From the next page on there are only these records.
+    # From the next page on, these are the only records.
     begin = log.state.open_page + 1
     await _fill(log, begin + PAGES)
     older = [tree.page for tree in log.state.partitions[NAME].spine if tree.page < begin]
@@ -55,7 +55,7 @@ async def collect_beside_damage(world: NodeWorld) -> None:
 
 
 async def _fill(log: Log, end_page: int) -> None:
-    """Append until all pages before one are durable."""
+    """Append until all pages below `end_page` are durable."""
     async with within(COLLECT_S, "pages end and are durable"):
         while log.state.durable_pages < end_page:
             await _append(log)

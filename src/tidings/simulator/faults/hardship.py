@@ -1,7 +1,7 @@
-"""Faults under which a cluster must still make progress.
+"""Hardships: faults under which a cluster must still make progress.
 
-Other faults of a run end before the nodes must make progress. These last until the nodes have made
-it: a node that cannot reach one of the stores, and nodes that live for two seconds.
+Other faults end before progress is required. A hardship, such as an unreachable store or nodes that
+live for two seconds, lasts until the nodes have made progress.
 """
 
 import asyncio
@@ -31,18 +31,20 @@ APPENDS_S: Final = 20.0
 """How long other nodes may take to append without the preferred publisher."""
 
 APPEND_S: Final = 10.0
-"""How long a small append may take: less than the longest that large ones wait for their blobs."""
+"""The time limit for a small append. It is shorter than the longest wait of a large one for its
+blob.
+"""
 
 ENTRIES: Final = 4
-"""Entries for which an append may have to wait: its own, and those before it."""
+"""An append may have to wait for this many entries, including its own."""
 
 PAUSE_S: Final = 0.01
-"""The pause after each append: some take no simulated time."""
+"""The pause after each append, because some take no simulated time."""
 
 LIFE_S: Final = 2.0
 
 DISK_BYTES: Final = 100_000
-"""What a small disk has for these records, besides twice what was there."""
+"""The size of a small disk, on top of twice the space already in use."""
 
 RECORD_BYTES: Final = 1000
 
@@ -60,16 +62,16 @@ NAME: Final = TopicPartition("hardship", 0)
 
 
 async def endure(world: NodeWorld) -> None:
-    """Check that the others write pages, trim and append while one node cannot reach a store.
+    """Apply the plan's hardship, and check that the nodes still append, write pages and trim.
 
     Raises:
-        AssertionError: They did not, or too slowly.
+        AssertionError: They did not, or were too slow.
     """
     hardship = world.plan.hardship
     if hardship == "small-beside-large" and world.plan.inline_bytes_max > 0:
         await _append_small_beside_large(world)
     if hardship == "long-away" and len(world.nodes) > 1:
-        await _come_back_late(world)
+        await _reconnect_late(world)
     if hardship == "small-disk":
         await _fill_the_disk(world)
     if hardship not in ("blobs-away", "order-away") or len(world.nodes) == 1:
@@ -78,8 +80,8 @@ async def endure(world: NodeWorld) -> None:
     cut_off, node = _preferred(world)
     cut_off.running_life.lacks[hardship] = None
     if hardship == "order-away":
-        patience_s = APPENDS_S + APPENDS * _pace_s(world)
-        async with within(patience_s, f"{APPENDS} appends without {cut_off.node_id}"):
+        timeout_s = APPENDS_S + APPENDS * _pace_s(world)
+        async with within(timeout_s, f"{APPENDS} appends without {cut_off.node_id}"):
             for _ in range(APPENDS):
                 await _append(node)
     else:
@@ -96,13 +98,13 @@ async def endure(world: NodeWorld) -> None:
 
 
 async def _append_small_beside_large(world: NodeWorld) -> None:
-    """Check that small records are stored while large ones are sent but cannot be stored."""
+    """Check that small records are stored while large ones keep failing."""
     world.trace.count("small-beside-large")
     node = world.nodes[-1]
-    # A node that is behind what was trimmed needs a checkpoint, which is a blob.
+    # A node that is behind the trim boundary needs a checkpoint, which is a blob.
     await node.running_log.barrier()
-    for each in world.nodes:
-        each.running_life.lacks["blobs-away"] = None
+    for other in world.nodes:
+        other.running_life.lacks["blobs-away"] = None
     large = bytes(world.plan.inline_bytes_max + 1)
 
     async def send_large() -> None:
@@ -115,14 +117,14 @@ async def _append_small_beside_large(world: NodeWorld) -> None:
         async with within(
             APPENDS_S + APPENDS * pace_s, f"{APPENDS} small appends beside large ones"
         ):
-            taken = 0
-            while taken < APPENDS:
+            stored = 0
+            while stored < APPENDS:
                 async with within(APPEND_S + pace_s, "a small append beside large ones"):
-                    taken += await _append(node)
+                    stored += await _append(node)
         for client in clients:
             client.cancel()
-    for each in world.nodes:
-        each.running_life.lacks.clear()
+    for other in world.nodes:
+        other.running_life.lacks.clear()
 
 
 async def _fill_the_disk(world: NodeWorld) -> None:
@@ -133,7 +135,7 @@ async def _fill_the_disk(world: NodeWorld) -> None:
     log = node.running_log
     used_bytes = sum(used() for used in disk.users)
     disk.total_bytes = 2 * used_bytes + DISK_BYTES
-    # No disk becomes small between two looks at it.
+    # Let the nodes notice the new size first: a real disk does not shrink suddenly.
     await asyncio.sleep(LOOK_INTERVAL_S)
     async with within(ENDURE_S, "the disk fills up"):
         reserve_bytes = RESERVE_SHARE * disk.total_bytes
@@ -146,53 +148,53 @@ async def _fill_the_disk(world: NodeWorld) -> None:
     disk.total_bytes = UNBOUNDED
 
 
-async def _come_back_late(world: NodeWorld) -> None:
-    """Request changes of a topic from an unreachable node, and create another topic meanwhile.
+async def _reconnect_late(world: NodeWorld) -> None:
+    """Request changes to a topic from an isolated node, and recreate the topic meanwhile.
 
-    The other topic has the same name. When the node is back, its late changes must not affect it.
+    When the node is reconnected, its delayed changes must not affect the new topic.
     """
     world.trace.count("long-away")
     away, node = world.nodes[:2]
     log = node.running_log
-    async with within(ENDURE_S, "a topic is there"):
+    async with within(ENDURE_S, "a topic exists"):
         while not await _append(node) or NAME.topic not in away.running_log.state.topics:
             pass
-    mend = world.cut(between([away.node_id], world.others(away)))
+    repair = world.cut(between([away.node_id], world.others(away)))
     away.running_life.is_cut_off = True
-    for asked in (
+    for request in (
         away.running_log.append(NAME, b"late"),
         away.running_log.alter_topic(NAME.topic, {"retention.ms": "1"}),
         away.running_log.delete_topic(NAME.topic),
     ):
         with contextlib.suppress(TidingsError, TimeoutError):
             async with asyncio.timeout(CALL_S):
-                await asked
+                await request
     async with within(ENDURE_S, "the topic is created again"):
         while NAME.topic in log.state.topics:
             with contextlib.suppress(TidingsError):
                 await log.delete_topic(NAME.topic)
         while not await _append(node, AFTERWARDS):
             pass
-    known = log.state.topics[NAME.topic]
+    recreated = log.state.topics[NAME.topic]
     await asyncio.sleep(AWAY_S)
-    mend()
+    repair()
     away.running_life.reach_stores()
-    async with within(ENDURE_S, f"{away.node_id} goes on"):
+    async with within(ENDURE_S, f"{away.node_id} recovers"):
         while not await _append(away, AFTERWARDS):
             pass
     await asyncio.sleep(CALL_S)
-    assert log.state.topics.get(NAME.topic) == known, "a late call changed another topic"
+    assert log.state.topics.get(NAME.topic) == recreated, "a late call changed another topic"
     for batch in await log.fetch(NAME, log.state.log_start_offset(NAME), 10**6):
         assert batch.data == AFTERWARDS, f"a late {batch.data!r} is in another topic"
 
 
 def _pace_s(world: NodeWorld) -> float:
-    """Return how long an append may take where nothing is wrong."""
+    """Return how long an append may take without faults."""
     return ENTRIES * (world.plan.settings.linger_s + world.plan.latency_s)
 
 
 def _preferred(world: NodeWorld) -> tuple[EngineNode, EngineNode]:
-    """Return the node that should publish, and another one."""
+    """Return the preferred publisher, and another node."""
     preferred = world.nodes[0].running_log.preferred_publisher
     others = [node for node in world.nodes if node.node_id != preferred]
     return next(node for node in world.nodes if node.node_id == preferred), others[0]

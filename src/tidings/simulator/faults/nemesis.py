@@ -1,4 +1,4 @@
-"""The nemesis of a simulated run: lasting faults, each kind at its own intervals."""
+"""The nemesis of a simulated run, which injects lasting faults at random intervals."""
 
 import asyncio
 from collections.abc import Callable
@@ -7,14 +7,14 @@ from typing import Any
 
 from tidings.simulator.brokers.cluster_world import ClusterWorld, SimBroker
 from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
-from tidings.simulator.world import Mend, SimNode, World, between
+from tidings.simulator.world import Repair, SimNode, World, between
 
 HOUR_MS = 3_600_000
 
 AnyWorld = World[Any]
 
 
-async def haunt(world: AnyWorld, trouble: str, interval_s: float) -> None:
+async def inject_faults(world: AnyWorld, trouble: str, interval_s: float) -> None:
     """Begin and end one kind of fault repeatedly, until cancelled."""
     rng = Random(f"{world.plan.seed}/{trouble}")
     while True:
@@ -22,71 +22,71 @@ async def haunt(world: AnyWorld, trouble: str, interval_s: float) -> None:
         node = rng.choice(world.nodes)
         world.trace.count(trouble)
         world.trace.add(node.node_id, trouble, "begins")
-        mend = _TROUBLES[trouble](world, node, rng)
+        repair = _TROUBLES[trouble](world, node, rng)
         await asyncio.sleep(rng.uniform(0, 2 * world.plan.trouble_s))
         world.trace.add(node.node_id, trouble, "ends")
-        mend()
+        repair()
 
 
 def _nothing() -> None:
-    """End a fault that found its node down, or that ends by itself."""
+    """End a fault that needs no repair, because its node was down or it ends by itself."""
 
 
 # The network --------------------------------------------------------------------------------------
 
 
-def _halves(world: AnyWorld, _node: SimNode, rng: Random) -> Mend:
+def _halves(world: AnyWorld, _node: SimNode, rng: Random) -> Repair:
     names = rng.sample(world.node_ids, len(world.nodes))
     middle = len(names) // 2
     return world.cut(between(names[:middle], names[middle:]))
 
 
-def _bridge(world: AnyWorld, _node: SimNode, rng: Random) -> Mend:
+def _bridge(world: AnyWorld, _node: SimNode, rng: Random) -> Repair:
     _, *names = rng.sample(world.node_ids, len(world.nodes))
     middle = len(names) // 2
     return world.cut(between(names[:middle], names[middle:]))
 
 
-def _alone(world: AnyWorld, node: SimNode, _rng: Random) -> Mend:
+def _alone(world: AnyWorld, node: SimNode, _rng: Random) -> Repair:
     return world.cut(between([node.node_id], world.others(node)))
 
 
-def _one_way(world: AnyWorld, node: SimNode, rng: Random) -> Mend:
+def _one_way(world: AnyWorld, node: SimNode, rng: Random) -> Repair:
     pairs = [(node.node_id, name) for name in world.others(node)]
     return world.cut(pairs if rng.random() < 0.5 else [(b, a) for a, b in pairs])
 
 
-def _unreachable(world: ClusterWorld, broker: SimBroker, _rng: Random) -> Mend:
+def _unreachable(world: ClusterWorld, broker: SimBroker, _rng: Random) -> Repair:
     return world.cut(between([broker.node_id], world.client_hosts))
 
 
 # Processes ----------------------------------------------------------------------------------------
 
 
-def _crash(world: AnyWorld, node: SimNode, _rng: Random) -> Mend:
+def _crash(world: AnyWorld, node: SimNode, _rng: Random) -> Repair:
     world.crash(node)
     return lambda: world.start(node)
 
 
-def _crash_all(world: AnyWorld, _node: SimNode, _rng: Random) -> Mend:
+def _crash_all(world: AnyWorld, _node: SimNode, _rng: Random) -> Repair:
     for node in world.nodes:
         world.crash(node)
     return world.start_all
 
 
-def _vanish(world: ClusterWorld, broker: SimBroker, _rng: Random) -> Mend:
+def _vanish(world: ClusterWorld, broker: SimBroker, _rng: Random) -> Repair:
     world.vanish(broker)
     return lambda: world.start(broker)
 
 
-def _end(_world: ClusterWorld, broker: SimBroker, _rng: Random) -> Mend:
+def _end(_world: ClusterWorld, broker: SimBroker, _rng: Random) -> Repair:
     if broker.life is not None:
-        broker.life.told_to_end.set()
-    # It comes back by itself.
+        broker.life.shutdown_requested.set()
+    # It restarts by itself.
     return _nothing
 
 
-def _pause(_world: AnyWorld, node: SimNode, _rng: Random) -> Mend:
+def _pause(_world: AnyWorld, node: SimNode, _rng: Random) -> Repair:
     life = node.life
     if life is None:
         return _nothing
@@ -94,31 +94,31 @@ def _pause(_world: AnyWorld, node: SimNode, _rng: Random) -> Mend:
     return life.resume
 
 
-def _clock_jump(_world: AnyWorld, node: SimNode, rng: Random) -> Mend:
+def _clock_jump(_world: AnyWorld, node: SimNode, rng: Random) -> Repair:
     node.clock.ahead_ms = rng.randint(-HOUR_MS, HOUR_MS)
 
-    def mend() -> None:
+    def repair() -> None:
         node.clock.ahead_ms = 0
 
-    return mend
+    return repair
 
 
-def _forgotten(world: NodeWorld, node: EngineNode, _rng: Random) -> Mend:
+def _forgotten(world: NodeWorld, node: EngineNode, _rng: Random) -> Repair:
     others = [other for other in world.nodes if other is not node]
     for other in others:
         other.forget(node.node_id)
 
-    def mend() -> None:
+    def repair() -> None:
         for other in others:
             other.meet(world.node_ids)
 
-    return mend
+    return repair
 
 
 # Stores -------------------------------------------------------------------------------------------
 
 
-def _store_away(_world: AnyWorld, node: SimNode, _rng: Random) -> Mend:
+def _store_away(_world: AnyWorld, node: SimNode, _rng: Random) -> Repair:
     life = node.life
     if life is None:
         return _nothing
@@ -126,9 +126,9 @@ def _store_away(_world: AnyWorld, node: SimNode, _rng: Random) -> Mend:
     return life.reach_stores
 
 
-def _store_dying(world: AnyWorld, node: SimNode, rng: Random) -> Mend:
+def _store_dying(world: AnyWorld, node: SimNode, rng: Random) -> Repair:
     nodes: list[SimNode] = rng.choice((world.nodes, [node]))
-    lives = [each.life for each in nodes if each.life is not None]
+    lives = [target.life for target in nodes if target.life is not None]
     refused_from_s = asyncio.get_running_loop().time() + rng.uniform(0, world.plan.trouble_s)
     gets_out = rng.random() < 0.5
     for life in lives:
@@ -136,49 +136,49 @@ def _store_dying(world: AnyWorld, node: SimNode, rng: Random) -> Mend:
         life.is_connecting = not gets_out
         life.refused_from_s = refused_from_s
 
-    def mend() -> None:
+    def repair() -> None:
         for life in lives:
             life.reach_stores()
 
-    return mend
+    return repair
 
 
-def _store_slow(world: AnyWorld, _node: SimNode, _rng: Random) -> Mend:
+def _store_slow(world: AnyWorld, _node: SimNode, _rng: Random) -> Repair:
     world.weather.is_slow = True
 
-    def mend() -> None:
+    def repair() -> None:
         world.weather.is_slow = False
 
-    return mend
+    return repair
 
 
-def _store_full(world: AnyWorld, _node: SimNode, rng: Random) -> Mend:
+def _store_full(world: AnyWorld, _node: SimNode, rng: Random) -> Repair:
     order, blobs = rng.choice(((True, False), (False, True), (True, True)))
     world.storage.fill_up(order=order, blobs=blobs)
     return lambda: world.storage.fill_up(order=False, blobs=False)
 
 
-def _unheard(world: ClusterWorld, broker: SimBroker, _rng: Random) -> Mend:
+def _unheard(world: ClusterWorld, broker: SimBroker, _rng: Random) -> Repair:
     life, unheard = broker.life, world.watches.unheard
     if life is None:
         return _nothing
     unheard[life.process] = None
 
-    def mend() -> None:
+    def repair() -> None:
         unheard.pop(life.process, None)
 
-    return mend
+    return repair
 
 
-def _watch_gap(world: ClusterWorld, broker: SimBroker, _rng: Random) -> Mend:
+def _watch_gap(world: ClusterWorld, broker: SimBroker, _rng: Random) -> Repair:
     life = broker.life
     if life is None:
         return _nothing
     world.watches.blind(life.process)
-    return lambda: world.watches.begin_anew(life.process)
+    return lambda: world.watches.restart(life.process)
 
 
-_TROUBLES: dict[str, Callable[[Any, Any, Random], Mend]] = {
+_TROUBLES: dict[str, Callable[[Any, Any, Random], Repair]] = {
     "halves": _halves,
     "one-way": _one_way,
     "bridge": _bridge,
@@ -198,4 +198,4 @@ _TROUBLES: dict[str, Callable[[Any, Any, Random], Mend]] = {
     "unheard": _unheard,
     "watch-gap": _watch_gap,
 }
-"""Each takes the world, a node and a random generator; `plan` and `cluster_plan` describe them."""
+"""Each takes the world, a node and a random generator. `plan` and `cluster_plan` describe them."""

@@ -1,10 +1,12 @@
-"""Simulates an order store that goes back to an earlier state while nodes are running.
+"""Simulates an order store that is rolled back while nodes are running.
 
 This happens when a backup is restored, or when a lagging replica takes over. Nodes that have seen
-the lost entries must end, even if there are no writes, and are started again. Later appends that
-are acknowledged stay, and all nodes are equal in the end. The blob store keeps everything, also
-blobs that were deleted since, and lets pages be written again. In other runs both are one store,
-and the blobs go back too: to the same moment, or to that of the newest entry.
+the lost entries must exit, even without any writes, and are then restarted. Appends that are
+acknowledged afterwards must survive, and all nodes must agree in the end.
+
+In some runs the blob store keeps everything, including blobs that were deleted since, and lets
+pages be overwritten. In others, one store holds both, and the blobs are rolled back too: to the
+same moment, or to that of the newest entry.
 """
 
 import asyncio
@@ -31,7 +33,7 @@ from tidings.testing.clock import SimClock
 from tidings.types import Offset, Slot, TopicPartition
 
 RESTORED: Final = "restored"
-"""The name of these runs, in place of a design."""
+"""The name of these runs for `tidings sim --design`."""
 
 NAME: Final = TopicPartition("log", 0)
 
@@ -39,33 +41,33 @@ CALL_S: Final = 3.0
 """After this time an append is abandoned."""
 
 NOTICE_S: Final = 30.0
-"""Within this time after the faults end, every node that has seen lost entries has ended."""
+"""After the faults end, every node that has seen lost entries exits within this time."""
 
 END_S: Final = 120.0
-"""Within this time all nodes have everything."""
+"""All nodes catch up within this time."""
 
 RESTART_S_MAX: Final = 3.0
 
 AWAY_S_MIN: Final = 1.5
-"""A store that goes back is unreachable for at least this long."""
+"""A store that is rolled back is unreachable for at least this long."""
 
-LOOK_S: Final = 0.1
+POLL_S: Final = 0.1
 
 
 def draw_restored(seed: int) -> Plan:
-    """Return the run that belongs to a seed."""
+    """Return the plan for a seed."""
     while (plan := draw_nodes("journal", seed)).on_services:
         seed += 2**32
     plan.design = RESTORED
     plan.chances = {kind: rate for kind, rate in plan.chances.items() if "crash" not in kind}
-    # All is at the newest format level: at the former one, appends do not name the entry before
-    # them.
+    # Start at the newest format level, because at the former one an entry does not identify its
+    # predecessor.
     plan.upgraded_after_s = 0.0
     return plan
 
 
 class _Slots:
-    """Makes a store of slots refuse gaps, as real ones do, and keeps a history."""
+    """Makes an order store reject gaps, as real ones do, and records its history."""
 
     def __init__(self, storage: MemoryStorage) -> None:
         # The first bytes of the entry in each filled slot.
@@ -100,7 +102,7 @@ class _Slots:
 
 
 class _Snapshot:
-    """The contents of the order store, and the blobs that it named."""
+    """A snapshot of the order store and the blobs."""
 
     def __init__(self, storage: MemoryStorage) -> None:
         self._order, self._blobs = dict(vars(storage.order)), dict(storage.blobs._blobs)  # noqa: SLF001
@@ -120,7 +122,7 @@ class _Snapshot:
 
 
 class _Node:
-    """A node through all its lives."""
+    """A node, across restarts."""
 
     def __init__(self, world: "_World", node_id: str) -> None:
         self.node_id = node_id
@@ -141,21 +143,21 @@ class _Node:
 
     def observe(self, slot: Slot, _entry: Entry, _applied: list[Applied]) -> None:
         """Remember the folded entry."""
-        assert self.log is not None, f"{self.node_id} folds and is down"
+        assert self.log is not None, f"{self.node_id} folds an entry while it is down"
         held = self.log.journal.entries.get(slot)
-        assert held is not None, f"slot {slot} was folded and is not at hand"
+        assert held is not None, f"slot {slot} was folded, but is not cached"
         self.folded[slot] = mark_of(held[0])
 
     @property
-    def is_misled(self) -> bool:
-        """Whether it knows an entry that the store does not hold."""
+    def has_lost_entries(self) -> bool:
+        """Whether it has folded an entry that the store does not hold."""
         marks = self._world.slots.marks
         return self.log is not None and any(
             marks.get(slot) != mark for slot, mark in self.folded.items()
         )
 
     async def run(self) -> None:
-        """Run, and restart after each end, until cancelled."""
+        """Run the node, and restart it whenever it exits, until cancelled."""
         world = self._world
         while True:
             self.life_count += 1
@@ -213,14 +215,14 @@ class _World:
             log.handle_message(source, message)
 
     def cut_off(self, *, is_away: bool) -> None:
-        """Cut all nodes off from the stores, or end that."""
+        """Disconnect all nodes from the stores, or reconnect them."""
         self.is_away = is_away
         for node in self.nodes:
             if node.life is not None:
                 node.life.is_cut_off = is_away
 
     async def write(self, rng: Random, mean_pause_s: float) -> None:
-        """Append through one node after the other, until cancelled."""
+        """Append through random nodes until cancelled."""
         while True:
             await asyncio.sleep(rng.expovariate(1 / mean_pause_s))
             await self.append(rng.choice(self.nodes))
@@ -243,7 +245,7 @@ class _World:
 
 
 async def run_restored(plan: Plan, outcome: Outcome) -> None:
-    """Carry out a run."""
+    """Execute a run."""
     trace = outcome.trace
     rng = Random(f"{plan.seed}/restored")
     world = _World(plan, trace)
@@ -262,7 +264,7 @@ async def run_restored(plan: Plan, outcome: Outcome) -> None:
         snapshot = _Snapshot(world.storage)
         await asyncio.sleep(rng.uniform(0.1, 3.0))
         if rng.random() < 0.5:
-            # There are no writes when it happens.
+            # The rollback happens while nothing is written.
             for task in writing:
                 task.cancel()
             await asyncio.sleep(rng.uniform(0, 5.0))
@@ -280,32 +282,36 @@ async def run_restored(plan: Plan, outcome: Outcome) -> None:
         world.weather.heal()
         async with within(NOTICE_S, "nodes that know the lost entries stop"):
             while True:
-                if not any(node.is_misled for node in world.nodes):
+                if not any(node.has_lost_entries for node in world.nodes):
                     break
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(POLL_S)
         for task in writing:
             task.cancel()
-        async with within(END_S, "all nodes have the same"):
-            await _see_the_same(world)
+        async with within(END_S, "all nodes have the same records"):
+            await _check_agreement(world)
         for task in running:
             task.cancel()
     await BackupJudge(world.storage, world.page_format, trace, plan.seed).check_final()
 
 
-async def _see_the_same(world: _World) -> None:
+async def _check_agreement(world: _World) -> None:
     for node in world.nodes:
         while True:
             if await world.append(node):
                 break
-            await asyncio.sleep(LOOK_S)
-    found = [await _read_all(node) for node in world.nodes]
+            await asyncio.sleep(POLL_S)
+    contents = [await _read_all(node) for node in world.nodes]
     # An abandoned append may arrive while they are read.
-    count = min(map(len, found))
-    for node, values in zip(world.nodes, found, strict=True):
-        assert values[:count] == found[0][:count], f"{node.node_id} has other records"
-    assert not any(node.is_misled for node in world.nodes), "a node was misled later"
+    count = min(map(len, contents))
+    for node, values in zip(world.nodes, contents, strict=True):
+        assert values[:count] == contents[0][:count], f"{node.node_id} has different records"
+    assert not any(node.has_lost_entries for node in world.nodes), (
+        "a node still has entries that the store lost"
+    )
     for value, offset in world.acknowledged.items():
-        assert found[0][offset] == value, f"{value!r} was acknowledged at {offset} and is not there"
+        assert contents[0][offset] == value, (
+            f"{value!r} was acknowledged at {offset} and is not there"
+        )
 
 
 async def _read_all(node: _Node) -> list[bytes]:
@@ -313,12 +319,12 @@ async def _read_all(node: _Node) -> list[bytes]:
     while True:
         values: list[bytes] = []
         try:
-            assert node.log is not None, f"{node.node_id} is down though all healed"
+            assert node.log is not None, f"{node.node_id} is down although all faults have ended"
             end = await node.log.end_offset(NAME)
             while len(values) < end:
                 batches = await node.log.fetch(NAME, Offset(len(values)), 10**6)
                 values += [batch.data for batch in batches]
         except TidingsError:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         else:
             return values[:end]

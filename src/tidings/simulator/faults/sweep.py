@@ -1,10 +1,10 @@
-"""Fails the N-th call of a run, for N = 1, 2, 3 … until a run makes fewer calls than that.
+"""Fails the Nth call of a run, for N = 1, 2, 3 … until a run makes fewer calls than that.
 
-Random seeds may miss the one call whose loss shows a bug; a sweep covers every call of a node to a
-store and every message to another node. A message that takes effect is not tried, because it has no
-answer that could be lost.
+Random seeds may miss the one call whose loss reveals a bug. A sweep covers every store call and
+every message between nodes. Messages are only dropped, because they have no response that could be
+lost.
 
-Source: SQLite's anomaly tests, which let allocations and I/O fail this way.
+The idea comes from SQLite's anomaly tests, which fail allocations and I/O in this way.
 """
 
 from collections.abc import Iterator
@@ -14,19 +14,19 @@ from itertools import count
 from tidings.simulator.faults.weather import FAILING_CALL
 from tidings.simulator.node_simulation import run_nodes
 from tidings.simulator.plan import FailingCall, Plan
-from tidings.simulator.simulation import Outcome, carry_out
+from tidings.simulator.simulation import Outcome, execute
 
 
 def sweep(
     plan: Plan, *, takes_effect: bool, is_for_good: bool, first: int = 1, step: int = 1
 ) -> Iterator[Outcome]:
-    """Yield the result of each run with a failing call; see `FailingCall`.
+    """Yield the outcome of each run with a failing call; see `FailingCall`.
 
-    `first` and `step` choose the calls; by default each of them fails.
+    `first` and `step` select the calls. By default, each fails in turn.
     """
     for number in count(first, step):
         failing = FailingCall(number, takes_effect, is_for_good)
-        outcome = carry_out(replace(plan, failing_call=failing), run_nodes)
+        outcome = execute(replace(plan, failing_call=failing), run_nodes)
         if not outcome.counts[FAILING_CALL]:
             return
         yield outcome

@@ -36,10 +36,10 @@ class TcpWeather(Weather):
         return self._strikes(self._segments, "connection-reset")
 
     def retransmit_s(self) -> float:
-        """Return when held-back bytes are sent again."""
+        """Return the delay until held-back bytes are retransmitted."""
         return self._segments.uniform(0, RETRANSMIT_S)
 
     def split(self, size: int) -> int:
-        """Return how much of a write arrives by itself; 0: all of it arrives together."""
+        """Return the size of the first piece of a write; 0 if it is not split."""
         is_split = size > 1 and self._segments.random() < SPLIT_SHARE
         return self._segments.randrange(1, size) if is_split else 0

@@ -13,7 +13,7 @@ LATE_S_MAX: Final = 5.0
 """How long after the caller's timeout a call may still take effect."""
 
 FAILING_CALL: Final = "failing call"
-"""The name in a trace of the call that a sweep lets fail."""
+"""The trace event for the call that a sweep fails."""
 
 SLOW_READ_S_MAX: Final = 3.0
 
@@ -24,7 +24,7 @@ class Fate(msgspec.Struct, frozen=True, gc=False):
     """The fate of one call to a store."""
 
     delay_s: float | None
-    """When it takes effect; None if it never does."""
+    """The delay until it takes effect; None if it never does."""
     is_answered: bool
     crash: str | None
     """The fault that kills its node at that moment, if one does."""
@@ -49,7 +49,7 @@ class Weather:
         self._failing = plan.failing_call
         self._takes_effect = plan.failing_call is not None and plan.failing_call.takes_effect
         self._call_count = 0
-        # When the last of all messages and calls on their way arrives.
+        # The time at which the last message or call in flight arrives.
         self.calm_s = 0.0
 
     def heal(self) -> None:
@@ -61,7 +61,7 @@ class Weather:
         self.is_slow = False
 
     def note_arrival(self, at_s: float) -> None:
-        """Note that a message or a call is on its way until some time."""
+        """Record the arrival time of a message or call in flight."""
         self.calm_s = max(self.calm_s, at_s)
 
     def _strikes(self, rng: Random, what: str) -> bool:
@@ -72,7 +72,7 @@ class Weather:
         return True
 
     def _fails(self) -> bool:
-        """Count a call; return whether the plan lets it fail."""
+        """Count a call; return whether the plan makes it fail."""
         self._call_count += 1
         failing = self._failing
         if failing is None or self._call_count < failing.number:
@@ -94,7 +94,7 @@ class Weather:
                 return 0.0
 
     def message_delays_s(self) -> list[float]:
-        """Return when a message between nodes arrives: never, once or twice."""
+        """Return the delays of a message between nodes: none if it is lost, two if duplicated."""
         rng = self._messages
         if self._failing is not None and self._fails() and not self._takes_effect:
             return []
@@ -108,7 +108,7 @@ class Weather:
         return delays_s
 
     def read_pause_s(self) -> float:
-        """Return how long the reader of a blob pauses after it has found the blob."""
+        """Return how long a reader pauses between opening a blob and reading it."""
         if not self._slow_reads or self._reads.random() >= self._slow_reads:
             return 0.0
         self._trace.count("read-slow")
@@ -153,14 +153,14 @@ class Gate:
         self._held: list[Callable[[], None]] = []
 
     def pass_through(self, action: Callable[[], None]) -> None:
-        """Do `action`, now or when the gate opens."""
+        """Run `action` now, or when the gate opens."""
         if self.is_shut:
             self._held.append(action)
         else:
             action()
 
     def open(self) -> None:
-        """Carry out all held-back actions."""
+        """Run all held-back actions."""
         self.is_shut = False
         held, self._held = self._held, []
         for action in held:

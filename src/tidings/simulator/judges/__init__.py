@@ -1,5 +1,7 @@
-"""What must hold in a simulated run.
+"""The checks of a simulated run.
 
-`audit` and `reference` compare the nodes and the journal, `compacted_topic` checks compaction, and
-`group_judge` and `group_audit` check groups, and `queue_judge` share groups.
+- `audit` and `reference` compare the nodes with the journal. `compacted_topic` checks compaction.
+- `group_judge` and `group_audit` check consumer groups, and `queue_judge` share groups.
+- `delivery_judge` compares what producers reported with what consumers received.
+- `backup_judge` verifies and copies the stores.
 """

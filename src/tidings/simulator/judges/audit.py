@@ -1,16 +1,16 @@
-"""Invariants across nodes, which neither one node nor a client can check.
+"""Invariants across nodes, which neither a single node nor a client can check.
 
 A1  all nodes that fold a slot see the same bytes and get the same results;
 A2  at the end the state of each node is the fold of the stored journal up to its slot;
-A3  offsets are dense: of each partition, each applied append gets the next ones;
-A4  a committed offset never goes back, neither in the state nor in answers to clients;
-A5  every blob that an applied operation, a durable page or the checkpoint cell names is stored,
+A3  offsets are dense: each applied append gets the next offsets of its partition;
+A4  a committed offset never moves backward, in the state or in responses;
+A5  every blob that an applied operation, a durable page or the checkpoint cell refers to is stored,
     unless its page is dead;
 A6  reads return what was appended there, and retention deletes no more than it may;
-A7  where stores can delete: in the end there is no dead blob, no blob that no entry ever named, and
-    no checkpoint older than the named one. The state still lists those that nodes had no time to
-    delete. One exception: a blob may stay if its put arrived after its deletion, and its writer
-    died or got no answer before it could delete it again. Pages and segments that came back stay;
+A7  where stores can delete: in the end there is no dead blob, no orphan and no superseded
+    checkpoint, except those that the state still lists for deletion. A blob may also remain if its
+    put arrived after its deletion, and its writer crashed or timed out before deleting it again.
+    Pages and segments that reappear in this way always remain;
 A8  a request for a topic or group never changes a later one of the same name;
 A9  the committed records of a read-process-write loop are there exactly once, in all its
         partitions, together with its committed offset;
@@ -37,15 +37,15 @@ class Auditor:
 
     def __init__(self, trace: Trace) -> None:
         self._trace = trace
-        # Failed reads of records that must be there.
+        # Failed reads of records that must exist.
         self.lost: list[str] = []
-        # What was read of topics of `churn`, by topic id and offset.
+        # The records read from the topics of `churn`, by topic id and offset.
         self.read: dict[tuple[bytes, int], bytes] = {}
-        # The numbers that writers of `conditional_churn` reached, according to their answers.
+        # The counter values that writers of `conditional_churn` were told they had set.
         self.counted: set[int] = set()
         # The entry and results of each slot, from the first node that folded it.
         self._folded: dict[Slot, tuple[bytes, list[Applied]]] = {}
-        # What readers of the topic of `compaction_churn` saw.
+        # The reads of the topic of `compaction_churn`.
         self.read_compacted: list[CompactedRead] = []
 
     def watch(self, node_id: str, log: Log) -> None:
@@ -53,10 +53,10 @@ class Auditor:
 
         def observe(slot: Slot, entry: Entry, applied: list[Applied]) -> None:
             held = log.journal.entries.get(slot)
-            assert held is not None, f"slot {slot} was folded and is not at hand"
+            assert held is not None, f"slot {slot} was folded, but is not cached"
             seen = self._folded.setdefault(slot, (held[0], applied))
-            assert seen[0] == held[0], f"A1: {node_id} read other bytes in slot {slot}"
-            assert seen[1] == applied, f"A1: {node_id} made something else of slot {slot}"
+            assert seen[0] == held[0], f"A1: {node_id} read different bytes in slot {slot}"
+            assert seen[1] == applied, f"A1: {node_id} got different results for slot {slot}"
             if self._trace.is_kept:
                 self._trace.add(node_id, "folded", f"slot {slot} of {entry.publisher}")
 
@@ -68,7 +68,7 @@ class Auditor:
         log.journal.jump_observers.append(observe_jump)
 
     def was_replaced(self, transactional_id: str, epoch: int) -> bool:
-        """Whether another client registered a transactional id after the holder of an epoch did."""
+        """Whether a transactional id was registered again after this epoch."""
         return any(
             isinstance(operation, RegisterProducer)
             and operation.transactional_id == transactional_id

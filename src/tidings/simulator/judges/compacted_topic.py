@@ -1,4 +1,4 @@
-"""Checks what consumers of a compacted topic read against all that was appended (A11)."""
+"""Checks the reads of a compacted topic against everything that was appended (A11)."""
 
 from collections.abc import Sequence
 from typing import Final, NamedTuple
@@ -9,7 +9,7 @@ COMPACTED: Final = "compacted"
 """The topic, and the prefix of its transactional ids."""
 
 DELETE_RETENTION_MS: Final = 100
-"""How long its records without a value stay at least (`delete.retention.ms`)."""
+"""The minimum lifetime of its tombstones (`delete.retention.ms`)."""
 
 
 class KeyedRecord(NamedTuple):
@@ -21,16 +21,16 @@ class KeyedRecord(NamedTuple):
 
 
 class CompactedRead(NamedTuple):
-    """What a reader of the whole topic saw."""
+    """The result of reading the whole topic."""
 
     topic_id: bytes
     start: int
     end: int
     records: Sequence[KeyedRecord]
-    is_of_a_moment: bool
-    """Whether nothing was compacted while it read."""
+    is_snapshot: bool
+    """Whether no compaction happened during the read."""
     began_ms: int | None
-    """When it began; None if wall clocks jumped in this run."""
+    """When the read began; None if wall clocks jump in this run."""
 
 
 class CompactedTopic:
@@ -46,7 +46,7 @@ class CompactedTopic:
     def append(
         self, base_offset: int, data: bytes, producer_id: int | None, appended_ms: int
     ) -> None:
-        """Note a batch; `producer_id` of one that belongs to a transaction."""
+        """Record a batch. `producer_id` is set if it belongs to a transaction."""
         for delta, (_, key, value, _) in decode_batch(data):
             assert key is not None, "all records have keys"
             offset = base_offset + delta
@@ -62,7 +62,7 @@ class CompactedTopic:
                 del self._records[offset]
 
     def check(self, read: CompactedRead) -> None:
-        """Check what a reader saw (A11)."""
+        """Check the result of a read (A11)."""
         offsets = [record.offset for record in read.records]
         assert offsets == sorted(set(offsets)), f"A11: a reader got the offsets {offsets}"
         last: dict[bytes, KeyedRecord] = {}
@@ -77,10 +77,10 @@ class CompactedTopic:
             found = last.get(key)
             if record.offset < read.start or found == record:
                 continue
-            # A reader who is slower than `delete.retention.ms` may miss that a key was removed.
-            is_removed = record.value is None and (found is None or not read.is_of_a_moment)
+            # A reader that is slower than `delete.retention.ms` may miss a tombstone.
+            is_removed = record.value is None and (found is None or not read.is_snapshot)
             assert is_removed, f"A11: the latest record was {record}, a reader got {found}"
-            if read.is_of_a_moment and read.began_ms is not None:
+            if read.is_snapshot and read.began_ms is not None:
                 stays_until_ms = self._times_ms[record.offset] + DELETE_RETENTION_MS
                 assert read.began_ms >= stays_until_ms, (
                     f"A11: {record} was gone {stays_until_ms - read.began_ms} ms too early"

@@ -21,7 +21,7 @@ class GroupReference(Reference):
 
     def __init__(self, storage: Storage, trace: Trace, page_format: PageFormat) -> None:
         super().__init__(storage, trace, page_format)
-        # Of each group: version and generation of its document, and its offsets.
+        # For each group: the version and generation of its document, and its offsets.
         self._documents: dict[str, tuple[int, int]] = {}
         self._offsets: dict[tuple[str, TopicPartition], Offset] = {}
         # The newest version of each group's document, even of deleted ones.

@@ -15,16 +15,16 @@ from tidings.simulator.trace import Trace
 
 
 class Newest(NamedTuple):
-    """The known state at some moment."""
+    """What members knew at some moment."""
 
     generation: int
-    """The highest generation with an assignment that a member got."""
+    """The highest generation in which a member received an assignment."""
     owners: Mapping[int, tuple[int, str]]
     """By partition: the last generation in which it was assigned, and its owner."""
 
 
 class GroupJudge:
-    """Checks the answers that members get."""
+    """Checks the responses that members receive."""
 
     def __init__(self, trace: Trace, *, is_assigned_by_broker: bool = False) -> None:
         self._trace = trace
@@ -33,8 +33,8 @@ class GroupJudge:
         self._owners: dict[tuple[int, int], str] = {}
         self._newest = 0
         self._newest_owners: dict[int, tuple[int, str]] = {}
-        # By partition: the highest offset that is certainly committed, and the highest that was
-        # tried.
+        # For each partition: the highest offset that is certainly committed, and the highest
+        # attempted.
         self.known: dict[int, int] = {}
         self._tried: dict[int, int] = {}
 
@@ -43,7 +43,7 @@ class GroupJudge:
         return Newest(self._newest, dict(self._newest_owners))
 
     def owns(self, member: str, generation: int, partitions: Iterable[int]) -> None:
-        """Note an assignment that a member got."""
+        """Record an assignment that a member received."""
         self._trace.count("assigned")
         self._trace.add(member, "assigned", f"generation {generation}: {list(partitions)}")
         self._newest = max(self._newest, generation)
@@ -56,14 +56,14 @@ class GroupJudge:
             self._newest_owners[partition] = max(newest, (generation, member))
 
     def tries(self, offsets: Mapping[int, int]) -> None:
-        """Note an offset that a member will commit."""
+        """Record offsets that a member is about to commit."""
         for partition, offset in offsets.items():
             self._tried[partition] = max(offset, self._tried.get(partition, 0))
 
     def committed(
         self, member: str, generation: int, offsets: Mapping[int, int], newest: Newest
     ) -> None:
-        """Check an acknowledged commit; `newest` is the known state at its request."""
+        """Check an acknowledged commit. `newest` is the snapshot from when it was sent."""
         self._trace.count("commit")
         self._trace.add(member, "commits", f"generation {generation}: {offsets}")
         assert generation >= newest.generation or self._is_assigned_by_broker, (
@@ -79,13 +79,13 @@ class GroupJudge:
             self.known[partition] = max(offset, self.known.get(partition, 0))
 
     def told(self, who: str, offsets: Mapping[int, int], floor: Mapping[int, int]) -> None:
-        """Check an offset in an answer; `floor` is the known one at its request."""
+        """Check fetched offsets. `floor` has those that were known when the request was sent."""
         self._trace.count("offset fetch")
         self._trace.add(who, "told", offsets)
         for partition, offset in offsets.items():
             low, high = floor.get(partition, 0), self._tried.get(partition, 0)
             assert low <= offset <= high, (
-                f"Y3: {who} was told {offset} of partition {partition}; {low} was committed, "
+                f"Y3: {who} received {offset} for partition {partition}; {low} was committed, "
                 f"and {high} is the highest that was tried"
             )
             self.known[partition] = max(offset, self.known.get(partition, 0))

@@ -1,7 +1,7 @@
 """Invariants of a share group, as its members see it.
 
 Y6  a record that was certainly accepted is not delivered to later requests;
-Y7  in one answer a record is delivered once;
+Y7  in one response a record is delivered once;
 Y8  in the end each record was accepted, or delivered as often as the group allows;
 Y9  a member cannot accept a record after its lock has ended.
 """
@@ -17,19 +17,20 @@ Record = tuple[int, int]
 
 
 class QueueJudge:
-    """Checks the answers that members get."""
+    """Checks the responses that members receive."""
 
     def __init__(self, trace: Trace, deliveries_max: int) -> None:
-        """`deliveries_max` is how often the group delivers a record."""
+        """`deliveries_max` is the group's delivery count limit."""
         self._trace = trace
         self._deliveries_max = deliveries_max
-        # The number of its acknowledgement.
+        # For each accepted record, how many were accepted before it.
         self._accepted: dict[Record, int] = {}
-        # How many acknowledgements may have accepted it; certain refusals do not count.
+        # How many acknowledgements may have accepted each record, not counting definite rejections.
         self._tried: Counter[Record] = Counter()
-        # By partition: how many answers that may have had records were lost.
+        # For each partition, how many lost responses may have contained its records.
         self._lost: Counter[int] = Counter()
-        # The highest delivery count that a member saw, and how many answers were lost by then.
+        # The highest delivery count that a member saw, and how many responses had been lost by
+        # then.
         self._delivered: dict[Record, tuple[int, int]] = {}
 
     @property
@@ -40,18 +41,18 @@ class QueueJudge:
     def handed(
         self, member: str, partition: int, found: Sequence[Acquired], before: int
     ) -> list[int]:
-        """Check the records in an answer; `before` is how many were accepted at the request."""
+        """Check the records in a response. `before` is `accepted_count` at the request."""
         offsets: list[int] = []
-        for each in found:
-            some = range(each.first, each.last + 1)
-            offsets += some
-            for offset in some:
+        for acquired in found:
+            span = range(acquired.first, acquired.last + 1)
+            offsets += span
+            for offset in span:
                 count, _ = self._delivered.get((partition, offset), (0, 0))
-                seen = max(count, each.delivery_count), self._lost[partition]
+                seen = max(count, acquired.delivery_count), self._lost[partition]
                 self._delivered[partition, offset] = seen
         self._trace.count("handed out")
         self._trace.add(member, "gets", f"partition {partition}: {offsets}")
-        assert len(dict.fromkeys(offsets)) == len(offsets), f"Y7: {offsets} in one answer"
+        assert len(dict.fromkeys(offsets)) == len(offsets), f"Y7: {offsets} in one response"
         for offset in offsets:
             number = self._accepted.get((partition, offset), before)
             assert number >= before, (
@@ -59,22 +60,22 @@ class QueueJudge:
             )
         return offsets
 
-    def got_no_answer(self, partitions: Iterable[int]) -> None:
-        """Note that an answer was lost which may have had records of these partitions."""
+    def lost_response(self, partitions: Iterable[int]) -> None:
+        """Record a lost response that may have contained records of these partitions."""
         self._lost.update(list(partitions))
 
     def tries(self, partition: int, offsets: Iterable[int]) -> None:
-        """Note records that a member is about to accept."""
+        """Record that a member is about to accept records."""
         self._tried.update((partition, offset) for offset in offsets)
 
     def refused(self, partition: int, offsets: Iterable[int]) -> None:
-        """Note that this attempt to accept records certainly had no effect."""
+        """Record that an attempt to accept records certainly had no effect."""
         self._tried.subtract((partition, offset) for offset in offsets)
 
     def accepted(
         self, member: str, partition: int, offsets: Sequence[int], *, is_late: bool = False
     ) -> None:
-        """Note records that were accepted; `is_late` says that the locks had certainly ended."""
+        """Record accepted records. `is_late` means that their locks had certainly expired."""
         self._trace.count("accepted")
         self._trace.add(member, "accepts", f"partition {partition}: {offsets}")
         for offset in offsets:

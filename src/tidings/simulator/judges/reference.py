@@ -1,4 +1,4 @@
-"""Folds the stored journal again from slot 0, and checks the invariants on the result.
+"""Folds the stored journal again from slot 0, and checks invariants on the result.
 
 `tidings.simulator.judges.audit` lists them.
 """
@@ -63,8 +63,8 @@ from tidings.simulator.trace import Trace
 from tidings.types import Offset, Slot, TopicPartition
 
 
-class Held(NamedTuple):
-    """The contents of a node."""
+class NodeState(NamedTuple):
+    """The position and state digest of a node."""
 
     node_id: str
     next_slot: Slot
@@ -72,36 +72,35 @@ class Held(NamedTuple):
 
 
 class Reference:
-    """Folds the stored journal from slot 0, and checks the blobs that it names."""
+    """Folds the stored journal from slot 0, and checks the blobs that it refers to."""
 
     def __init__(self, storage: Storage, trace: Trace, page_format: PageFormat) -> None:
         self._storage = storage
         self._trace = trace
         self.state = State(page_format)
         self._topic_ids: dict[str, bytes] = {}
-        # Of each partition that exists the ends of its batches: end offset, end bytes.
+        # For each existing partition, the end offset and end bytes of every batch.
         self._ends: dict[TopicPartition, list[tuple[int, int]]] = {}
         self._committed: dict[tuple[str, TopicPartition], Offset] = {}
-        # Whether a group was deleted while the format level let its versions be used again.
+        # Whether a group was deleted at a format level that allows its versions to be reused.
         self._was_group_unfenced = False
-        # The document of the group that is created and deleted.
+        # The current document of the group of `group_churn`.
         self._document = b""
-        # Of each data blob that applied operations name: the page it belongs to.
+        # The page of each data blob that an applied operation refers to.
         self._named: dict[str, int] = {}
-        # Of each data blob whose number was taken: its page; and origins that were refused one.
+        # The page of each data blob whose number was used, and the origins whose number was doomed.
         self._taken: dict[str, int] = {}
         self._refused: dict[str, None] = {}
         # Every batch of a partition 0, by topic id and base offset.
         self._appended: dict[tuple[bytes, int], Inline | InBlob] = {}
         self._pages: dict[int, bytes] = {}
-        # The page of every blob that a page has or names.
+        # The page that owns each blob.
         self._owners: dict[str, int] = {}
         self._segments: dict[int, bytes] = {}
-        # Of pages that were rewritten: what they are now; and the blobs that they do not need any
-        # more, or for a time.
+        # The current version of each rewritten page, and the blobs that these pages have given up.
         self._rewritten: dict[int, Page] = {}
         self._former: dict[str, int] = {}
-        # For each producer the writes of its open transaction, and all committed ones.
+        # The writes of each producer's open transaction, and all committed writes.
         self._written: dict[int, list[tuple[TopicPartition, bytes]]] = {}
         self._outputs: dict[TopicPartition, list[bytes]] = {}
         # The newest epoch of each transactional producer id.
@@ -110,19 +109,19 @@ class Reference:
         self._outcomes: dict[tuple[int, int], bool] = {}
         # The batches of idempotent producers, by topic id and partition.
         self._stamps: dict[tuple[bytes, int, ProducerStamp], None] = {}
-        # By topic id, what was appended to topics that are compacted; and the blobs of extents.
+        # The contents of compacted topics by topic id, and the blobs of extents.
         self._compacted: dict[bytes, CompactedTopic] = {}
         # When the entry that is being checked was published.
         self._now_ms = 0
         self._extent_blobs: dict[str, None] = {}
-        # The contents of nodes that have folded all slots below this one.
+        # The expected digest of a node, by its next slot.
         self._digests = {Slot(0): digest(self.state)}
 
     def check(
         self,
         entries: list[bytes],
         read: dict[tuple[bytes, int], bytes],
-        held: Sequence[Held],
+        held: Sequence[NodeState],
         compacted: Sequence[CompactedRead] = (),
     ) -> None:
         """Fold `entries`; then check pages, blobs, the checkpoint, reads and nodes."""
@@ -150,14 +149,16 @@ class Reference:
         if checkpoint:
             self._check_checkpoint(checkpoint)
         for place, data in read.items():
-            assert self._bytes(self._appended[place]) == data, f"A6: another record at {place}"
+            assert self._bytes(self._appended[place]) == data, (
+                f"A6: a different record was read at {place}"
+            )
         for seen in compacted:
             # A reader may have seen a topic to which nothing was ever appended.
             self._compacted.get(seen.topic_id, CompactedTopic()).check(seen)
             self._trace.count("compacted topic judged")
         for each in held:
             expected = self._digests[each.next_slot]
-            assert each.digest == expected, f"A2: {each.node_id} holds another state"
+            assert each.digest == expected, f"A2: {each.node_id} has a different state"
 
     @property
     def _has_segments(self) -> bool:
@@ -178,11 +179,11 @@ class Reference:
                 self._check_rewritten(self._rewritten[number])
                 continue
             assert self._storage.blob(page_blob(number)) == self._pages[number], (
-                f"A5: page {number} is called durable and is not stored"
+                f"A5: page {number} is marked durable, but is not stored"
             )
             segment = self._segments.get(number, b"")
             assert self._storage.blob(segment_blob(number)) == (segment or None), (
-                f"A5: the segment of page {number} is not stored, or is another"
+                f"A5: the segment of page {number} is missing or different"
             )
             self._trace.count("page durable")
             if segment:
@@ -217,10 +218,10 @@ class Reference:
                     and name != checkpoint_blob(checkpoint)
                 )
             if is_gone:
-                assert self._storage.has_come_back(name), f"A7: {name} is left for good"
+                assert self._storage.has_come_back(name), f"A7: {name} will never be deleted"
                 is_of_a_page = page is not None
                 assert is_of_a_page or not self._storage.has_owner(name), (
-                    f"A7: {name} came back, and its writer left it"
+                    f"A7: {name} was stored again, and its writer did not delete it"
                 )
                 self._trace.count("blob came back")
 
@@ -242,7 +243,7 @@ class Reference:
         return dict.fromkeys(names)
 
     def _remembered(self) -> dict[str, None]:
-        """Return the blobs that nothing names and that a node will delete if they exist."""
+        """Return the unreferenced blobs that a node will delete if they exist."""
         numbers = self.state.blob_numbers
         ranges = (
             numbers.unneeded
@@ -258,7 +259,7 @@ class Reference:
     def _check_checkpoint(self, checkpoint: int) -> None:
         self._trace.count("checkpoint named")
         blob = self._storage.blob(checkpoint_blob(checkpoint))
-        assert blob is not None, f"A5: checkpoint {checkpoint} is named and not stored"
+        assert blob is not None, f"A5: checkpoint {checkpoint} is current, but is not stored"
         restored = restore_checkpoint(decode_checkpoint(blob))
         assert digest(restored) == self._digests[Slot(checkpoint)], (
             f"A2: checkpoint {checkpoint} differs"
@@ -290,10 +291,12 @@ class Reference:
             assert (found.newer, found.older) == (section.newer, section.older), f"S1: {name}"
             for new, old in zip(found.entries, section.entries, strict=True):
                 assert replace(new, where=old.where) == old, f"T2: {new} was {old}"
-                assert self._batch(new) == self._batch(old), f"T2: {name} {old} has other bytes"
+                assert self._batch(new) == self._batch(old), f"T2: {name} {old} has different bytes"
                 needed = new.where.name if isinstance(new.where, InBlob) else None
-                assert needed in page.blobs, f"A5: page {number} does not name {needed}"
-        assert not set(page.blobs) & set(page.former), f"A5: page {number} needs what it does not"
+                assert needed in page.blobs, f"A5: page {number} does not list {needed}"
+        assert not set(page.blobs) & set(page.former), (
+            f"A5: page {number} lists a blob as both needed and former"
+        )
         self._rewritten[number] = page
         self._owners[document.name] = number
         self._former |= dict.fromkeys(page.former, number)
@@ -319,7 +322,7 @@ class Reference:
             self._trace.count("doomed blob refused")
             self._refused[submission.origin] = None
             return
-        assert name not in self._taken, f"X1: {name} is named again"
+        assert name not in self._taken, f"X1: {name} is used twice"
         self._taken[name] = page
         if submission.origin in self._refused:
             del self._refused[submission.origin]
@@ -394,7 +397,9 @@ class Reference:
 
     def _check_topic_id(self, topic: str, topic_id: bytes) -> None:
         is_meant = topic_id in (ANY_TOPIC, self._topic_ids[topic])
-        assert is_meant or self.state.level < FENCED_LEVEL, f"A8: another {topic} was meant"
+        assert is_meant or self.state.level < FENCED_LEVEL, (
+            f"A8: the operation was for an earlier topic {topic}"
+        )
 
     def _check_append(self, operation: Append, base: Offset) -> None:
         self._check_topic_id(operation.partition.topic, operation.topic_id)
@@ -420,7 +425,7 @@ class Reference:
     def _end_transaction(
         self, operation: EndTransaction, partitions: Sequence[TopicPartition]
     ) -> None:
-        """Place its markers, and check that its records and its offset came together (A9)."""
+        """Add the markers, and check that records and offset were committed together (A9)."""
         for name in partitions:
             end_offset, end_bytes = self._ends.setdefault(name, [(0, 0)])[-1]
             self._ends[name].append((end_offset + 1, end_bytes + len(operation.marker.data)))

@@ -1,5 +1,5 @@
-"""Simulated nodes of the engine.
+"""Simulated Maelstrom nodes.
 
-`node_world` creates them. `life` is one life of a node, with `storage`, `faulty_stores`,
-`watched_service` and `network` around it.
+`node_world` creates them. `life` is one process of a node, from start to crash. `storage`,
+`faulty_stores`, `watched_service` and `network` form its environment.
 """

@@ -1,4 +1,4 @@
-"""Stores in memory that are slow, silent and late, as the ports allow."""
+"""In-memory stores with all the delays and lost responses that the ports allow."""
 
 import asyncio
 from collections.abc import Callable, Container, Coroutine, Sequence
@@ -40,7 +40,7 @@ def at_once(call: Coroutine[Any, Any, T]) -> T:
 
 
 class _Lost(Exception):
-    """No answer came in time."""
+    """The call timed out."""
 
 
 async def _ask(
@@ -50,31 +50,31 @@ async def _ask(
         await asyncio.sleep(REFUSAL_S)
         raise Unavailable("no route to the store")
     loop = asyncio.get_running_loop()
-    answer: asyncio.Future[T] = loop.create_future()
+    response: asyncio.Future[T] = loop.create_future()
 
-    def carry_out() -> Answer:
+    def execute() -> Answer:
         try:
             result = at_once(call())
         except (Unavailable, Corrupt) as error:
             refusal = error
-            return lambda: None if answer.done() else answer.set_exception(refusal)
-        return lambda: None if answer.done() else answer.set_result(result)
+            return lambda: None if response.done() else response.set_exception(refusal)
+        return lambda: None if response.done() else response.set_result(result)
 
     def refuse() -> None:
-        if not answer.done():
-            answer.set_exception(Unavailable("nobody listens there"))
+        if not response.done():
+            response.set_exception(Unavailable("nobody listens there"))
 
-    life.call_store(kind, carry_out, refuse)
-    patience = loop.call_later(life.call_timeout_s, _give_up, answer)
+    life.call_store(kind, execute, refuse)
+    timeout = loop.call_later(life.call_timeout_s, _time_out, response)
     try:
-        return await answer
+        return await response
     finally:
-        patience.cancel()
+        timeout.cancel()
 
 
-def _give_up(answer: asyncio.Future[T]) -> None:
-    if not answer.done():
-        answer.set_exception(_Lost())
+def _time_out(response: asyncio.Future[T]) -> None:
+    if not response.done():
+        response.set_exception(_Lost())
 
 
 class FaultyOrderStore:
@@ -119,7 +119,7 @@ class FaultyOrderStore:
         kind = type(outcome).__name__.lower()
         self._trace.count(f"append {kind}")
         self._trace.add(self._life.node_id, f"append {kind}", f"slot {slot}")
-        # Not every store tells what the winner wrote.
+        # Not every store returns the winning entry.
         tells = slot % 2 or outcome == Appended()
         return outcome if tells or not isinstance(outcome, Occupied) else Occupied()
 
@@ -176,10 +176,10 @@ class FaultyBlobStore:
         owners: dict[str, Life],
         damaged: Container[str],
     ) -> None:
-        """Build one life's way to a store.
+        """Wrap the blob store for one life of a node.
 
-        `owners` has for each blob the life that knows it as stored, until that life deletes it.
-        Blobs in `damaged` cannot be read.
+        `owners` maps each blob to the life that knows it was stored, until that life deletes it.
+        Blobs in `damaged` are unreadable.
         """
         self._inner = inner
         self._life = life

@@ -1,7 +1,7 @@
-"""One life of one node, from its start to its crash, and its way to the stores.
+"""One life of a node, from its start to its crash, and its connection to the stores.
 
-A store works in the loop, not in the caller's task: after the caller gave up, or its node died, a
-call may still take effect.
+A store call runs in the loop and not in the caller's task, so it can take effect after the caller
+has timed out or its node has crashed.
 """
 
 import asyncio
@@ -13,13 +13,13 @@ from tidings.simulator.faults.weather import Gate, Weather
 from tidings.simulator.trace import Trace
 
 Crash = Callable[["Life", str], None]
-"""Ends a life early; takes the name of the fault."""
+"""Kills a life. The string is the name of the fault."""
 
 Answer = Callable[[], None]
-"""Passes a store's answer to the caller."""
+"""Passes a store's response to the caller."""
 
-CarryOut = Callable[[], Answer]
-"""Carries out a call at once."""
+Execute = Callable[[], Answer]
+"""Executes a call immediately."""
 
 
 class Life:
@@ -32,12 +32,12 @@ class Life:
         self.number = number
         self.is_over = False
         self.gate = Gate()
-        # Which stores refuse all its calls; see `tidings.simulator.faults.hardship`.
+        # The stores that reject all its calls; see `tidings.simulator.faults.hardship`.
         self.lacks: dict[str, None] = {}
-        # Whether its calls reach the stores.
+        # Whether its calls fail to reach the stores.
         self.is_cut_off = False
-        # Whether answers to it are lost, whether its calls are lost, and from which loop time on
-        # the stores refuse new and lost calls.
+        # Whether responses to it are lost, whether its calls are lost, and the loop time from which
+        # the stores reject new and lost calls.
         self.hears_nothing = False
         self.is_connecting = False
         self.refused_from_s = math.inf
@@ -56,11 +56,11 @@ class Life:
         return self._weather.read_pause_s()
 
     def pause(self) -> None:
-        """Let the process stand still."""
+        """Pause the process."""
         self.gate.is_shut = True
 
     def resume(self) -> None:
-        """Let a paused process go on, unless it was ended."""
+        """Resume a paused process, unless it was killed."""
         if not self.is_over:
             self.gate.open()
 
@@ -69,17 +69,17 @@ class Life:
         self.is_cut_off = self.hears_nothing = self.is_connecting = False
         self.refused_from_s = math.inf
 
-    def call_store(self, kind: str, carry_out: CarryOut, refuse: Answer | None = None) -> None:
-        """Carry out a call after a delay, or never.
+    def call_store(self, kind: str, execute: Execute, refuse: Answer | None = None) -> None:
+        """Execute a call after a delay, or never.
 
         Args:
-            kind: "append" for a conditional append, else "call".
-            carry_out: Carries out the call at once; returns a function that passes on the answer.
-            refuse: Reports at once that nothing was done, if the store can.
+            kind: "append" for a conditional append, otherwise "call".
+            execute: Executes the call, and returns a function that delivers the response.
+            refuse: Delivers a definite error, if the store has such errors.
         """
-        self.gate.pass_through(lambda: self._begin(kind, carry_out, refuse))
+        self.gate.pass_through(lambda: self._begin(kind, execute, refuse))
 
-    def _begin(self, kind: str, carry_out: CarryOut, refuse: Answer | None) -> None:
+    def _begin(self, kind: str, execute: Execute, refuse: Answer | None) -> None:
         if self.is_over:
             return
         fate = self._weather.fate(kind)
@@ -101,14 +101,14 @@ class Life:
         def arrive() -> None:
             if self.is_over and self.has_local_stores:
                 return
-            answer = refuse if fate.is_rejected and refuse else carry_out()
+            response = refuse if fate.is_rejected and refuse else execute()
             if fate.is_answered and not self.hears_nothing:
-                loop.call_later(self._weather.answer_delay_s(), self._hear, answer)
+                loop.call_later(self._weather.answer_delay_s(), self._hear, response)
             elif fate.crash is not None:
                 self._crash(self, fate.crash)
 
         loop.call_later(fate.delay_s, arrive)
 
-    def _hear(self, answer: Answer) -> None:
+    def _hear(self, response: Answer) -> None:
         if not self.is_over:
-            self.gate.pass_through(answer)
+            self.gate.pass_through(response)

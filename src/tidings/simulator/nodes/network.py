@@ -1,7 +1,7 @@
 """The network of a simulated run: between nodes, to the services, and to clients.
 
 Messages between nodes are delayed, lost, duplicated, reordered and cut off. A call to a service is
-carried out once, late or never. Messages between a client and its node arrive at once, unless the
+executed once, late or never. Messages between a client and its node arrive immediately, unless the
 node is down or paused.
 """
 
@@ -35,7 +35,7 @@ class SimNetwork(Links):
         self._clients: dict[str, Callable[[Message], None] | None] = {}
 
     def attach(self, life: Life) -> None:
-        """Let a new life receive what is sent to its node from now on."""
+        """Deliver a node's messages to its new life from now on."""
         self._lives[life.node_id] = life
 
     # Clients ------------------------------------------------------------------------------------
@@ -51,7 +51,7 @@ class SimNetwork(Links):
         self._clients[name] = None
 
     def send(self, message: Message) -> None:
-        """Carry a message of a client to a node."""
+        """Deliver a client's message to a node."""
         life = self._lives[message.dest]
         line = _encode(message)
         asyncio.get_running_loop().call_soon(self._reach, life, line)
@@ -65,7 +65,7 @@ class SimNetwork(Links):
     # Nodes --------------------------------------------------------------------------------------
 
     def take_line(self, life: Life, line: bytes) -> None:
-        """Take a line that a node wrote."""
+        """Route a line of output from a node."""
         if life.is_over:
             return
         message = _decode_message(line)
@@ -101,7 +101,7 @@ class SimNetwork(Links):
         service = self._services[name]
         is_append = name == "lin-kv" and request["type"] == "cas"
 
-        def carry_out() -> Answer:
+        def execute() -> Answer:
             reply = service.handle(life.node_id, request)
             if self._trace.is_kept:
                 what = f"{name} {request['type']}"
@@ -110,4 +110,4 @@ class SimNetwork(Links):
             line = _encode({"src": name, "dest": life.node_id, "body": body})
             return lambda: life.node.receive(line)
 
-        life.call_store("append" if is_append else "call", carry_out)
+        life.call_store("append" if is_append else "call", execute)

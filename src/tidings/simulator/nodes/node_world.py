@@ -1,7 +1,7 @@
 """A simulated cluster of Maelstrom nodes, with the log's engine or another design.
 
-Every node is the `Node` that production runs, with its design; the world gives it its stores, its
-messages and its time.
+Every node runs the production `Node` class with its design. The world supplies stores, messages and
+time.
 """
 
 import asyncio
@@ -48,10 +48,10 @@ from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import Slot, TopicPartition
 
 RECORDS_SHARE: Final = 0.25
-"""The share of the slots filled beforehand that hold a record."""
+"""The share of prefilled slots that hold a record."""
 
 OLD: Final = "old/1"
-"""The life that filled the first slots."""
+"""The origin of the prefilled slots."""
 
 
 class EngineNode(SimNode):
@@ -80,22 +80,22 @@ class EngineNode(SimNode):
                 return log
 
     def equip(self, log: Log | None, peers: Peers | None) -> None:
-        """Give a new life its log, or take that of an ended one away."""
+        """Set the log and peers of a new life, or clear those of an ended one."""
         self._log, self.peers = log, peers
 
     def forget(self, node_id: str) -> None:
-        """Treat a node as one that left."""
+        """Remove a node from the peers, as if it had left."""
         if self.peers is not None and node_id in self.peers.node_ids:
             self.peers.node_ids.remove(node_id)
 
     def meet(self, node_ids: list[str]) -> None:
-        """Learn of all these nodes."""
+        """Set the peers to these nodes."""
         if self.peers is not None:
             self.peers.node_ids[:] = node_ids
 
 
 class _AuditedJournal(Journal):
-    """The design, which also reports failed reads: here no store ever loses anything."""
+    """The journal design, which also reports failed reads, because these stores lose nothing."""
 
     def __init__(self, log: Log, auditor: Auditor) -> None:
         super().__init__(log)
@@ -110,17 +110,17 @@ class _AuditedJournal(Journal):
 
 
 class SimulatedBatches(KeyedBatches):
-    """Batches of which some are bare numbers, without a header that names their producer."""
+    """A batch format that allows bare numbers, which have no header with a producer id."""
 
     def transaction_of(self, data: bytes) -> int:
-        """See `BatchFormat`. Nodes leave alone what needs the producer of a number."""
+        """See `BatchFormat`. Nodes skip work that needs the producer of a bare number."""
         if data.isdigit():
             raise Corrupt("a bare number has no producer")
         return super().transaction_of(data)
 
 
 class NodeWorld(World[EngineNode]):
-    """The nodes and what surrounds them."""
+    """The nodes, their network and their stores."""
 
     def __init__(self, plan: Plan, tasks: asyncio.TaskGroup, trace: Trace) -> None:
         nodes = [EngineNode(f"n{number}") for number in range(plan.node_count)]
@@ -194,8 +194,8 @@ class NodeWorld(World[EngineNode]):
         is_upgraded = asyncio.get_running_loop().time() >= self.plan.upgraded_after_s
         return NEWEST_LEVEL if is_upgraded else self.plan.former_level
 
-    def _bury(self, node: EngineNode, life: Life) -> None:
-        super()._bury(node, life)
+    def _end_life(self, node: EngineNode, life: Life) -> None:
+        super()._end_life(node, life)
         node.equip(None, None)
 
     def heal(self) -> None:

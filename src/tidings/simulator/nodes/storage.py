@@ -1,4 +1,4 @@
-"""The storage that outlives every node: stores in memory, or the services."""
+"""The storage that outlives all nodes: in-memory stores, or Maelstrom's services."""
 
 from base64 import b64decode, b64encode
 from collections.abc import Callable
@@ -23,7 +23,7 @@ SERVICES = ("lin-kv", "seq-kv")
 
 
 class Storage(Protocol):
-    """The stored journal as it is now, without faults."""
+    """Direct access to the stored data, without faults."""
 
     inline_bytes_max: int
 
@@ -43,10 +43,10 @@ class Storage(Protocol):
         """Return a blob that was stored once, even if it has been deleted since."""
 
     def was_stored(self, name: str) -> bool:
-        """Whether there is, or ever was, such a blob."""
+        """Whether a blob exists or has ever existed."""
 
     def blob_names(self) -> list[str]:
-        """Return the names of all blobs that are there."""
+        """Return the names of all existing blobs."""
 
     def has_come_back(self, name: str) -> bool:
         """Whether a blob was put again after a node had deleted it, or tried to."""
@@ -58,7 +58,7 @@ class Storage(Protocol):
         """Return the value of a cell."""
 
     def fill_up(self, *, order: bool, blobs: bool) -> None:
-        """Let slots and cells, or blobs, refuse writes from now on, or accept them again."""
+        """Set whether the order store and the blob store reject writes, as on a full disk."""
 
     def stores(self) -> MemoryStores:
         """Return the stores, or a snapshot of them if they are services."""
@@ -78,19 +78,19 @@ class SmallDisk:
 
     @property
     def room(self) -> Room:
-        """How much room there is."""
+        """The free and the total space."""
         if self.total_bytes == UNBOUNDED:
             return Room(self.total_bytes, self.total_bytes)
         return Room(self.total_bytes - sum(used() for used in self.users), self.total_bytes)
 
     def take(self, size_bytes: int) -> None:
-        """Raise Unavailable if there is not enough room."""
+        """Raise Unavailable if there is not enough free space."""
         if self.room.free_bytes < size_bytes:
             raise Unavailable("no space is left on the disk")
 
 
 class _BoundedSlots(MemoryOrderStore):
-    """Can be full."""
+    """An order store that can be full."""
 
     is_full = False
 
@@ -103,13 +103,13 @@ class _BoundedSlots(MemoryOrderStore):
         return self._disk.room
 
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
-        # Without a look at the slot, which may hold this very entry.
+        # Fails before checking the slot, which may already hold this entry.
         self._take_room()
         self._disk.take(len(entry))
         return await super().append(slot, entry)
 
     async def trim(self, below: Slot) -> None:
-        # Deleting also needs room, for its record on the disk.
+        # Deleting also needs space, for the store's own log.
         self._take_room()
         await super().trim(below)
 
@@ -123,7 +123,7 @@ class _BoundedSlots(MemoryOrderStore):
 
 
 class _BoundedBlobs(MemoryBlobStore):
-    """Can be full; remembers all blobs that ever existed."""
+    """A blob store that can be full, and remembers every blob that ever existed."""
 
     is_full = False
 
@@ -132,8 +132,8 @@ class _BoundedBlobs(MemoryBlobStore):
         self._disk = disk
         disk.users.append(lambda: sum(map(len, self._blobs.values())))
         self.ever: dict[str, bytes] = {}
-        # Names that were deleted, whether there were such blobs or not; and of these, blobs that
-        # were stored later.
+        # The names that were deleted, whether or not they existed, and those that were stored again
+        # later.
         self.deleted: dict[str, None] = {}
         self.back: dict[str, None] = {}
 
@@ -173,7 +173,7 @@ class MemoryStorage:
         return FaultyBlobStore(self.blobs, life, trace, owners=self.owners, damaged=self.damaged)
 
     def disown(self, life: Life) -> None:
-        """Note that a life skipped entries: it does not learn the outcome of its blobs."""
+        """Record that a life skipped entries, so it will not learn the outcome of its blobs."""
         for name in [name for name, owner in self.owners.items() if owner is life]:
             del self.owners[name]
 
@@ -187,8 +187,8 @@ class MemoryStorage:
 
     def entries(self, start: Slot) -> list[bytes] | None:
         """See `Storage`."""
-        found = at_once(self.order.read(start, 2**40))
-        return None if isinstance(found, Trimmed) else found
+        entries = at_once(self.order.read(start, 2**40))
+        return None if isinstance(entries, Trimmed) else entries
 
     def blob(self, name: str) -> bytes | None:
         """See `Storage`."""
@@ -196,7 +196,7 @@ class MemoryStorage:
 
     def blob_ever(self, name: str) -> bytes:
         """See `Storage`."""
-        assert name in self.blobs.ever, f"A5: blob {name} is named and was never stored"
+        assert name in self.blobs.ever, f"A5: blob {name} is referenced, but was never stored"
         return self.blobs.ever[name]
 
     def was_stored(self, name: str) -> bool:
@@ -255,10 +255,10 @@ class ServiceStorage:
 
     def entries(self, start: Slot) -> list[bytes] | None:
         """See `Storage`."""
-        found: list[bytes] = []
-        while (text := self._order.get(f"{JOURNAL}/{start + len(found)}")) is not None:
-            found.append(b64decode(text))
-        return found
+        entries: list[bytes] = []
+        while (text := self._order.get(f"{JOURNAL}/{start + len(entries)}")) is not None:
+            entries.append(b64decode(text))
+        return entries
 
     def blob(self, name: str) -> bytes | None:
         """See `Storage`."""
@@ -268,7 +268,7 @@ class ServiceStorage:
     def blob_ever(self, name: str) -> bytes:
         """See `Storage`."""
         blob = self.blob(name)
-        assert blob is not None, f"A5: blob {name} is named and was never stored"
+        assert blob is not None, f"A5: blob {name} is referenced, but was never stored"
         return blob
 
     def was_stored(self, name: str) -> bool:
@@ -310,5 +310,5 @@ class ServiceStorage:
 
 
 def history_rng(plan: Plan) -> Random:
-    """Return the random numbers for the slots that are filled before the nodes start."""
+    """Return the random generator for the slots that are filled before the nodes start."""
     return Random(f"{plan.seed}/history")

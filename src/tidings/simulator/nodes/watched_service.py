@@ -1,4 +1,4 @@
-"""A service of Maelstrom that counts its answers and remembers the newest value of each key."""
+"""A Maelstrom service that counts its responses and remembers the newest value of each key."""
 
 from typing import Final
 
@@ -7,11 +7,11 @@ from tidings.simulator.trace import Trace
 from tidings.types import Json
 
 REFUSAL: Final[Body] = {"type": "error", "code": 11, "text": "no space is left"}
-"""The answer of a full service: Maelstrom's definite "temporarily unavailable"."""
+"""The response of a full service: Maelstrom's definite error "temporarily unavailable"."""
 
 
 class WatchedService:
-    """Hands requests on; see `tidings.challenge.workbench.services.Service`."""
+    """Forwards requests to a `tidings.challenge.workbench.services.Service`."""
 
     def __init__(self, name: str, inner: Service, trace: Trace) -> None:
         self._name = name
