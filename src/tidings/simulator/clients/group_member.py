@@ -293,6 +293,7 @@ async def _committed_offsets(
         group_id=GROUP,
         topics=[{"name": TOPIC, "partition_indexes": partitions}],
     )
+    _check(ErrorCode(response.error_code))
     [topic] = response.topics
     for result in topic.partitions:
         _check(ErrorCode(result.error_code))
