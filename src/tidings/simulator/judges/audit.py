@@ -1,4 +1,4 @@
-"""Invariants across nodes, which neither a single node nor a client can check.
+"""The invariants that the simulator checks, and the auditor that watches nodes fold.
 
 A1  all nodes that fold a slot see the same bytes and get the same results;
 A2  at the end the state of each node is the fold of the stored journal up to its slot;
@@ -16,7 +16,15 @@ A9  the committed records of a read-process-write loop are there exactly once, i
         partitions, together with its committed offset;
 A10  a conditional change happens only if its condition holds;
 A11  a reader of a compacted topic gets the latest committed record of each key, or sees that it was
-        removed, and nothing that was aborted.
+        removed, and nothing that was aborted;
+A12  a record that a producer reports as delivered is in the log exactly once, unless its
+        transaction was aborted. Clients also infer delivery from the success of a later batch;
+A13  the records of one producer and partition are in the order in which they were sent, and
+        before the end of their transaction;
+A14  a waiting consumer receives a committed record before its `max_wait_ms` is over;
+A15  the stores are sound at every moment, because all nodes can be killed at any moment;
+A16  a backup is sound, however often it was interrupted and resumed. If the source has stopped,
+        the backup has the same state and returns the same records.
 """
 
 import msgspec

@@ -1,9 +1,4 @@
-"""Runs `tidings verify` and `tidings copy` on the stores of a simulated run.
-
-A15  the stores are sound at every moment, because all nodes can be killed at any moment;
-A16  a backup is sound, however often it was interrupted and resumed. If the source has stopped,
-     the backup has the same state and returns the same records.
-"""
+"""Runs `tidings verify` and `tidings copy` on the stores of a simulated run (A15, A16)."""
 
 import asyncio
 from contextlib import suppress

@@ -1,11 +1,4 @@
-"""Compares what producers reported to their applications with what consumers received.
-
-A12  a record that a producer reports as delivered is in the log exactly once, unless its
-     transaction was aborted. Clients also infer delivery from the success of a later batch;
-A13  the records of one producer and partition are in the order in which they were sent, and
-     before the end of their transaction;
-A14  a waiting consumer receives a committed record before its `max_wait_ms` is over.
-"""
+"""Compares what producers reported as delivered with what consumers received (A12 to A14)."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
