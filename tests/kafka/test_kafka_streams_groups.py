@@ -155,7 +155,7 @@ async def test_members_of_several_processes_share_the_tasks() -> None:
         ({"topology": None}, "Topology"),
         ({"member_epoch": 1, "topology": WORDS}, "Topology"),
         ({"active_tasks": [{"subtopology_id": "0", "partitions": [0]}]}, "no tasks yet"),
-        ({"standby_tasks": None}, "all null or none"),
+        ({"standby_tasks": None}, "all null or all set"),
         ({"topology": topology(part("0", source_topic_regex=["a.*"]))}, "regular expression"),
     ],
 )

@@ -39,7 +39,7 @@ class Verdict(IntEnum):
     """How a member acknowledges a record, with Kafka's numbers."""
 
     GAP = 0
-    """There is no such record."""
+    """The offset has no record."""
     ACCEPT = 1
     RELEASE = 2
     REJECT = 3
@@ -61,11 +61,11 @@ class SharingRules(NamedTuple):
     """The limits of a group."""
 
     lock_ms: int
-    """How long a member may have a record."""
+    """The duration of an acquisition lock."""
     deliveries_max: int
-    """How often a record is delivered at most."""
+    """The maximum number of deliveries of a record."""
     records_max: int
-    """The most records between the first that is not done and the last that was delivered."""
+    """The maximum number of in-flight records, from the start offset to the last one delivered."""
 
 
 class Acquired(NamedTuple):
@@ -74,7 +74,7 @@ class Acquired(NamedTuple):
     first: int
     last: int
     delivery_count: int
-    """How often they were delivered, this time included."""
+    """The number of deliveries, including this one."""
 
 
 class Acknowledgement(NamedTuple):
@@ -83,7 +83,7 @@ class Acknowledgement(NamedTuple):
     first: int
     last: int
     verdicts: Sequence[Verdict]
-    """One for all of them, or one for each."""
+    """A single verdict for the whole range, or one for each offset."""
 
 
 class SharePartitionDocument(msgspec.Struct, frozen=True, array_like=True):
@@ -104,7 +104,7 @@ def encode_share_partition(document: SharePartitionDocument) -> bytes:
 
 
 def decode_share_partition(data: bytes) -> SharePartitionDocument:
-    """Return what is stored; raise `Corrupt` if the bytes are nothing of the kind."""
+    """Decode a stored share partition. Raises `Corrupt` on invalid input."""
     try:
         return _decoder.decode(data)
     except msgspec.MsgspecError as error:
@@ -119,7 +119,7 @@ class _Run:
     last: int
     state: RecordState
     count: int
-    """How often they were handed out."""
+    """The delivery count."""
     owner: str = ""
     until_ms: int = 0
 
@@ -142,14 +142,14 @@ class SharePartition:
     def __init__(self, document: SharePartitionDocument, rules: SharingRules) -> None:
         """Continue from what is stored."""
         self.start_offset = document.start_offset
-        # Runs without a gap, from the start offset on. The first one is not done.
+        # Contiguous runs from the start offset. The first one is never finished.
         self._runs: list[_Run] = []
         first = document.start_offset
         for size, state, count in document.runs:
             run = _Run(first, first + size - 1, RecordState(state), count)
             self._runs.append(run)
             if run.state is RecordState.AVAILABLE:
-                # It may have been locked, for the last time.
+                # It may have been locked for its last delivery.
                 self._unlock(run, RecordState.AVAILABLE, rules)
             first += size
         self._tidy()
@@ -169,7 +169,7 @@ class SharePartition:
         return self._runs[-1].last + 1 if self._runs else self.start_offset
 
     def first_available(self, rules: SharingRules) -> int | None:
-        """Return the offset from which to look for more records; None if the limit is reached."""
+        """Return the first offset that may be acquired; None at the in-flight limit."""
         for run in self._runs:
             if run.state is RecordState.AVAILABLE:
                 return run.first
@@ -229,7 +229,7 @@ class SharePartition:
         return found
 
     def _choose(self, run: _Run, size_max: int, found: list[Acquired], rules: SharingRules) -> bool:
-        """Deliver a run or its beginning; return whether more may follow."""
+        """Deliver a run or a prefix of it; return whether more may follow."""
         is_last_try = run.count == rules.deliveries_max - 1
         if size_max <= 0 or (is_last_try and found):
             return False
@@ -263,16 +263,18 @@ class SharePartition:
 
         Return False, and change nothing, if a record is not locked for the member.
         """
-        for said in acknowledgements:
-            first = max(said.first, self.start_offset)
-            held = self._between(first, said.last)
-            is_whole = not held or (held[0].first <= first and said.last <= held[-1].last)
-            if (said.last >= first and not held) or not is_whole:
+        for acknowledgement in acknowledgements:
+            first = max(acknowledgement.first, self.start_offset)
+            held = self._between(first, acknowledgement.last)
+            is_whole = not held or (
+                held[0].first <= first and acknowledgement.last <= held[-1].last
+            )
+            if (acknowledgement.last >= first and not held) or not is_whole:
                 return False
             if not all(_is_locked(run, member, now_ms) for run in held):
                 return False
-        for said in acknowledgements:
-            for first, last, verdict in _pieces(said):
+        for acknowledgement in acknowledgements:
+            for first, last, verdict in _pieces(acknowledgement):
                 for run in self._between(max(first, self.start_offset), last):
                     self._take(run, verdict, now_ms, rules)
         self._tidy()
@@ -291,11 +293,11 @@ class SharePartition:
         run.state, run.owner, run.until_ms = state, "", 0
 
     def release(self, member: str, rules: SharingRules) -> bool:
-        """Unlock all that a member has; return whether there was anything."""
+        """Release all locks of a member; return whether it had any."""
         return self._unlock_all([run for run in self._runs if run.owner == member], rules)
 
     def expire(self, now_ms: int, rules: SharingRules) -> bool:
-        """End the locks whose time is up; return whether there were any."""
+        """Release expired locks; return whether there were any."""
         return self._unlock_all(
             [run for run in self._runs if run.owner and run.until_ms <= now_ms], rules
         )
@@ -308,7 +310,7 @@ class SharePartition:
 
     @property
     def next_expiry_ms(self) -> int | None:
-        """When the next lock ends; None if there is none."""
+        """When the next lock expires; None if there is none."""
         return min((run.until_ms for run in self._runs if run.owner), default=None)
 
     def drop_below(self, offset: int) -> None:
@@ -322,33 +324,33 @@ class SharePartition:
     # Runs ---------------------------------------------------------------------------------------
 
     def _between(self, first: int, last: int) -> list[_Run]:
-        """Return the runs from one offset to another; those at the ends are cut there."""
+        """Return the runs in an offset range, splitting those that cross its ends."""
         if last < first:
             return []
         self._cut(first)
         self._cut(last + 1)
-        found = []
-        for place in range(self._place(first), len(self._runs)):
-            if self._runs[place].first > last:
+        runs = []
+        for index in range(self._place(first), len(self._runs)):
+            if self._runs[index].first > last:
                 break
-            found.append(self._runs[place])
-        return found
+            runs.append(self._runs[index])
+        return runs
 
     def _place(self, offset: int) -> int:
-        """Return the place of the run that holds an offset, or of the first one."""
+        """Return the index of the run that contains an offset, or 0 if the offset is earlier."""
         return max(0, bisect_right(self._runs, offset, key=lambda run: run.first) - 1)
 
     def _cut(self, offset: int) -> None:
         """Split the run that contains an offset, so that one begins there."""
-        place = self._place(offset)
-        if place < len(self._runs) and self._runs[place].first < offset <= self._runs[place].last:
-            run = self._runs[place]
+        index = self._place(offset)
+        if index < len(self._runs) and self._runs[index].first < offset <= self._runs[index].last:
+            run = self._runs[index]
             rest = _Run(offset, run.last, run.state, run.count, run.owner, run.until_ms)
             run.last = offset - 1
-            self._runs.insert(place + 1, rest)
+            self._runs.insert(index + 1, rest)
 
     def _tidy(self) -> None:
-        """Join runs with the same state, and drop those at the beginning that are done."""
+        """Merge runs with the same state, and advance the start offset past finished ones."""
         runs: list[_Run] = []
         for run in self._runs:
             if not runs and run.state in _DONE:
@@ -365,7 +367,7 @@ def _is_locked(run: _Run, member: str, now_ms: int) -> bool:
 
 
 def _size_to_try(run: _Run, rules: SharingRules) -> int:
-    """Return how many records of a run to deliver at once: from `half` on ever fewer, as Kafka."""
+    """Return how many records of a run to deliver. As in Kafka, late attempts deliver fewer."""
     half = max(2, (rules.deliveries_max + 1) // 2)
     if run.count == rules.deliveries_max - 1:
         return 1

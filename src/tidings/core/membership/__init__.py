@@ -1,27 +1,27 @@
-"""The members of groups, as state machines without I/O or a clock.
+"""Group membership, as state machines without I/O or a clock.
 
-A request comes with the current time and returns effects: answers to send and documents to save.
+Each call takes a request and the current time, and returns effects: responses to send and documents
+to save.
 
-In a classic group one member, the leader, assigns the partitions: `classic_group` decides when the
-next generation begins, and `members` keeps the members, their leader and the protocol that they
-agree on.
+In a classic group the leader, one of the members, assigns the partitions. `classic_group` runs the
+rebalances. `members` tracks the members, the leader and the selected protocol.
 
-In all other groups the broker assigns, and members only send heartbeats: `heartbeat_group` has
-epochs and deadlines, and `assigned_members` moves partitions from one member to the next.
+In all other groups the broker assigns, and members only send heartbeats. `heartbeat_group` manages
+epochs and timeouts, and `assigned_members` hands partitions over between members.
 
-In a consumer group (KIP-848) members subscribe to topics: `consumer_group` takes the heartbeats of
-`consumer_members`, and `assignors` choose who gets which partitions. `mixed_group` adds members of
-the classic protocol, and turns groups of one kind into the other.
+In a consumer group (KIP-848) members subscribe to topics. `consumer_group` handles the heartbeats
+of `consumer_members`, and `assignors` computes the target assignment. `mixed_group` adds classic
+members, and upgrades and downgrades groups.
 
-A streams group (KIP-1071) runs the tasks of a Kafka Streams application: `streams_group` takes the
-heartbeats of `streams_members`, `topology` computes which topics and tasks the application needs,
-and `task_assignor` assigns the tasks. `task_partitions` knows which partitions belong to tasks.
+A streams group (KIP-1071) runs the tasks of a Kafka Streams application. `streams_group` handles
+the heartbeats of `streams_members`, `topology` derives the internal topics and tasks, and
+`task_assignor` assigns the tasks. `task_partitions` maps tasks to partitions.
 
-The members of a share group (KIP-932) read the same partitions: `share_group`.
+In a share group (KIP-932), `share_group`, several members read the same partition.
 
-- `no_classic_members` refuses members of the classic protocol where there are none.
-- `roster` finds members by their ids, in both.
-- `messages` has the requests, answers and effects.
+- `no_classic_members` rejects classic requests to share and streams groups.
+- `roster` indexes the members of any group by member id and instance id.
+- `messages` defines the requests, responses and effects.
 - `document` is the stored form of a group.
-- `subscription` reads and writes the metadata and assignments of classic consumers.
+- `subscription` encodes and decodes the metadata and assignments of classic consumers.
 """

@@ -1,10 +1,10 @@
-"""Members to which the broker assigns partitions, and how partitions move between them.
+"""Members with a broker-side assignment, and its reconciliation.
 
-The broker assigns partitions, or the tasks of a Kafka Streams application. Each moves in two steps:
-its owner is told to give it up and confirms that, then the next member gets it. Other members do
-not wait.
+The broker assigns partitions, or the tasks of a Kafka Streams application. A handover has two
+steps: the owner revokes the partition and confirms that, then the next member receives it. Other
+members keep working.
 
-M7  a partition or task belongs to one member at a time, also while that member gives it up.
+M7  a partition or task has one owner at a time, even while it is being revoked.
 """
 
 from collections.abc import Collection, Hashable, Iterable
@@ -31,23 +31,23 @@ class AssignedMember(Generic[N]):
     rebalance_timeout_ms: int = 0
     epoch: int = 0
     previous_epoch: int = -1
-    # What it has, and what it must give up, each with the epoch in which it was assigned. These and
-    # the target are set and never changed in place: see `__setattr__`.
+    # Assigned partitions and those pending revocation, each with the epoch of its assignment. These
+    # and the target are replaced, never mutated: see `__setattr__`.
     assigned: dict[N, int] = field(default_factory=dict)
     revoking: dict[N, int] = field(default_factory=dict)
-    # Its target: what it will have after the rebalance.
+    # The target assignment.
     target: dict[N, None] = field(default_factory=dict)
-    # When its session ends without another heartbeat.
+    # When the session expires without another heartbeat.
     deadline_ms: int = 0
-    # Deadline for giving something up or joining again; None if it need not.
-    move_on_ms: int | None = None
-    # Its stored form, until a field is set.
+    # The deadline to revoke or rejoin; None if neither is pending.
+    rebalance_deadline_ms: int | None = None
+    # The cached stored form; setting any field clears it.
     stored: Any = field(default=None, init=False, repr=False, compare=False)
 
     def __setattr__(self, name: str, value: object) -> None:
-        """Set a field, and forget the stored form.
+        """Set a field, and invalidate the cached stored form.
 
-        A group is stored whole, and few of its members have changed since it was stored last.
+        Each save stores the whole group, but few members change between saves.
         """
         object.__setattr__(self, name, value)
         if name != "stored":
@@ -55,12 +55,12 @@ class AssignedMember(Generic[N]):
 
     @property
     def is_away(self) -> bool:
-        """Whether it is a static member that left for a while."""
+        """Whether this is a static member that has left temporarily."""
         return self.epoch == LEAVES_FOR_NOW
 
     @property
     def is_waiting(self) -> bool:
-        """Whether other members still have part of its target."""
+        """Whether other members still own part of its target assignment."""
         return not self.revoking and len(self.assigned) < len(self.target)
 
     def is_settled(self, target_epoch: int) -> bool:
@@ -69,9 +69,9 @@ class AssignedMember(Generic[N]):
         return has_all and self.epoch == target_epoch
 
     def may_commit(self, epoch: int, names: Iterable[N]) -> bool:
-        """Whether it may commit offsets that it read in an epoch (KIP-1251).
+        """Whether it may commit offsets with this member epoch (KIP-1251).
 
-        An older epoch is valid if the member has had these partitions since then.
+        An older epoch is valid if the member has owned these partitions since then.
         """
         if epoch == self.epoch or epoch < 0:
             return epoch >= 0
@@ -87,35 +87,36 @@ class AssignedMembers(Roster[A], Generic[A, N]):
 
     def __init__(self) -> None:
         super().__init__()
-        # The owner of each partition or task that only one member can have.
+        # The owner of each exclusive key; see `_exclusive_keys`.
         self._owners: dict[Hashable, str] = {}
 
-    def _excluding(self, member: A, name: N) -> tuple[Hashable, ...]:
-        """Return what no other member can have while a member has this."""
+    def _exclusive_keys(self, member: A, name: N) -> tuple[Hashable, ...]:
+        """Return the keys that a member holds exclusively while it owns this partition or task."""
         del member
         return (name,)
 
     def add(self, member: A) -> None:
-        """Add a member with what it has."""
+        """Add a member with its current assignment."""
         super().add(member)
         for name in (*member.assigned, *member.revoking):
             assert self._is_free(member, name), f"M7: {name} has two owners"
             self._take(member, name)
 
     def remove(self, member: A) -> None:
-        """Remove a member. What it had becomes free."""
+        """Remove a member, and release its assignment."""
         super().remove(member)
         self._release(member, member.assigned)
         self._release(member, member.revoking)
 
-    def can_go_on(self, member: A) -> bool:
-        """Whether something that a member waits for is free."""
+    def can_acquire_more(self, member: A) -> bool:
+        """Whether a partition that the member is waiting for has been released."""
         return member.is_waiting and any(self._is_free(member, name) for name in member.target)
 
     def reconcile(self, member: A, owned: Collection[N] | None, target_epoch: int) -> bool:
-        """Bring a member closer to its target; return whether that changed anything.
+        """Move a member towards its target assignment; return whether anything changed.
 
-        `owned` is what the member reports; None if it reports nothing, so it may still have all.
+        `owned` is the assignment that the member reports. If it is None, the member may still own
+        everything.
         """
         if member.is_settled(target_epoch):
             return False
@@ -146,16 +147,16 @@ class AssignedMembers(Roster[A], Generic[A, N]):
         return has_moved or bool(taken)
 
     def _is_free(self, member: A, name: N) -> bool:
-        return not any(each in self._owners for each in self._excluding(member, name))
+        return not any(key in self._owners for key in self._exclusive_keys(member, name))
 
     def _take(self, member: A, name: N) -> None:
-        for each in self._excluding(member, name):
-            self._owners[each] = member.member_id
+        for key in self._exclusive_keys(member, name):
+            self._owners[key] = member.member_id
 
     def _release(self, member: A, names: Iterable[N]) -> None:
         for name in names:
-            for each in self._excluding(member, name):
-                del self._owners[each]
+            for key in self._exclusive_keys(member, name):
+                del self._owners[key]
 
 
 def _may_have(owned: Collection[N] | None, names: Collection[N]) -> bool:

@@ -1,6 +1,6 @@
-"""The assignors of consumer and share groups: which member gets which partitions (KIP-848).
+"""The broker-side assignors of consumer and share groups (KIP-848, KIP-932).
 
-They are pure functions of their arguments and their order: no clock, no random numbers, no sets.
+They are deterministic: the result depends only on the arguments and their order.
 """
 
 from collections import Counter
@@ -12,10 +12,10 @@ TopicIdPartition: TypeAlias = tuple[bytes, int]
 """A partition, by the id of its topic."""
 
 Assignment: TypeAlias = dict[TopicIdPartition, None]
-"""Partitions in order, each once."""
+"""An ordered set of partitions."""
 
 ROUNDS_MAX = 16
-"""How often `uniform` looks for partitions to move, where members subscribe differently."""
+"""The maximum number of balancing rounds of `uniform`, if subscriptions differ."""
 
 
 class Subscriber(NamedTuple):
@@ -26,17 +26,16 @@ class Subscriber(NamedTuple):
     topics: Mapping[bytes, int]
     """The partition count of each topic that it subscribes to."""
     before: Collection[TopicIdPartition]
-    """The partitions of its last assignment."""
+    """Its previous assignment."""
 
 
 def range_(subscribers: Sequence[Subscriber]) -> list[Assignment]:
-    """Give each member a run of consecutive partitions of each topic.
+    """Give each member a range of consecutive partitions of each topic.
 
-    Members with the same subscription get the same partition numbers of topics with equally many
-    partitions, as programs that join topics need. Static members come first, so that they keep
-    their places.
+    Members with the same subscription get the same partition numbers of co-partitioned topics,
+    which joins require. Static members are sorted first, so that their ranges stay stable.
     """
-    found: list[Assignment] = [{} for _ in subscribers]
+    assignments: list[Assignment] = [{} for _ in subscribers]
     order = sorted(
         range(len(subscribers)),
         key=lambda at: (
@@ -50,63 +49,67 @@ def range_(subscribers: Sequence[Subscriber]) -> list[Assignment]:
         first = 0
         for number, at in enumerate(readers):
             end = first + size + (number < longer)
-            found[at].update({(topic_id, partition): None for partition in range(first, end)})
+            assignments[at].update({(topic_id, partition): None for partition in range(first, end)})
             first = end
-    return found
+    return assignments
 
 
 def uniform(subscribers: Sequence[Subscriber]) -> list[Assignment]:
-    """Spread partitions evenly, and let members keep as many of theirs as possible."""
-    if all(each.topics == subscribers[0].topics for each in subscribers):
-        return _uniform_alike(subscribers)
-    return _uniform_unlike(subscribers)
+    """Spread partitions evenly, and move as few as possible."""
+    if all(subscriber.topics == subscribers[0].topics for subscriber in subscribers):
+        return _uniform_homogeneous(subscribers)
+    return _uniform_heterogeneous(subscribers)
 
 
-def _uniform_alike(subscribers: Sequence[Subscriber]) -> list[Assignment]:
+def _uniform_homogeneous(subscribers: Sequence[Subscriber]) -> list[Assignment]:
     """Assign to members that all subscribe to the same topics."""
     partitions = dict.fromkeys(_partitions(subscribers))
     size, longer = divmod(len(partitions), len(subscribers))
-    found: list[Assignment] = []
+    assignments: list[Assignment] = []
     for each in subscribers:
-        mine = [name for name in each.before if name in partitions]
-        has_one_more = len(mine) > size and longer > 0
+        previous = [name for name in each.before if name in partitions]
+        has_one_more = len(previous) > size and longer > 0
         longer -= has_one_more
-        kept = dict.fromkeys(mine[: size + has_one_more])
+        kept = dict.fromkeys(previous[: size + has_one_more])
         for name in kept:
             del partitions[name]
-        found.append(kept)
+        assignments.append(kept)
     free = iter(partitions)
-    for mine_now in found:
-        while len(mine_now) < size:
-            mine_now[next(free)] = None
-    # As many are left as members may have one more.
-    for mine_now, name in zip([each for each in found if len(each) == size], free, strict=False):
-        mine_now[name] = None
-    return found
+    for assignment in assignments:
+        while len(assignment) < size:
+            assignment[next(free)] = None
+    # The remaining partitions go to members that have no extra one yet.
+    for assignment, name in zip(
+        [each for each in assignments if len(each) == size], free, strict=False
+    ):
+        assignment[name] = None
+    return assignments
 
 
-def _uniform_unlike(subscribers: Sequence[Subscriber]) -> list[Assignment]:
-    """Assign to members with different subscriptions, first the topics with the fewest readers."""
+def _uniform_heterogeneous(subscribers: Sequence[Subscriber]) -> list[Assignment]:
+    """Assign to members with different subscriptions, starting with the least subscribed topics."""
     owners: dict[TopicIdPartition, int] = {}
-    for at, each in enumerate(subscribers):
-        for topic_id, partition in each.before:
-            if partition < each.topics.get(topic_id, 0):
-                owners.setdefault((topic_id, partition), at)
+    for index, subscriber in enumerate(subscribers):
+        for topic_id, partition in subscriber.before:
+            if partition < subscriber.topics.get(topic_id, 0):
+                owners.setdefault((topic_id, partition), index)
     sizes = [0] * len(subscribers)
-    for at in owners.values():
-        sizes[at] += 1
+    for index in owners.values():
+        sizes[index] += 1
     readers = {
-        topic_id: [at for at, each in enumerate(subscribers) if topic_id in each.topics]
+        topic_id: [
+            index for index, subscriber in enumerate(subscribers) if topic_id in subscriber.topics
+        ]
         for topic_id, _ in _topics(subscribers)
     }
     topics = sorted(_topics(subscribers), key=lambda topic: (len(readers[topic[0]]), topic[0]))
     for _ in range(ROUNDS_MAX):
         if not sum([_place(topic, readers[topic[0]], owners, sizes) for topic in topics]):
             break
-    found: list[Assignment] = [{} for _ in subscribers]
+    assignments: list[Assignment] = [{} for _ in subscribers]
     for name in _partitions(subscribers):
-        found[owners[name]][name] = None
-    return found
+        assignments[owners[name]][name] = None
+    return assignments
 
 
 def _place(
@@ -115,25 +118,25 @@ def _place(
     owners: dict[TopicIdPartition, int],
     sizes: list[int],
 ) -> int:
-    """Give partitions that have no owner, or one with too many, to the members with the fewest.
+    """Move unowned partitions, and those of overloaded members, to the least loaded members.
 
-    Return how many were moved.
+    Return the number of moves.
     """
     topic_id, count = topic
-    # A member that gives one away stays in the heap with its old count, so it comes up too late.
-    fewest = [(sizes[at], at) for at in readers]
+    # A member that loses a partition keeps its old count in the heap, so it is picked too late.
+    fewest = [(sizes[index], index) for index in readers]
     heapify(fewest)
     moved = 0
     for partition in range(count):
-        size, at = fewest[0]
+        size, index = fewest[0]
         owner = owners.get((topic_id, partition))
         if owner is not None:
             if sizes[owner] - size < 2:
                 continue
             sizes[owner] -= 1
-        sizes[at] += 1
-        heapreplace(fewest, (sizes[at], at))
-        owners[topic_id, partition] = at
+        sizes[index] += 1
+        heapreplace(fewest, (sizes[index], index))
+        owners[topic_id, partition] = index
         moved += 1
     return moved
 
@@ -141,7 +144,9 @@ def _place(
 def _topics(subscribers: Sequence[Subscriber]) -> list[tuple[bytes, int]]:
     """Return all subscribed topics with their partition counts, by id."""
     return sorted(
-        {key: count for each in subscribers for key, count in each.topics.items()}.items()
+        {
+            key: count for subscriber in subscribers for key, count in subscriber.topics.items()
+        }.items()
     )
 
 
@@ -156,20 +161,20 @@ def simple(subscribers: Sequence[Subscriber]) -> list[Assignment]:
 
     For share groups (KIP-932), where moving a partition interrupts no member.
     """
-    found: list[Assignment] = [{} for _ in subscribers]
+    assignments: list[Assignment] = [{} for _ in subscribers]
     for subscription in _alike(subscribers):
-        partitions = list(_partitions([subscribers[at] for at in subscription]))
+        partitions = list(_partitions([subscribers[index] for index in subscription]))
         for number in range(max(len(partitions), len(subscription)) if partitions else 0):
             name = partitions[number % len(partitions)]
-            found[subscription[number % len(subscription)]][name] = None
-    return found
+            assignments[subscription[number % len(subscription)]][name] = None
+    return assignments
 
 
 def _alike(subscribers: Sequence[Subscriber]) -> list[list[int]]:
-    """Return the places of members in groups that subscribe to the same topics."""
+    """Group the indexes of members by their subscription."""
     alike: dict[tuple[bytes, ...], list[int]] = {}
-    for at, each in enumerate(subscribers):
-        alike.setdefault(tuple(sorted(each.topics)), []).append(at)
+    for index, subscriber in enumerate(subscribers):
+        alike.setdefault(tuple(sorted(subscriber.topics)), []).append(index)
     return list(alike.values())
 
 
@@ -181,6 +186,6 @@ ASSIGNORS: dict[str, Callable[[Sequence[Subscriber]], list[Assignment]]] = {
 
 
 def choose_assignor(wishes: Iterable[str | None]) -> str:
-    """Return the assignor that most members name; the default if none names one."""
+    """Return the assignor that most members request, or the default."""
     counts = Counter(name for name in wishes if name)
     return max(counts, key=lambda name: counts[name], default=next(iter(ASSIGNORS)))

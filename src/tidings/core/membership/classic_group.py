@@ -44,34 +44,34 @@ from tidings.core.membership.subscription import PROTOCOL_TYPE, read_topics
 from tidings.types import TopicPartition
 
 NEW_MEMBER_JOIN_MS = 5 * 60 * 1000
-"""How long the first join of a member may wait: it has no session yet that could end."""
+"""How long a new member's first JoinGroup may wait. It has no session timeout yet."""
 
 PENDING_PATIENCE_MS = 500
-"""How long the first generation waits for clients that were only sent a member id so far."""
+"""How long the first generation waits for pending members, which only have a member id."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupLimits:
-    """The bounds of a group. The names are close to those of Kafka's settings."""
+    """The limits of a group, named after Kafka's settings."""
 
     session_timeout_min_ms: int = 6_000
     session_timeout_max_ms: int = 1_800_000
     size_max: int = 1_000
-    """The most members. As many clients again may have a member id without having joined."""
+    """The maximum number of members, and separately of pending members."""
     consumer_size_max: int | None = None
     share_size_max: int | None = None
     streams_size_max: int | None = None
-    """The most members of a group of each newer protocol; None for `size_max`."""
+    """The maximum for groups of each newer protocol; None for `size_max`."""
     initial_rebalance_delay_ms: int = 0
     """How long the first generation waits for more members."""
     may_upgrade: bool = True
-    """Whether a classic group with members becomes a consumer group, …"""
+    """Whether a non-empty classic group may become a consumer group."""
     may_downgrade: bool = True
-    """… and whether one becomes a classic group when only classic members are left."""
+    """Whether a consumer group becomes a classic group when only classic members remain."""
 
 
 class GroupState(Enum):
-    """The state of a group. The values are Kafka's names; some are of one kind of group only."""
+    """The state of a group, with Kafka's names. Not every group type uses every state."""
 
     EMPTY = "Empty"
     PREPARING_REBALANCE = "PreparingRebalance"
@@ -84,7 +84,7 @@ class GroupState(Enum):
 
 
 class Group:
-    """A group through its generations."""
+    """A group of the classic protocol."""
 
     def __init__(
         self, limits: GroupLimits, document: GroupDocument | None = None, now_ms: int = 0
@@ -93,18 +93,18 @@ class Group:
         self._limits = limits
         self._state = GroupState.EMPTY
         self._members = Members()
-        # Goes up by one when all members have joined, and when the last one has left.
+        # Incremented when all members have joined, and when the last one has left.
         self._generation = 0
-        # The kind of members, as the first one named it, and the protocol that they agreed on.
+        # The protocol type of the first member, and the protocol that all members support.
         self._protocol_type = ""
         self._protocol: str | None = None
-        # Member ids that were sent to clients and not used to join yet, with their deadlines.
+        # Pending members: ids that were issued but not yet used to join, with their deadlines.
         self._pending: dict[str, int] = {}
-        # Members of this generation that have not asked for their assignment, and their deadline.
+        # Members of this generation that have not sent SyncGroup, and their deadline.
         self._unsynced: dict[str, None] = {}
         self._sync_deadline_ms: int | None = None
-        # Members can join at least until the first time, and at most until the second. New members
-        # put off the first, up to the third.
+        # The join phase lasts at least until the first time, and at most until the second. New
+        # members postpone the first, up to the third.
         self._join_opens_ms = 0
         self._join_deadline_ms: int | None = None
         self._join_opens_max_ms = 0
@@ -115,7 +115,7 @@ class Group:
             self._restore(document, now_ms)
 
     def _restore(self, document: GroupDocument, now_ms: int) -> None:
-        """Continue from a stored document. Every member gets a whole session."""
+        """Continue from a stored document. Every member's session starts anew."""
         self._generation = document.generation
         self._protocol_type = document.protocol_type
         self._protocol = document.protocol
@@ -129,7 +129,7 @@ class Group:
             self._state = GroupState.COMPLETING_REBALANCE
             self._await_syncs(self._members.all(), now_ms)
 
-    # What others may ask ------------------------------------------------------------------------
+    # Queries ------------------------------------------------------------------------------------
 
     @property
     def state(self) -> GroupState:
@@ -138,7 +138,7 @@ class Group:
 
     @property
     def members(self) -> Members:
-        """The members; to be read only."""
+        """The members. Do not modify them."""
         return self._members
 
     @property
@@ -196,21 +196,21 @@ class Group:
                 self._remove(member)
             self._sync_deadline_ms = None
         self._continue(now_ms)
-        return self._taken_effects()
+        return self._take_effects()
 
     def _begin_session(self, member: Member, now_ms: int) -> None:
-        """Give a member a whole session until its next request (M4)."""
+        """Restart a member's session timeout (M4)."""
         member.deadline_ms = now_ms + member.session_timeout_ms
 
     def _note_alive(self, member: Member, now_ms: int) -> None:
-        """Extend the session of a member, unless it waits for a response and needs none."""
+        """Extend a member's session, unless a waiting request suspends it."""
         if member.join_ticket is None and member.sync_ticket is None:
             self._begin_session(member, now_ms)
 
     # JoinGroup ----------------------------------------------------------------------------------
 
     def join(self, ticket: Ticket, request: JoinRequest, now_ms: int) -> list[Effect]:
-        """Add a client to the next generation, or return its place in the current one."""
+        """Add a client to the next generation, or repeat its response for the current one."""
         refusal = self._refuse_join(request)
         if refusal is not GroupError.NONE:
             self._answer(ticket, JoinAnswer(error=refusal, member_id=request.member_id))
@@ -225,7 +225,7 @@ class Group:
             if member is not None:
                 self._remove(member)
                 self._continue(now_ms)
-        return self._taken_effects()
+        return self._take_effects()
 
     def _refuse_join(self, request: JoinRequest) -> GroupError:
         limits, timeout_ms = self._limits, request.session_timeout_ms
@@ -240,7 +240,7 @@ class Group:
         return GroupError.NONE
 
     def _has_room(self, request: JoinRequest) -> bool:
-        """While members join, only those that have joined count; otherwise all do."""
+        """During a rebalance only members that have rejoined count; otherwise all do."""
         if len(self._members) < self._limits.size_max:
             return True
         if request.instance_id is not None and self._members.static_member(request.instance_id):
@@ -272,7 +272,7 @@ class Group:
             self._admit(ticket, request, request.new_member_id, now_ms)
 
     def _give_id(self, ticket: Ticket, request: JoinRequest, now_ms: int) -> None:
-        """Return a member id to join with, so that a lost response leaves no unused member."""
+        """Issue a member id to join with, so that a lost response leaves no orphaned member."""
         if len(self._pending) >= self._limits.size_max:
             del self._pending[next(iter(self._pending))]
         self._pending[request.new_member_id] = now_ms + request.session_timeout_ms
@@ -298,58 +298,60 @@ class Group:
             )
         )
         if self._is_joining and now_ms < self._join_opens_ms:
-            self._put_off_first_generation(now_ms)
+            self._delay_first_generation(now_ms)
         self._rebalance(now_ms)
 
     def _join_again(self, ticket: Ticket, request: JoinRequest, now_ms: int) -> None:
-        found = self._members.find(request.claim)
-        if isinstance(found, GroupError):
-            self._answer(ticket, JoinAnswer(error=found, member_id=request.member_id))
-        elif self._has_place(found, request):
-            self._note_alive(found, now_ms)
-            self._answer(ticket, self._place_of(found))
+        member = self._members.find(request.claim)
+        if isinstance(member, GroupError):
+            self._answer(ticket, JoinAnswer(error=member, member_id=request.member_id))
+        elif self._is_repeated_join(member, request):
+            self._note_alive(member, now_ms)
+            self._answer(ticket, self._join_response(member))
         else:
-            self._members.update(found, request)
-            self._await_generation(found, ticket)
+            self._members.update(member, request)
+            self._await_generation(member, ticket)
             self._rebalance(now_ms)
 
-    def _has_place(self, member: Member, request: JoinRequest) -> bool:
-        """Whether a request only repeats the join that gave the member its present place."""
+    def _is_repeated_join(self, member: Member, request: JoinRequest) -> bool:
+        """Whether a request only repeats the member's JoinGroup for the current generation."""
         if member.protocols != request.protocols:
             return False
         if self._state is GroupState.STABLE:
-            # A leader that joins again wants to assign again.
+            # A leader rejoins to trigger a new assignment.
             return member.member_id != self._members.leader
         return self._state is GroupState.COMPLETING_REBALANCE
 
     def _replace_static(
         self, ticket: Ticket, request: JoinRequest, member: Member, now_ms: int
     ) -> None:
-        """Give a static member that came back a new id, and fence its old one (KIP-345)."""
+        """Give a returning static member a new id, and fence the old one (KIP-345)."""
         former_leader = self._members.leader or ""
-        wants_the_same = _subscriptions(member.protocols) == _subscriptions(request.protocols)
+        has_same_subscription = _subscriptions(member.protocols) == _subscriptions(
+            request.protocols
+        )
         self._refuse_waiting(member, GroupError.FENCED_INSTANCE_ID)
         self._unsynced.pop(member.member_id, None)
         self._members.rename(member, request.new_member_id)
         self._members.update(member, request)
-        if self._state is not GroupState.STABLE or not wants_the_same:
+        if self._state is not GroupState.STABLE or not has_same_subscription:
             self._await_generation(member, ticket)
             self._rebalance(now_ms)
             return
         self._begin_session(member, now_ms)
         self._save()
-        place = self._place_of(member)
-        leads = place.leader == member.member_id
+        response = self._join_response(member)
+        leads = response.leader == member.member_id
         if request.can_skip_assignment:
-            place = dataclasses.replace(place, skip_assignment=leads)
+            response = dataclasses.replace(response, skip_assignment=leads)
         else:
             # An older client assigns whenever it is the leader, so the response names its old id as
             # the leader.
-            place = dataclasses.replace(place, leader=former_leader, members=())
-        self._answer(ticket, place)
+            response = dataclasses.replace(response, leader=former_leader, members=())
+        self._answer(ticket, response)
 
-    def _place_of(self, member: Member) -> JoinAnswer:
-        """Return a member's place in this generation. The leader gets all members, to assign."""
+    def _join_response(self, member: Member) -> JoinAnswer:
+        """Return a member's JoinGroup response. The leader also gets the member list."""
         leads = self._members.leader == member.member_id
         return JoinAnswer(
             member_id=member.member_id,
@@ -360,26 +362,26 @@ class Group:
             members=self._members.as_joined(self._protocol) if leads else (),
         )
 
-    # From one generation to the next ------------------------------------------------------------
+    # Rebalancing --------------------------------------------------------------------------------
 
     @property
     def _is_joining(self) -> bool:
         return self._join_deadline_ms is not None
 
     def rebalance(self, now_ms: int) -> list[Effect]:
-        """Have all members join again."""
+        """Start a rebalance."""
         self._rebalance(now_ms)
-        return self._taken_effects()
+        return self._take_effects()
 
     def _await_generation(self, member: Member, ticket: Ticket) -> None:
-        """Let the newest JoinGroup of a member wait; an older one is refused."""
+        """Hold a member's newest JoinGroup, and fail its previous one."""
         if member.join_ticket is not None:
             self._answer_join(member, _refused_join(member, GroupError.REBALANCE_IN_PROGRESS))
         member.join_ticket = ticket
         member.deadline_ms = None
 
     def _rebalance(self, now_ms: int) -> None:
-        """Have all members join again, unless they do already, and end that if all have joined."""
+        """Start the join phase unless it is running, and complete it if all members have joined."""
         if self._join_deadline_ms is None:
             self._begin_joining(now_ms)
         else:
@@ -407,11 +409,11 @@ class Group:
         self._join_deadline_ms = now_ms + self._members.rebalance_timeout_ms
         if self._state is GroupState.EMPTY:
             self._join_opens_max_ms = self._join_deadline_ms
-            self._put_off_first_generation(now_ms)
+            self._delay_first_generation(now_ms)
         self._state = GroupState.PREPARING_REBALANCE
 
-    def _put_off_first_generation(self, now_ms: int) -> None:
-        """Wait for more members, again from the start when one has joined."""
+    def _delay_first_generation(self, now_ms: int) -> None:
+        """Restart the initial rebalance delay; each new member does."""
         opens_ms = now_ms + self._limits.initial_rebalance_delay_ms
         self._join_opens_ms = min(opens_ms, self._join_opens_max_ms)
         self._join_deadline_ms = self._join_opens_ms + PENDING_PATIENCE_MS
@@ -422,7 +424,7 @@ class Group:
         )
 
     def _end_joining(self, now_ms: int) -> None:
-        """Begin the next generation if all members have joined, or their time is up."""
+        """Begin the next generation if all members have joined, or the rebalance has timed out."""
         is_ready = now_ms >= self._join_opens_ms and self._has_everybody()
         if not is_ready and not _is_due(self._join_deadline_ms, now_ms):
             return
@@ -430,7 +432,7 @@ class Group:
             if member.join_ticket is None and member.instance_id is None:
                 self._remove(member)
         if self._members and not self._members.elect_waiting():
-            # Only static members are left, all of them away. They stay until their sessions end.
+            # Only absent static members remain. They stay until their sessions expire.
             deadlines = [member.deadline_ms for member in self._members.all()]
             self._join_deadline_ms = min(moment for moment in deadlines if moment is not None)
             return
@@ -446,7 +448,7 @@ class Group:
         self._save()
         joined = [member for member in self._members.all() if member.join_ticket is not None]
         for member in joined:
-            self._answer_join(member, self._place_of(member))
+            self._answer_join(member, self._join_response(member))
             self._begin_session(member, now_ms)
         self._await_syncs(joined, now_ms)
 
@@ -459,21 +461,21 @@ class Group:
 
     def sync(self, ticket: Ticket, request: SyncRequest, now_ms: int) -> list[Effect]:
         """Return a member's assignment as soon as the leader has sent those of all members."""
-        found = self._find(request.claim, request.generation)
-        if isinstance(found, GroupError):
-            self._answer(ticket, SyncAnswer(error=found))
+        member = self._find(request.claim, request.generation)
+        if isinstance(member, GroupError):
+            self._answer(ticket, SyncAnswer(error=member))
         elif not self._is_our_protocol(request):
             self._answer(ticket, SyncAnswer(error=GroupError.INCONSISTENT_GROUP_PROTOCOL))
         elif self._state is GroupState.PREPARING_REBALANCE:
             self._answer(ticket, SyncAnswer(error=GroupError.REBALANCE_IN_PROGRESS))
         else:
-            self._await_assignment(found, ticket)
+            self._await_assignment(member, ticket)
             is_awaited = self._state is GroupState.COMPLETING_REBALANCE
-            if is_awaited and found.member_id == self._members.leader:
+            if is_awaited and member.member_id == self._members.leader:
                 self._assign(dict(request.assignments))
             if self._state is GroupState.STABLE:
                 self._send_assignments(now_ms)
-        return self._taken_effects()
+        return self._take_effects()
 
     def _is_our_protocol(self, request: SyncRequest) -> bool:
         return request.protocol_type in (None, self._protocol_type) and request.protocol in (
@@ -482,7 +484,7 @@ class Group:
         )
 
     def _await_assignment(self, member: Member, ticket: Ticket) -> None:
-        """Let the newest SyncGroup of a member wait; an older one is refused."""
+        """Hold a member's newest SyncGroup, and fail its previous one."""
         if member.sync_ticket is not None:
             self._answer_sync(member, GroupError.REBALANCE_IN_PROGRESS)
         member.sync_ticket = ticket
@@ -490,7 +492,7 @@ class Group:
         self._unsynced.pop(member.member_id, None)
 
     def _assign(self, assignments: dict[str, bytes]) -> None:
-        """Take the leader's assignments for this generation."""
+        """Store the leader's assignments for this generation."""
         assert self._state is GroupState.COMPLETING_REBALANCE, "M3: assigned twice"
         for member in self._members.all():
             member.assignment = assignments.get(member.member_id, b"")
@@ -506,11 +508,11 @@ class Group:
     # Heartbeat and OffsetCommit -----------------------------------------------------------------
 
     def heartbeat(self, claim: Claim, generation: int, now_ms: int) -> GroupError:
-        """Extend a member's session. The answer says if it has to join again."""
-        found = self._find(claim, generation)
-        if isinstance(found, GroupError):
-            return found
-        self._note_alive(found, now_ms)
+        """Extend a member's session. The result says whether it must rejoin."""
+        member = self._find(claim, generation)
+        if isinstance(member, GroupError):
+            return member
+        self._note_alive(member, now_ms)
         if self._state is GroupState.PREPARING_REBALANCE:
             return GroupError.REBALANCE_IN_PROGRESS
         return GroupError.NONE
@@ -524,21 +526,21 @@ class Group:
         *,
         is_in_transaction: bool = False,
     ) -> GroupError:
-        """Return whether a client may commit offsets now, whatever the partitions.
+        """Check whether a client may commit offsets now. The partitions do not matter.
 
-        A client that is no member has generation -1, and may commit while there are no members.
-        With a transaction it always may, as in Kafka, because older clients cannot name their
-        member. Nor does a transaction wait for the end of a rebalance, because the next owner of
-        the partition waits for the end of the transaction.
+        A non-member has generation -1, and may commit while the group is empty. In a transaction it
+        always may, as in Kafka, because older clients cannot send a member id. A transactional
+        commit need not wait for a rebalance either, because the partition's next owner waits for
+        the transaction.
         """
         del partitions
-        is_nobody = claim == Claim("") and is_in_transaction
-        if generation < 0 and (self._state is GroupState.EMPTY or is_nobody):
+        is_anonymous = claim == Claim("") and is_in_transaction
+        if generation < 0 and (self._state is GroupState.EMPTY or is_anonymous):
             return GroupError.NONE
-        found = self._find(claim, generation)
-        if isinstance(found, GroupError):
-            return found
-        self._note_alive(found, now_ms)
+        member = self._find(claim, generation)
+        if isinstance(member, GroupError):
+            return member
+        self._note_alive(member, now_ms)
         if self._state is GroupState.COMPLETING_REBALANCE and not is_in_transaction:
             return GroupError.REBALANCE_IN_PROGRESS
         return GroupError.NONE
@@ -546,10 +548,10 @@ class Group:
     def _find(self, claim: Claim, generation: int) -> Member | GroupError:
         if self._state is GroupState.DEAD:
             return GroupError.COORDINATOR_NOT_AVAILABLE
-        found = self._members.find(claim)
-        if isinstance(found, Member) and generation != self._generation:
+        member = self._members.find(claim)
+        if isinstance(member, Member) and generation != self._generation:
             return GroupError.ILLEGAL_GENERATION
-        return found
+        return member
 
     # LeaveGroup ---------------------------------------------------------------------------------
 
@@ -561,23 +563,23 @@ class Group:
             outcomes = tuple((claim, self._leave_one(claim)) for claim in claims)
             self._continue(now_ms)
             self._answer(ticket, LeaveAnswer(members=outcomes))
-        return self._taken_effects()
+        return self._take_effects()
 
     def _leave_one(self, claim: Claim) -> GroupError:
         if self._pending.pop(claim.member_id, None) is not None:
             return GroupError.NONE
         if claim.member_id == "" and claim.instance_id is not None:
             static = self._members.static_member(claim.instance_id)
-            found: Member | GroupError = static or GroupError.UNKNOWN_MEMBER_ID
+            member: Member | GroupError = static or GroupError.UNKNOWN_MEMBER_ID
         else:
-            found = self._members.find(claim)
-        if isinstance(found, GroupError):
-            return found
-        self._remove(found)
+            member = self._members.find(claim)
+        if isinstance(member, GroupError):
+            return member
+        self._remove(member)
         return GroupError.NONE
 
     def _remove(self, member: Member) -> None:
-        """Remove a member. The caller calls `_continue` when it has removed all."""
+        """Remove a member. Call `_continue` after the last removal."""
         self._refuse_waiting(member, GroupError.UNKNOWN_MEMBER_ID)
         self._unsynced.pop(member.member_id, None)
         self._members.remove(member)
@@ -585,7 +587,7 @@ class Group:
             self._must_rebalance = True
 
     def close(self, error: GroupError = GroupError.COORDINATOR_NOT_AVAILABLE) -> list[Effect]:
-        """End the group. Requests that wait are refused with this error, and all that follow."""
+        """Close the group. Waiting requests fail with this error, and later ones fail too."""
         self._state = GroupState.DEAD
         self._pending.clear()
         self._unsynced.clear()
@@ -593,19 +595,19 @@ class Group:
         for member in self._members.all():
             self._refuse_waiting(member, error)
             self._members.remove(member)
-        return self._taken_effects()
+        return self._take_effects()
 
     # Effects ------------------------------------------------------------------------------------
 
     def _save(self) -> None:
-        """Make the present document durable before any response that follows."""
+        """Make the current document durable before any later response."""
         self._effects.append(Save(self.document))
 
     def _answer(self, ticket: Ticket, body: Body) -> None:
         self._effects.append(Answer(ticket, body))
 
     def _refuse_waiting(self, member: Member, error: GroupError) -> None:
-        """Answer the requests of a member that wait, with an error."""
+        """Fail a member's waiting requests."""
         if member.join_ticket is not None:
             self._answer_join(member, _refused_join(member, error))
         if member.sync_ticket is not None:
@@ -628,8 +630,8 @@ class Group:
         self._answer(member.sync_ticket, body)
         member.sync_ticket = None
 
-    def _taken_effects(self) -> list[Effect]:
-        """Return the effects of one call, and forget them."""
+    def _take_effects(self) -> list[Effect]:
+        """Return and clear the effects of the current call."""
         effects, self._effects = self._effects, []
         return effects
 
@@ -644,8 +646,10 @@ def _is_due(deadline_ms: int | None, now_ms: int) -> bool:
 
 def _subscriptions(protocols: tuple[MemberProtocol, ...]) -> list[tuple[str, list[str] | bytes]]:
     """Return what a member subscribes to with each protocol, without the partitions it owned."""
-    wanted: list[tuple[str, list[str] | bytes]] = []
+    subscriptions: list[tuple[str, list[str] | bytes]] = []
     for protocol in protocols:
         topics = read_topics(protocol.metadata)
-        wanted.append((protocol.name, protocol.metadata if topics is None else sorted(topics)))
-    return wanted
+        subscriptions.append(
+            (protocol.name, protocol.metadata if topics is None else sorted(topics))
+        )
+    return subscriptions

@@ -1,7 +1,7 @@
-"""One consumer group of the new protocol (KIP-848): members subscribe, and the broker assigns.
+"""A consumer group of the new protocol (KIP-848): members subscribe, and the broker assigns.
 
-`tidings.core.membership.heartbeat_group` handles epochs, sessions and the moves of partitions. This
-module has subscriptions and targets.
+`tidings.core.membership.heartbeat_group` handles epochs, sessions and reconciliation. This module
+handles subscriptions and target assignments.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -47,16 +47,16 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
         super().__init__(limits, known, document, map(restored, document.members), now_ms)
         # The partition count of each topic that the targets cover, by its id.
         self._topics = document.topics
-        # The topics that each pattern matched last.
+        # For each pattern, whether it matches each known topic.
         self._matched: dict[str, dict[str, bool]] = {}
-        # When targets were computed last; None if new ones must not wait.
+        # When the last assignment was computed; None if the next must not be delayed.
         self._assigned_ms: int | None = None
-        # How long new targets wait after that.
+        # The minimum time between assignments.
         self._interval_ms = 0
-        # Which topics the last member with each pattern may see; missing if it may see all.
+        # For each pattern, the topics that its latest subscriber may describe; absent without ACLs.
         self._sees: dict[str, Callable[[str], bool]] = {}
 
-    # What others may ask ------------------------------------------------------------------------
+    # Queries ------------------------------------------------------------------------------------
 
     @property
     def document(self) -> SubscribedGroupDocument:
@@ -77,46 +77,46 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
     def consumer_heartbeat(
         self, ticket: Ticket, request: ConsumerHeartbeat, now_ms: int
     ) -> list[Effect]:
-        """Add a member, move it closer to its target, or remove it."""
+        """Handle a heartbeat: add, reconcile or remove a member."""
         if self._is_closed:
             answer = ConsumerAnswer(error=GroupError.COORDINATOR_NOT_AVAILABLE)
         elif request.epoch in (LEAVES, LEAVES_FOR_NOW):
-            answer = self._let_go(request)
+            answer = self._handle_leave(request)
         else:
-            answer = self._go_on(request, now_ms)
+            answer = self._handle_heartbeat(request, now_ms)
         self._answer(ticket, answer)
-        return self._taken_effects()
+        return self._take_effects()
 
-    def _let_go(self, request: ConsumerHeartbeat) -> ConsumerAnswer:
-        found = self._members.find(request.claim)
-        if isinstance(found, GroupError):
-            return ConsumerAnswer(error=found, member_id=request.member_id)
-        if request.epoch == LEAVES_FOR_NOW and found.instance_id is not None:
+    def _handle_leave(self, request: ConsumerHeartbeat) -> ConsumerAnswer:
+        member = self._members.find(request.claim)
+        if isinstance(member, GroupError):
+            return ConsumerAnswer(error=member, member_id=request.member_id)
+        if request.epoch == LEAVES_FOR_NOW and member.instance_id is not None:
             # It keeps its partitions until its session ends.
-            found.previous_epoch, found.epoch = found.epoch, LEAVES_FOR_NOW
+            member.previous_epoch, member.epoch = member.epoch, LEAVES_FOR_NOW
             self._has_changed = True
         else:
-            self._remove(found)
+            self._remove(member)
         return ConsumerAnswer(member_id=request.member_id, epoch=request.epoch)
 
-    def _go_on(self, request: ConsumerHeartbeat, now_ms: int) -> ConsumerAnswer:
+    def _handle_heartbeat(self, request: ConsumerHeartbeat, now_ms: int) -> ConsumerAnswer:
         refusal = _refuse(request)
         if refusal is not None:
             return refusal
-        found = self._find_or_admit(request)
-        if isinstance(found, GroupError):
-            return ConsumerAnswer(error=found, member_id=request.member_id)
-        before = sorted(self._readable(found))
-        self._update(found, request)
-        self._begin_session(found, now_ms)
-        self._move(found, request.owned, now_ms)
-        after = sorted(self._readable(found))
-        has_changed = request.epoch != found.epoch or before != after
+        member = self._find_or_admit(request)
+        if isinstance(member, GroupError):
+            return ConsumerAnswer(error=member, member_id=request.member_id)
+        before = sorted(self._readable(member))
+        self._update(member, request)
+        self._begin_session(member, now_ms)
+        self._move(member, request.owned, now_ms)
+        after = sorted(self._readable(member))
+        has_changed = request.epoch != member.epoch or before != after
         return ConsumerAnswer(
-            member_id=found.member_id,
-            epoch=found.epoch,
+            member_id=member.member_id,
+            epoch=member.epoch,
             assignment=tuple(after) if has_changed or request.is_full else None,
-            is_waiting=found.is_waiting or self._epoch > self._target_epoch,
+            is_waiting=member.is_waiting or self._epoch > self._target_epoch,
         )
 
     @property
@@ -124,21 +124,21 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
         return self._limits.consumer_size_max
 
     def _readable(self, member: ConsumerMember) -> Iterable[TopicIdPartition]:
-        """Return what a member may read now."""
+        """Return the partitions that a member may read now."""
         return member.assigned
 
     def _find_or_admit(self, request: ConsumerHeartbeat) -> ConsumerMember | GroupError:
         if request.epoch != JOINS:
             return self._find(request.claim, request.epoch, request.owned)
-        known = self._members.by_id.get(request.member_id)
+        existing = self._members.by_id.get(request.member_id)
         static = self._members.static_member(request.instance_id or "")
-        if static is not None and static is not known:
+        if static is not None and static is not existing:
             if not static.is_away and not static.is_classic:
                 return GroupError.UNRELEASED_INSTANCE_ID
             self._replace(static, request.member_id)
             return static
-        if known is not None:
-            return known
+        if existing is not None:
+            return existing
         return self._admit(
             ConsumerMember(member_id=request.member_id, instance_id=request.instance_id)
         )
@@ -147,13 +147,13 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
         """Replace a static member by a new one with the same instance id."""
         self._members.remove(member)
         member.member_id, member.epoch, member.revoking = member_id, JOINS, {}
-        member.protocols, member.move_on_ms = (), None
+        member.protocols, member.rebalance_deadline_ms = (), None
         self._members.add(member)
         self._has_changed = True
 
     def _update(self, member: ConsumerMember, request: ConsumerHeartbeat) -> None:
         """Update a member from its heartbeat."""
-        before = member.says, member.wants
+        before = member.metadata, member.subscription
         if request.topics is not None:
             member.topics = tuple(dict.fromkeys(sorted(request.topics)))
         if request.pattern is not None:
@@ -170,23 +170,23 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
         self, before: tuple[tuple[object, ...], tuple[object, ...]], member: ConsumerMember
     ) -> None:
         """Save changes of a member, and begin a new epoch if its subscription changed."""
-        said, wanted = before
-        if said != member.says:
+        metadata, subscription = before
+        if metadata != member.metadata:
             self._has_changed = True
-        if wanted != member.wants:
+        if subscription != member.subscription:
             self._begin_epoch()
             if member.epoch != JOINS:
-                # It must not be assigned what it does not subscribe to.
+                # Do not delay: its target may contain topics that it has unsubscribed from.
                 self._assigned_ms = None
 
-    # From one epoch to the next -----------------------------------------------------------------
+    # Assignment ---------------------------------------------------------------------------------
 
     def _assign(self, subscribers: Sequence[Subscriber]) -> list[Assignment]:
         """Return the target of each member."""
         name = choose_assignor(member.assignor for member in self._members.all())
         return ASSIGNORS[name](subscribers)
 
-    def _look_at_topics(self, now_ms: int) -> None:
+    def _update_targets(self, now_ms: int) -> None:
         """Compute new targets if members, subscriptions or topics have changed."""
         members = self._members.all()
         self._match(dict.fromkeys(member.pattern for member in members if member.pattern))
@@ -220,21 +220,21 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
         self._target_epoch = self._epoch
 
     def _waits_for_others(self, now_ms: int) -> bool:
-        """Whether new targets are to wait, so that one rebalance is enough for several changes."""
+        """Whether to delay the next assignment, so that one rebalance covers several changes."""
         is_early = self._assigned_ms is not None and now_ms < self._assigned_ms + self._interval_ms
-        # Classic members would join again and again until then.
+        # Classic members would keep rejoining during the delay.
         return is_early and not any(member.is_classic for member in self._members.all())
 
     def _match(self, patterns: Iterable[str]) -> None:
-        """Find the topics that each pattern matches; those known before are not matched again."""
+        """Match patterns against topic names, reusing earlier results."""
         names = self._known().topics
         former, self._matched = self._matched, {}
         patterns = list(patterns)
         self._sees = {text: sees for text, sees in self._sees.items() if text in patterns}
         for text in patterns:
-            known, pattern = former.get(text, {}), compile_pattern(text)
+            cached, pattern = former.get(text, {}), compile_pattern(text)
             self._matched[text] = {
-                name: known[name] if name in known else pattern.matches(name) for name in names
+                name: cached[name] if name in cached else pattern.matches(name) for name in names
             }
 
     def _topics_of(self, names: tuple[str, ...], pattern: str) -> dict[bytes, int]:
@@ -246,8 +246,8 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
             for name, matches in self._matched.get(pattern, {}).items()
             if matches and sees(name)
         ]
-        found = [topics[name] for name in (*names, *matched) if name in topics]
-        return {topic.topic_id: topic.partition_count for topic in found}
+        existing = [topics[name] for name in (*names, *matched) if name in topics]
+        return {topic.topic_id: topic.partition_count for topic in existing}
 
     def _read_for(self, partitions: Iterable[TopicPartition]) -> list[TopicIdPartition]:
         topics = self._known().topics
@@ -260,7 +260,7 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
 
 
 def _refuse(request: ConsumerHeartbeat) -> ConsumerAnswer | None:
-    """Return why a heartbeat is invalid, whatever the group."""
+    """Validate the assignor and the pattern; return the error response, if any."""
     if request.assignor is not None and request.assignor not in ASSIGNORS:
         return ConsumerAnswer(
             error=GroupError.UNSUPPORTED_ASSIGNOR,

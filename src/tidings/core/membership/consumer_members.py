@@ -14,19 +14,19 @@ from tidings.core.membership.document import (
 )
 
 Since: TypeAlias = dict[TopicIdPartition, int]
-"""Partitions, and the epoch in which their member was given each."""
+"""The epoch in which each partition was assigned to its member."""
 
 
 @dataclass(slots=True, kw_only=True)
 class ConsumerMember(AssignedMember[TopicIdPartition]):
     """One member."""
 
-    # What it subscribes to: names, and a pattern for more of them.
+    # The subscription: topic names and a regular expression.
     topics: tuple[str, ...] = ()
     pattern: str = ""
-    # The assignor that it prefers.
+    # The preferred server-side assignor.
     assignor: str | None = None
-    # Of a member of the classic protocol (`tidings.core.membership.mixed_group`).
+    # Set for classic members only; see `tidings.core.membership.mixed_group`.
     protocols: tuple[MemberProtocol, ...] = ()
 
     @property
@@ -35,8 +35,8 @@ class ConsumerMember(AssignedMember[TopicIdPartition]):
         return bool(self.protocols)
 
     @property
-    def says(self) -> tuple[object, ...]:
-        """All stored fields from its heartbeats, except its subscription."""
+    def metadata(self) -> tuple[object, ...]:
+        """The stored fields that heartbeats can change, other than the subscription."""
         return (
             self.rack_id,
             self.client_id,
@@ -47,7 +47,7 @@ class ConsumerMember(AssignedMember[TopicIdPartition]):
         )
 
     @property
-    def wants(self) -> tuple[object, ...]:
+    def subscription(self) -> tuple[object, ...]:
         """The fields on which its target depends."""
         return self.topics, self.pattern, self.assignor
 
@@ -56,7 +56,7 @@ ConsumerMembers: TypeAlias = AssignedMembers[ConsumerMember, TopicIdPartition]
 """The members, and the owner of each partition."""
 
 
-# As they are stored ---------------------------------------------------------------------------
+# Stored form ----------------------------------------------------------------------------------
 
 
 def stored(member: ConsumerMember) -> ConsumerMemberDocument:
@@ -111,19 +111,23 @@ def restored(document: ConsumerMemberDocument) -> ConsumerMember:
 
 
 def planned(names: Iterable[TopicIdPartition]) -> Planned:
-    """Return partitions by topic id."""
-    found: Planned = {}
+    """Group partitions by topic id."""
+    partitions: Planned = {}
     for topic_id, partition in names:
-        found.setdefault(topic_id, []).append(partition)
-    return found
+        partitions.setdefault(topic_id, []).append(partition)
+    return partitions
 
 
 def _held(names: Since) -> Held:
-    found: Held = {}
+    held: Held = {}
     for (topic_id, partition), epoch in names.items():
-        found.setdefault(topic_id, {})[partition] = epoch
-    return found
+        held.setdefault(topic_id, {})[partition] = epoch
+    return held
 
 
 def _since(held: Held) -> Since:
-    return {(key, number): at for key, numbers in held.items() for number, at in numbers.items()}
+    return {
+        (topic_id, number): epoch
+        for topic_id, numbers in held.items()
+        for number, epoch in numbers.items()
+    }

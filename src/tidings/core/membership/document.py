@@ -1,7 +1,7 @@
 """The stored form of a group: enough to continue after a restart.
 
-Stored in the journal through `SaveGroup`, framed as `core/documents.py` says, kind G. The layout
-version of the frame says by which protocol the group's members are kept.
+`SaveGroup` stores it in the journal, framed by `core/documents.py` as kind G. The frame's layout
+version identifies the group type.
 """
 
 import zlib
@@ -23,7 +23,7 @@ class MemberProtocol(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class MemberDocument(msgspec.Struct, frozen=True, array_like=True):
-    """One member; `assignment` is empty until the leader has given it."""
+    """One member; `assignment` is empty until the leader has sent it."""
 
     member_id: str
     instance_id: str | None
@@ -36,14 +36,14 @@ class MemberDocument(msgspec.Struct, frozen=True, array_like=True):
 
 
 class GroupDocument(msgspec.Struct, frozen=True, array_like=True):
-    """One generation of a group; with no members it is empty."""
+    """One generation of a classic group, which may be empty."""
 
     generation: int
     protocol_type: str
     protocol: str | None
     leader: str | None
     is_assigned: bool
-    """Whether the leader has given out the assignments of this generation."""
+    """Whether the leader has sent the assignments of this generation."""
     members: list[MemberDocument]
     """In the order in which they joined."""
     saved_ms: int = 0
@@ -51,7 +51,7 @@ class GroupDocument(msgspec.Struct, frozen=True, array_like=True):
 
 
 Held: TypeAlias = dict[bytes, dict[int, int]]
-"""By topic id and partition: the epoch of the member in which it was given the partition."""
+"""The epoch in which each partition was assigned, by topic id and partition."""
 
 Planned: TypeAlias = dict[bytes, list[int]]
 """Partitions by topic id."""
@@ -67,29 +67,29 @@ class ConsumerMemberDocument(msgspec.Struct, frozen=True, array_like=True):
     client_host: str
     rebalance_timeout_ms: int
     topics: list[str]
-    """The names that it subscribes to."""
+    """The subscribed topic names."""
     pattern: str
-    """Matches more of them; empty for none."""
+    """The subscribed regular expression; empty for none."""
     assignor: str | None
-    """The assignor that it wishes for."""
+    """The preferred server-side assignor."""
     epoch: int
     previous_epoch: int
     assigned: Held
-    """What it may read now."""
+    """The partitions that it may read now."""
     revoking: Held
-    """What it must give up, and has not confirmed."""
+    """The partitions pending revocation."""
     target: Planned
-    """Its target: what it will have after the rebalance."""
+    """The target assignment."""
     session_timeout_ms: int
     protocols: list[MemberProtocol]
-    """By preference; empty for a member that sends ConsumerGroupHeartbeat."""
+    """In order of preference; empty for a member that sends ConsumerGroupHeartbeat."""
 
 
 class ConsumerGroupDocument(msgspec.Struct, frozen=True, array_like=True):
-    """A group whose broker assigns the partitions (KIP-848); with no members it is empty."""
+    """A consumer group (KIP-848), which may be empty."""
 
     epoch: int
-    """Goes up with each change of members, subscriptions or topics."""
+    """Increases when members, subscriptions or topics change."""
     target_epoch: int
     """The epoch for which the targets were computed."""
     topics: dict[bytes, int]
@@ -97,7 +97,7 @@ class ConsumerGroupDocument(msgspec.Struct, frozen=True, array_like=True):
     members: list[ConsumerMemberDocument]
     """In the order in which they joined."""
     saved_ms: int = 0
-    """As of a `GroupDocument`."""
+    """As in `GroupDocument`."""
 
 
 class ShareGroupDocument(msgspec.Struct, frozen=True, array_like=True):
@@ -114,17 +114,17 @@ class ShareGroupDocument(msgspec.Struct, frozen=True, array_like=True):
 
 
 SubscribedGroupDocument: TypeAlias = ConsumerGroupDocument | ShareGroupDocument
-"""A group whose members subscribe to topics, and whose broker assigns the partitions."""
+"""A group whose members subscribe to topics, with broker-side assignment."""
 
 HeldTasks: TypeAlias = dict[Role, dict[str, dict[int, int]]]
-"""By role, subtopology and partition: the epoch of the member in which it was given the task."""
+"""The epoch in which each task was assigned, by role, subtopology and partition."""
 
 PlannedTasks: TypeAlias = dict[Role, dict[str, list[int]]]
 """Partitions by role and subtopology."""
 
 
 class StreamsMemberDocument(msgspec.Struct, frozen=True, array_like=True):
-    """A member of a streams group; fields as of a consumer group's, but for tasks."""
+    """A member of a streams group; like a consumer group member, but with tasks."""
 
     member_id: str
     rack_id: str | None
@@ -133,7 +133,7 @@ class StreamsMemberDocument(msgspec.Struct, frozen=True, array_like=True):
     session_timeout_ms: int
     rebalance_timeout_ms: int
     process_id: str
-    """The process of the member, which may have more members."""
+    """The member's process, which may host several members."""
     endpoint: tuple[str, int] | None
     """Host and port where the process answers interactive queries."""
     client_tags: dict[str, str]
@@ -150,19 +150,19 @@ class StreamsGroupDocument(msgspec.Struct, frozen=True, array_like=True):
     epoch: int
     target_epoch: int
     topology: Topology | None
-    """The parts of the application; None until the first member has joined."""
+    """None until the first member has joined."""
     topics: dict[bytes, int]
-    """The partition count of each topic of the topology that exists, when targets were computed."""
+    """The partition counts of the topology's existing topics, as of the last assignment."""
     task_counts: dict[str, int] | None
-    """By subtopology; None while topics are missing or wrong."""
+    """By subtopology; None while topics are missing or incorrectly partitioned."""
     standby_count: int
-    """How many standbys each task with state should have."""
+    """The number of standby replicas of each stateful task."""
     members: list[StreamsMemberDocument]
     saved_ms: int = 0
 
 
 AssignedGroupDocument: TypeAlias = SubscribedGroupDocument | StreamsGroupDocument
-"""A group whose broker assigns."""
+"""A group with broker-side assignment."""
 
 AnyGroupDocument: TypeAlias = (
     GroupDocument | ConsumerGroupDocument | ShareGroupDocument | StreamsGroupDocument
@@ -170,7 +170,7 @@ AnyGroupDocument: TypeAlias = (
 
 
 class PackedGroupDocument(msgspec.Struct, frozen=True, array_like=True):
-    """A group that would be too large for an entry: members repeat the names of their topics."""
+    """A compressed group. Large groups exceed an entry because members repeat topic names."""
 
     packed: bytes
     """The document in its own layout, compressed with zlib."""
@@ -210,13 +210,13 @@ def layout_group(document: AnyGroupDocument) -> bytes:
 
 
 class GroupEncoder:
-    """Returns what `layout_group` does, for one group again and again.
+    """A caching `layout_group` for successive documents of one group.
 
-    It encodes only members whose documents are not the same objects as last time.
+    Only members whose document is a different object than last time are encoded again.
     """
 
     def __init__(self) -> None:
-        # Each with its document, by the identity of that.
+        # Member documents and their encoding, by `id()`. Holding the document keeps its id unique.
         self._members: dict[int, tuple[object, msgspec.Raw]] = {}
 
     def layout(self, document: AnyGroupDocument) -> bytes:
@@ -230,7 +230,7 @@ class GroupEncoder:
 
 
 def pack_group(data: bytes) -> bytes:
-    """Return the bytes to store, which are compressed if there are many; see `encode_group`.
+    """Return the bytes to store, compressed if they are large; see `encode_group`.
 
     One megabyte takes 50 ms.
     """
@@ -243,15 +243,15 @@ def pack_group(data: bytes) -> bytes:
 
 
 def is_packed(data: bytes) -> bool:
-    """Whether only brokers of level 7 can read these bytes of a group."""
+    """Whether a stored group is compressed, which requires format level 7."""
     return data[1] == _PACKED
 
 
 def decode_group(data: bytes) -> AnyGroupDocument:
-    """Return the stored group; raise `Corrupt` if the bytes are not one."""
+    """Decode a stored group. Raises `Corrupt` on invalid input."""
     if data[1:2] == bytes([_PACKED]):
         data = _unpacked(documents.decode(documents.Kind.GROUP, data, _packed_decoder))
-    # A layout that is not known is refused whatever the decoder.
+    # Any decoder rejects an unknown layout.
     decoder = _decoders.get(int.from_bytes(data[1:2]), _decoders[1])
     return documents.decode(documents.Kind.GROUP, data, decoder)
 
@@ -272,5 +272,5 @@ def _unpacked(document: PackedGroupDocument) -> bytes:
 
 
 def generation_of(document: AnyGroupDocument) -> int:
-    """Return the generation or the epoch of a group: a number that never goes down."""
+    """Return the generation or the epoch of a group, which never decreases."""
     return document.generation if isinstance(document, GroupDocument) else document.epoch

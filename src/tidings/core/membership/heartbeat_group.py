@@ -1,18 +1,18 @@
-"""A group in which the broker assigns, and members only send heartbeats. No I/O and no clock.
+"""The base of groups with broker-side assignment, whose members only send heartbeats.
 
-The *group epoch* goes up with every change of members, subscriptions or topics. Then a *target* is
-computed for each member: its new assignment. Each member moves to its target independently, in its
-own heartbeats, and then has the epoch of the targets.
+The *group epoch* increases when members, subscriptions or topics change. The broker then computes a
+*target* assignment for each member. Each member reconciles towards its target in its own
+heartbeats, independently of the others, and then takes the target's epoch.
 
     EMPTY ──► ASSIGNING ──► RECONCILING ──► STABLE
                   ▲               │            │
-                  └───────────────┴────────────┘ join, leave, session time-out, other topics
+                  └───────────────┴────────────┘ join, leave, session timeout, topic change
 
-    M8  epochs only go up, and are saved before members learn of them; a heartbeat that changes
+    M8  epochs only increase, and are saved before members learn of them; a heartbeat that changes
         nothing saves nothing;
-    M9  a member that is silent, or does not give up partitions in time, is removed.
+    M9  a member that misses its session timeout, or does not revoke partitions in time, is removed.
 
-The coordinator calls it like `tidings.core.membership.classic_group`, which says how.
+There is no I/O and no clock. `tidings.core.membership.classic_group` describes the calls.
 """
 
 from abc import ABC, abstractmethod
@@ -36,7 +36,7 @@ from tidings.core.topics import Topic
 from tidings.types import TopicPartition
 
 LOOK_INTERVAL_MS = 1_000
-"""The least time between two checks whether topics have changed."""
+"""The minimum time between two checks for topic changes."""
 
 
 class KnownTopics(Protocol):
@@ -44,15 +44,15 @@ class KnownTopics(Protocol):
 
     @property
     def topics(self) -> Mapping[str, Topic]:
-        """All of them by name."""
+        """The topics by name."""
 
     @property
     def topic_ids(self) -> Mapping[bytes, str]:
-        """Their names by id."""
+        """The topic names by id."""
 
 
 class HeartbeatGroup(ABC, Generic[A, N]):
-    """The common part of all such groups."""
+    """The common base of consumer, share and streams groups."""
 
     def __init__(
         self,
@@ -69,23 +69,23 @@ class HeartbeatGroup(ABC, Generic[A, N]):
         self._target_epoch = document.target_epoch
         self._members = self._new_roster()
         # When to check the topics again.
-        self._look_ms = now_ms
-        # No deadline is earlier than this; None if there is none.
+        self._next_check_ms = now_ms
+        # A lower bound for all deadlines; None if there are none.
         self._due_ms: int | None = None
         self._is_closed = False
-        # Whether there are changes that are not saved.
+        # Whether there are unsaved changes.
         self._has_changed = False
         self._effects: list[Effect] = []
         for member in members:
             self._members.add(member)
             self._begin_session(member, now_ms)
             if member.revoking:
-                self._hurry(member, now_ms)
+                self._start_rebalance_timeout(member, now_ms)
 
     def _new_roster(self) -> AssignedMembers[A, N]:
         return AssignedMembers()
 
-    # What others may ask ------------------------------------------------------------------------
+    # Queries ------------------------------------------------------------------------------------
 
     @property
     def state(self) -> GroupState:
@@ -102,7 +102,7 @@ class HeartbeatGroup(ABC, Generic[A, N]):
 
     @property
     def members(self) -> AssignedMembers[A, N]:
-        """The members; to be read only."""
+        """The members. Do not modify them."""
         return self._members
 
     @property
@@ -130,38 +130,40 @@ class HeartbeatGroup(ABC, Generic[A, N]):
     def advance(self, now_ms: int) -> list[Effect]:
         """Remove members whose deadline has passed (M9)."""
         for member in self._members.all():
-            is_late = member.move_on_ms is not None and member.move_on_ms <= now_ms
+            is_late = (
+                member.rebalance_deadline_ms is not None and member.rebalance_deadline_ms <= now_ms
+            )
             if is_late or member.deadline_ms <= now_ms:
                 self._remove(member)
         deadlines = [
             moment
             for member in self._members.all()
-            for moment in (member.deadline_ms, member.move_on_ms)
+            for moment in (member.deadline_ms, member.rebalance_deadline_ms)
             if moment is not None
         ]
         self._due_ms = min(deadlines, default=None)
-        return self._taken_effects()
+        return self._take_effects()
 
     def _begin_session(self, member: A, now_ms: int) -> None:
         member.deadline_ms = now_ms + member.session_timeout_ms
         self._note_due(member.deadline_ms)
 
-    def _hurry(self, member: A, now_ms: int) -> None:
-        """Set a member's deadline for its next step, if it has none."""
-        if member.move_on_ms is None:
-            member.move_on_ms = now_ms + member.rebalance_timeout_ms
-            self._note_due(member.move_on_ms)
+    def _start_rebalance_timeout(self, member: A, now_ms: int) -> None:
+        """Start a member's rebalance timeout, unless it is running."""
+        if member.rebalance_deadline_ms is None:
+            member.rebalance_deadline_ms = now_ms + member.rebalance_timeout_ms
+            self._note_due(member.rebalance_deadline_ms)
 
     def _note_due(self, moment_ms: int) -> None:
         self._due_ms = moment_ms if self._due_ms is None else min(self._due_ms, moment_ms)
 
-    # Who is in it -------------------------------------------------------------------------------
+    # Membership ---------------------------------------------------------------------------------
 
     def _find(self, claim: Claim, epoch: int, owned: Collection[N] | None) -> A | GroupError:
-        """Return the member that sends a heartbeat in an epoch, or why it is refused."""
-        found = self._members.find(claim)
-        if isinstance(found, GroupError) or _knows_epoch(found, epoch, owned):
-            return found
+        """Return the sender of a heartbeat, or the error for an unknown member or a wrong epoch."""
+        member = self._members.find(claim)
+        if isinstance(member, GroupError) or _knows_epoch(member, epoch, owned):
+            return member
         return GroupError.FENCED_MEMBER_EPOCH
 
     @property
@@ -178,7 +180,7 @@ class HeartbeatGroup(ABC, Generic[A, N]):
         return member
 
     def _update_sender(self, member: A, request: Heartbeat) -> None:
-        """Take over what every heartbeat may say of its member."""
+        """Copy the fields that all heartbeat types share to the member."""
         if request.rack_id is not None:
             member.rack_id = request.rack_id
         if request.rebalance_timeout_ms is not None:
@@ -190,7 +192,7 @@ class HeartbeatGroup(ABC, Generic[A, N]):
         self._members.remove(member)
         self._begin_epoch()
 
-    # From one epoch to the next -----------------------------------------------------------------
+    # Assignment ---------------------------------------------------------------------------------
 
     def _begin_epoch(self) -> None:
         """Begin a new epoch, unless the targets of the last one are not computed yet."""
@@ -199,21 +201,21 @@ class HeartbeatGroup(ABC, Generic[A, N]):
         self._has_changed = True
 
     def _move(self, member: A, owned: Collection[N] | None, now_ms: int) -> None:
-        """Bring a member closer to the newest targets."""
-        if self._epoch > self._target_epoch or now_ms >= self._look_ms:
-            self._look_ms = now_ms + LOOK_INTERVAL_MS
-            self._look_at_topics(now_ms)
+        """Update the targets if necessary, then reconcile a member."""
+        if self._epoch > self._target_epoch or now_ms >= self._next_check_ms:
+            self._next_check_ms = now_ms + LOOK_INTERVAL_MS
+            self._update_targets(now_ms)
         if self._reconcile(member, owned):
             self._has_changed = True
-            member.move_on_ms = None
+            member.rebalance_deadline_ms = None
         if member.revoking:
-            self._hurry(member, now_ms)
+            self._start_rebalance_timeout(member, now_ms)
 
     def _reconcile(self, member: A, owned: Collection[N] | None) -> bool:
         return self._members.reconcile(member, owned, self._target_epoch)
 
     @abstractmethod
-    def _look_at_topics(self, now_ms: int) -> None:
+    def _update_targets(self, now_ms: int) -> None:
         """Compute new targets if members, subscriptions or topics have changed."""
 
     # Offsets ------------------------------------------------------------------------------------
@@ -227,27 +229,27 @@ class HeartbeatGroup(ABC, Generic[A, N]):
         *,
         is_in_transaction: bool = False,
     ) -> GroupError:
-        """Return whether a client may commit offsets of these partitions now.
+        """Check whether a client may commit offsets of these partitions now.
 
-        A client that is no member has epoch -1, and may commit while there are no members, or with
-        a transaction. Only heartbeats extend a session.
+        A non-member has epoch -1, and may commit while the group is empty, or in a transaction.
+        Only heartbeats extend a session.
         """
         del now_ms
         if self._is_closed:
             return GroupError.COORDINATOR_NOT_AVAILABLE
-        is_nobody = claim == Claim("") and is_in_transaction
-        if epoch < 0 and (not self._members or is_nobody):
+        is_anonymous = claim == Claim("") and is_in_transaction
+        if epoch < 0 and (not self._members or is_anonymous):
             return GroupError.NONE
-        found = self._members.find(claim)
-        if isinstance(found, GroupError):
-            return found
-        if found.may_commit(epoch, self._read_for(partitions)):
+        member = self._members.find(claim)
+        if isinstance(member, GroupError):
+            return member
+        if member.may_commit(epoch, self._read_for(partitions)):
             return GroupError.NONE
-        return self._refusal_of_epoch(found)
+        return self._refusal_of_epoch(member)
 
     @abstractmethod
     def _read_for(self, partitions: Iterable[TopicPartition]) -> Collection[N]:
-        """Return what a member must have to read these partitions."""
+        """Return the partitions or tasks that a member must own to read these partitions."""
 
     def _refusal_of_epoch(self, member: A) -> GroupError:
         """Return the error for a commit with a wrong epoch."""
@@ -255,16 +257,16 @@ class HeartbeatGroup(ABC, Generic[A, N]):
         return GroupError.STALE_MEMBER_EPOCH
 
     def check_fetch(self, member_id: str, epoch: int) -> GroupError:
-        """Return whether a member may ask for committed offsets in an epoch."""
-        found = self._members.by_id.get(member_id)
-        if found is None:
+        """Check whether a member may fetch committed offsets with this epoch."""
+        member = self._members.by_id.get(member_id)
+        if member is None:
             return GroupError.UNKNOWN_MEMBER_ID
-        return GroupError.NONE if epoch == found.epoch else GroupError.STALE_MEMBER_EPOCH
+        return GroupError.NONE if epoch == member.epoch else GroupError.STALE_MEMBER_EPOCH
 
     # Effects ------------------------------------------------------------------------------------
 
     def close(self, error: GroupError = GroupError.COORDINATOR_NOT_AVAILABLE) -> list[Effect]:
-        """End the group. Requests that follow are refused; none wait."""
+        """Close the group. Later requests fail; none is waiting."""
         del error
         self._is_closed = True
         self._due_ms = None
@@ -273,21 +275,21 @@ class HeartbeatGroup(ABC, Generic[A, N]):
         return []
 
     def _answer(self, ticket: Ticket, body: Body) -> None:
-        """Answer once all changes are durable (M8)."""
+        """Respond once all changes are durable (M8)."""
         self._effects += [*self._saved(), Answer(ticket, body)]
 
     def _saved(self) -> list[Effect]:
         has_changed, self._has_changed = self._has_changed, False
         return [Save(self.document)] if has_changed else []
 
-    def _taken_effects(self) -> list[Effect]:
-        """Return the effects of one call, and forget them."""
+    def _take_effects(self) -> list[Effect]:
+        """Return and clear the effects of the current call."""
         effects, self._effects = [*self._effects, *self._saved()], []
         return effects
 
 
 def _knows_epoch(member: A, epoch: int, owned: Collection[N] | None) -> bool:
-    """Whether a member may name this epoch: the answer with its newest may be lost."""
+    """Whether a member's epoch is valid. The previous one can be, after a lost response."""
     if epoch == member.epoch:
         return True
     return (

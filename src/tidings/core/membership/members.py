@@ -1,4 +1,4 @@
-"""The members of a classic group: their leader, their protocols, and the one that they agree on."""
+"""The members of a classic group, their leader, and protocol selection."""
 
 from collections import Counter
 from dataclasses import dataclass
@@ -20,22 +20,24 @@ class Member:
     rebalance_timeout_ms: int
     protocols: tuple[MemberProtocol, ...]
     assignment: bytes = b""
-    # The requests of this member that wait for an answer.
+    # This member's requests that are waiting for a response.
     join_ticket: Ticket | None = None
     sync_ticket: Ticket | None = None
-    # When its session ends without another request; None while it waits for an answer.
+    # When the session expires; None while a request is waiting.
     deadline_ms: int | None = None
 
     def metadata(self, protocol: str | None) -> bytes:
         """Its metadata for this protocol; empty for one that it does not support."""
-        return next((known.metadata for known in self.protocols if known.name == protocol), b"")
+        return next(
+            (supported.metadata for supported in self.protocols if supported.name == protocol), b""
+        )
 
     def names(self) -> list[str]:
-        """Return the names of its protocols, in its order, each once."""
-        return list(dict.fromkeys(known.name for known in self.protocols))
+        """Return its distinct protocol names, in order of preference."""
+        return list(dict.fromkeys(protocol.name for protocol in self.protocols))
 
     def update(self, request: JoinRequest) -> None:
-        """Do `Members.update`."""
+        """Copy the fields of a request. Call it through `Members.update`."""
         self.session_timeout_ms = request.session_timeout_ms
         self.rebalance_timeout_ms = request.rebalance_timeout_ms
         self.protocols = request.protocols
@@ -44,7 +46,7 @@ class Member:
 
 
 class Members(Roster[Member]):
-    """The members in the order in which they joined; one of them leads."""
+    """The members in join order, and the leader."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -53,14 +55,14 @@ class Members(Roster[Member]):
         self._support: Counter[str] = Counter()
 
     def add(self, member: Member) -> None:
-        """Add a member; the first one leads."""
+        """Add a member. The first becomes the leader."""
         super().add(member)
         self._support.update(member.names())
         if self.leader is None:
             self.leader = member.member_id
 
     def remove(self, member: Member) -> None:
-        """Remove a member; if it led, the next one leads."""
+        """Remove a member. If it was the leader, the next one takes over."""
         super().remove(member)
         self._support.subtract(member.names())
         if self.leader == member.member_id:
@@ -73,7 +75,7 @@ class Members(Roster[Member]):
         self._support.update(member.names())
 
     def rename(self, member: Member, member_id: str) -> None:
-        """Give a static member that came back its new id; it still leads if it did."""
+        """Give a returning static member its new id. A leader stays the leader."""
         assert member.instance_id is not None, "M6: only static members come back"
         was_leader = self.leader == member.member_id
         self.remove(member)
@@ -83,7 +85,7 @@ class Members(Roster[Member]):
             self.leader = member_id
 
     def elect_waiting(self) -> bool:
-        """Choose a leader among those that wait for the generation; return False if none waits."""
+        """Choose a leader among the members that have rejoined; return False if none has."""
         leader = self.by_id.get(self.leader or "")
         if leader is not None and leader.join_ticket is not None:
             return True
@@ -94,7 +96,7 @@ class Members(Roster[Member]):
 
     @property
     def rebalance_timeout_ms(self) -> int:
-        """How long the slowest member may take to join."""
+        """The longest rebalance timeout of any member."""
         return max((member.rebalance_timeout_ms for member in self.all()), default=0)
 
     def candidates(self) -> list[str]:
@@ -104,16 +106,16 @@ class Members(Roster[Member]):
         return [name for name in names if self._support[name] == len(self)]
 
     def select_protocol(self) -> str:
-        """Return the candidate that most members prefer; the first of several."""
+        """Return the candidate that most members prefer. Ties go to the first."""
         candidates = self.candidates()
         votes = Counter(
-            next(known.name for known in member.protocols if known.name in candidates)
+            next(protocol.name for protocol in member.protocols if protocol.name in candidates)
             for member in self.all()
         )
         return max(candidates, key=lambda name: votes[name])
 
     def as_joined(self, protocol: str | None) -> tuple[JoinedMember, ...]:
-        """Return the members as their leader sees them."""
+        """Return the member list for the leader's JoinGroup response."""
         return tuple(
             JoinedMember(member.member_id, member.instance_id, member.metadata(protocol))
             for member in self.all()

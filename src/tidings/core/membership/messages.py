@@ -1,7 +1,7 @@
-"""The interface of a group: requests, answers and effects.
+"""The interface of a group: requests, responses and effects.
 
-Fields are those of Kafka's JoinGroup, SyncGroup and LeaveGroup, and of the heartbeats of groups in
-which the broker assigns. The defaults of an answer are for errors.
+The fields follow Kafka's JoinGroup, SyncGroup, LeaveGroup and heartbeat messages. The defaults of a
+response are those of an error response.
 """
 
 from collections.abc import Callable
@@ -16,11 +16,11 @@ from tidings.core.membership.topology import InternalTopic, Status, Topology
 from tidings.types import TopicPartition
 
 Ticket = NewType("Ticket", int)
-"""Identifies a request that waits for its answer; the caller chooses it and uses it once."""
+"""Identifies a request until its response. The caller chooses it and uses it once."""
 
 
 class GroupError(Enum):
-    """Why a request is refused, named as in Kafka."""
+    """The errors of group requests, with Kafka's names."""
 
     NONE = auto()
     COORDINATOR_NOT_AVAILABLE = auto()
@@ -53,12 +53,12 @@ class Claim(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JoinRequest:
-    """A client wants to be in the next generation."""
+    """A JoinGroup request."""
 
     member_id: str = ""
     """Empty for a new member."""
     new_member_id: str
-    """The member id for a new member; unique for ever."""
+    """A globally unique id, used if the member is new."""
     instance_id: str | None = None
     client_id: str = ""
     client_host: str = ""
@@ -66,15 +66,15 @@ class JoinRequest:
     rebalance_timeout_ms: int
     protocol_type: str
     protocols: tuple[MemberProtocol, ...]
-    """By preference."""
+    """In order of preference."""
     must_know_id: bool = True
     """Whether a new member must first learn its member id and join with that (KIP-394)."""
     can_skip_assignment: bool = True
-    """Whether the client understands that it leads but need not assign (KIP-814)."""
+    """Whether the client supports being the leader without assigning (KIP-814)."""
 
     @property
     def claim(self) -> Claim:
-        """Who joins."""
+        """The sender's ids."""
         return Claim(self.member_id, self.instance_id)
 
 
@@ -88,7 +88,7 @@ class JoinedMember(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JoinAnswer:
-    """A place in a generation; the leader gets the members too."""
+    """A JoinGroup response. Only the leader gets the member list."""
 
     error: GroupError = GroupError.NONE
     member_id: str = ""
@@ -102,7 +102,7 @@ class JoinAnswer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SyncRequest:
-    """A member wants its assignment; the leader sends the assignments of all members."""
+    """A SyncGroup request. The leader's contains the assignments of all members."""
 
     claim: Claim
     generation: int
@@ -113,7 +113,7 @@ class SyncRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SyncAnswer:
-    """What the leader assigned to this member."""
+    """A SyncGroup response with the member's assignment."""
 
     error: GroupError = GroupError.NONE
     protocol_type: str | None = None
@@ -130,27 +130,27 @@ class LeaveAnswer:
 
 
 JOINS, LEAVES, LEAVES_FOR_NOW = 0, -1, -2
-"""Special epochs in heartbeats: joining, leaving, and leaving for a while (static members only)."""
+"""Special member epochs: join, leave, and leave temporarily (static members only)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Heartbeat:
-    """A member joins, lives on, or leaves. Fields that are None did not change."""
+    """A heartbeat, which can also join or leave. Fields that are None are unchanged."""
 
     member_id: str
-    """Unique for ever; the client's own choice."""
+    """Globally unique; chosen by the client."""
     epoch: int
     instance_id: str | None = None
     rack_id: str | None = None
     client_id: str = ""
     client_host: str = ""
     session_timeout_ms: int
-    """How long the group waits for the next one."""
+    """How long the group waits for the next heartbeat."""
     rebalance_timeout_ms: int | None = None
 
     @property
     def claim(self) -> Claim:
-        """Who sends it."""
+        """The sender's ids."""
         return Claim(self.member_id, self.instance_id)
 
 
@@ -162,32 +162,32 @@ class ConsumerHeartbeat(Heartbeat):
     pattern: str | None = None
     assignor: str | None = None
     owned: tuple[TopicIdPartition, ...] | None = None
-    """The partitions that the member reads at the moment."""
+    """The partitions that the member currently owns."""
     assignment_interval_ms: int = 0
-    """How long the group waits after an assignment before it computes the next."""
+    """The minimum time between two assignments."""
     sees: Callable[[str], bool] | None = None
-    """Whether the member may see a topic; None if it may see all."""
+    """Whether the member may describe a topic; None without ACLs."""
 
     @property
     def is_full(self) -> bool:
-        """Whether the member sends all fields, because it may have missed an answer."""
+        """Whether all fields are set. A member sends them if it may have missed a response."""
         has_topics = self.topics is not None or self.pattern is not None
         return self.rebalance_timeout_ms is not None and has_topics and self.owned is not None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConsumerAnswer:
-    """The member's epoch and assignment from now on."""
+    """A heartbeat response with the member's epoch and assignment."""
 
     error: GroupError = GroupError.NONE
     reason: str | None = None
-    """An explanation of the error for the client's user."""
+    """The error message."""
     member_id: str = ""
     epoch: int = 0
     assignment: tuple[TopicIdPartition, ...] | None = None
-    """All that the member may read; None if it did not change."""
+    """The complete assignment; None if it is unchanged."""
     is_waiting: bool = False
-    """Whether it waits for partitions that other members still have."""
+    """Whether it is waiting for partitions that other members still own."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -195,18 +195,18 @@ class StreamsHeartbeat(Heartbeat):
     """The heartbeat of a member that runs tasks of a Kafka Streams application (KIP-1071)."""
 
     topology: Topology | None = None
-    """The parts of the application; only from a member that joins."""
+    """Sent only when joining."""
     owned: tuple[Task, ...] | None = None
-    """The tasks that the member has now."""
+    """The tasks that the member currently owns."""
     process_id: str | None = None
     endpoint: tuple[str, int] | None = None
     client_tags: dict[str, str] | None = None
     partitions_epoch: int = -1
     """The epoch of the `partitions` that the member received last."""
     must_shut_down: bool = False
-    """Whether the member asks for the end of the whole application."""
+    """Whether the member requests a shutdown of the whole application."""
     standby_count: int = 0
-    """How many standbys each task with state should have."""
+    """The number of standby replicas of each stateful task."""
     initial_delay_ms: int = 0
     """How long an empty group waits for more members when the first one joins."""
 
@@ -221,11 +221,11 @@ class ProcessPartitions(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamsAnswer:
-    """The tasks of a member."""
+    """A heartbeat response with the member's tasks."""
 
     error: GroupError = GroupError.NONE
     reason: str | None = None
-    """Details of the error, for the user of the client."""
+    """The error message."""
     member_id: str = ""
     epoch: int = 0
     tasks: tuple[Task, ...] | None = None
@@ -235,7 +235,7 @@ class StreamsAnswer:
     """The topics that the broker must create before members can have tasks."""
     partitions_epoch: int = 0
     partitions: tuple[ProcessPartitions, ...] | None = None
-    """None if the member knows them."""
+    """None if unchanged since the member's `partitions_epoch`."""
     is_waiting: bool = False
     """Whether it should send the next heartbeat soon."""
 
@@ -244,14 +244,14 @@ Body = JoinAnswer | SyncAnswer | LeaveAnswer | ConsumerAnswer | StreamsAnswer
 
 
 class Answer(NamedTuple):
-    """Answer this request, once everything that was to be saved before is durable."""
+    """Effect: send a response once all earlier saves are durable."""
 
     ticket: Ticket
     body: Body
 
 
 class Save(NamedTuple):
-    """Make this durable BEFORE sending any answer that follows it."""
+    """Effect: make a document durable before sending any later response."""
 
     document: AnyGroupDocument
 

@@ -1,12 +1,11 @@
-"""Members of the classic protocol in a consumer group, and groups that change their protocol.
+"""Classic members in a consumer group, and migration between the protocols.
 
-While an application is upgraded, a group has members of both protocols. For a classic member the
-broker acts as the leader: JoinGroup never waits for others, and SyncGroup returns the broker's
-assignment. A heartbeat tells the member to join again when its assignment changes.
+During a rolling upgrade a group has members of both protocols. For a classic member the broker acts
+as the leader: JoinGroup never waits for other members, and SyncGroup returns the broker's
+assignment. A heartbeat tells the member to rejoin when its assignment changes.
 
-A classic group becomes a consumer group with the first member of the new protocol, and is a classic
-one again when the last of them has gone. A group without members takes the protocol of the next
-member.
+A classic group is upgraded when the first member of the new protocol joins, and downgraded when the
+last one leaves. An empty group takes the protocol of its next member.
 """
 
 from collections.abc import Callable
@@ -49,50 +48,52 @@ from tidings.core.membership.subscription import (
 
 
 class MixedGroup(ConsumerGroup):
-    """A consumer group that also takes requests of the classic protocol."""
+    """A consumer group that also handles requests of the classic protocol."""
 
     @property
     def is_classic(self) -> bool:
-        """Whether it is to be a classic group: all members are, and groups may be downgraded."""
+        """Whether to downgrade: only classic members remain, and the migration policy allows it."""
         members = self._members.all() if self._limits.may_downgrade else []
-        return bool(members) and all(each.is_classic for each in members)
+        return bool(members) and all(member.is_classic for member in members)
 
     def as_classic(self, now_ms: int) -> Group:
-        """Return the same group as one of the classic protocol only."""
+        """Return the downgraded group."""
         return Group(self._limits, classic_document(self.document, self._known()), now_ms)
 
     # JoinGroup ----------------------------------------------------------------------------------
 
     def join(self, ticket: Ticket, request: JoinRequest, now_ms: int) -> list[Effect]:
-        """Take a classic member in, and say at once in which epoch it is."""
+        """Admit a classic member, and respond at once with its epoch as the generation."""
         subscription = self._read(request)
         if subscription is None:
             return self._refuse(ticket, request, GroupError.INCONSISTENT_GROUP_PROTOCOL)
-        found = self._refusal_of(request) or self._find_or_admit_classic(request)
-        if isinstance(found, GroupError):
-            return self._refuse(ticket, request, found)
-        self._update_classic(found, request, subscription)
-        self._begin_session(found, now_ms)
-        found.move_on_ms = None
+        member = self._refusal_of(request) or self._find_or_admit_classic(request)
+        if isinstance(member, GroupError):
+            return self._refuse(ticket, request, member)
+        self._update_classic(member, request, subscription)
+        self._begin_session(member, now_ms)
+        member.rebalance_deadline_ms = None
         topics = self._known().topics
-        owned = [(topics[name].topic_id, at) for name, at in subscription.owned if name in topics]
-        self._move(found, tuple(owned), now_ms)
+        owned = [
+            (topics[name].topic_id, number) for name, number in subscription.owned if name in topics
+        ]
+        self._move(member, tuple(owned), now_ms)
         self._answer(
             ticket,
             JoinAnswer(
-                member_id=found.member_id,
-                generation=found.epoch,
+                member_id=member.member_id,
+                generation=member.epoch,
                 protocol_type=PROTOCOL_TYPE,
-                protocol=found.protocols[0].name,
+                protocol=member.protocols[0].name,
             ),
         )
-        return self._taken_effects()
+        return self._take_effects()
 
     def _refuse(self, ticket: Ticket, request: JoinRequest, error: GroupError) -> list[Effect]:
         is_new = error is GroupError.MEMBER_ID_REQUIRED
         member_id = request.new_member_id if is_new else request.member_id
         self._answer(ticket, JoinAnswer(error=error, member_id=member_id))
-        return self._taken_effects()
+        return self._take_effects()
 
     def _read(self, request: JoinRequest) -> Subscription | None:
         """Return a client's subscription, if it is a consumer with a supported protocol."""
@@ -119,9 +120,9 @@ class MixedGroup(ConsumerGroup):
                 self._replace(static, request.new_member_id)
                 return static
             return self._members.find(request.claim)
-        known = self._members.by_id.get(request.member_id)
-        if known is not None:
-            return known
+        existing = self._members.by_id.get(request.member_id)
+        if existing is not None:
+            return existing
         if request.member_id == "" and request.instance_id is None and request.must_know_id:
             return GroupError.MEMBER_ID_REQUIRED
         member_id = request.member_id or request.new_member_id
@@ -130,7 +131,7 @@ class MixedGroup(ConsumerGroup):
     def _update_classic(
         self, member: ConsumerMember, request: JoinRequest, subscription: Subscription
     ) -> None:
-        before = member.says, member.wants
+        before = member.metadata, member.subscription
         member.client_id, member.client_host = request.client_id, request.client_host
         member.session_timeout_ms = request.session_timeout_ms
         member.rebalance_timeout_ms = request.rebalance_timeout_ms
@@ -144,77 +145,77 @@ class MixedGroup(ConsumerGroup):
 
     def sync(self, ticket: Ticket, request: SyncRequest, now_ms: int) -> list[Effect]:
         """Return the partitions of a classic member."""
-        found = self._find_classic(request.claim, request.generation)
-        answer = SyncAnswer(error=GroupError.REBALANCE_IN_PROGRESS)
-        if isinstance(found, GroupError):
-            answer = SyncAnswer(error=found)
+        member = self._find_classic(request.claim, request.generation)
+        response = SyncAnswer(error=GroupError.REBALANCE_IN_PROGRESS)
+        if isinstance(member, GroupError):
+            response = SyncAnswer(error=member)
         elif request.protocol_type not in (None, PROTOCOL_TYPE) or request.protocol not in (
             None,
-            found.protocols[0].name,
+            member.protocols[0].name,
         ):
-            answer = SyncAnswer(error=GroupError.INCONSISTENT_GROUP_PROTOCOL)
-        elif self._is_behind(found):
-            self._hurry(found, now_ms)
+            response = SyncAnswer(error=GroupError.INCONSISTENT_GROUP_PROTOCOL)
+        elif self._is_behind(member):
+            self._start_rebalance_timeout(member, now_ms)
         else:
-            self._begin_session(found, now_ms)
-            answer = SyncAnswer(
+            self._begin_session(member, now_ms)
+            response = SyncAnswer(
                 protocol_type=PROTOCOL_TYPE,
-                protocol=found.protocols[0].name,
-                assignment=_assignment_of(planned(found.assigned), self._known()),
+                protocol=member.protocols[0].name,
+                assignment=_assignment_of(planned(member.assigned), self._known()),
             )
-        self._answer(ticket, answer)
-        return self._taken_effects()
+        self._answer(ticket, response)
+        return self._take_effects()
 
     def heartbeat(self, claim: Claim, generation: int, now_ms: int) -> GroupError:
-        """Extend the session of a classic member. The answer says if it has to join again."""
-        found = self._find_classic(claim, generation)
-        if isinstance(found, GroupError):
-            return found
-        self._begin_session(found, now_ms)
-        if found.revoking or self._is_behind(found) or self._members.can_go_on(found):
-            self._hurry(found, now_ms)
+        """Extend a classic member's session. The result says whether it must rejoin."""
+        member = self._find_classic(claim, generation)
+        if isinstance(member, GroupError):
+            return member
+        self._begin_session(member, now_ms)
+        if member.revoking or self._is_behind(member) or self._members.can_acquire_more(member):
+            self._start_rebalance_timeout(member, now_ms)
             return GroupError.REBALANCE_IN_PROGRESS
         return GroupError.NONE
 
     def _is_behind(self, member: ConsumerMember) -> bool:
-        """Whether a member has not joined in the newest epoch, and need not give up anything."""
+        """Whether a member must rejoin to reach the group epoch, and has nothing to revoke."""
         return member.epoch < self._epoch and not member.revoking
 
     def _find_classic(self, claim: Claim, generation: int) -> ConsumerMember | GroupError:
         if self._is_closed:
             return GroupError.COORDINATOR_NOT_AVAILABLE
-        found = self._members.find(claim)
-        if isinstance(found, GroupError):
-            return found
-        if not found.is_classic:
+        member = self._members.find(claim)
+        if isinstance(member, GroupError):
+            return member
+        if not member.is_classic:
             return GroupError.UNKNOWN_MEMBER_ID
-        return found if generation == found.epoch else GroupError.ILLEGAL_GENERATION
+        return member if generation == member.epoch else GroupError.ILLEGAL_GENERATION
 
     def leave(self, ticket: Ticket, claims: list[Claim], now_ms: int) -> list[Effect]:
         """Remove members of any protocol. For static members the instance id is enough."""
         del now_ms
         outcomes = []
         for claim in claims:
-            found: ConsumerMember | GroupError | None = None
+            member: ConsumerMember | GroupError | None = None
             if claim.member_id == "" and claim.instance_id is not None:
-                found = self._members.static_member(claim.instance_id)
-            found = found or self._members.find(claim)
-            if isinstance(found, ConsumerMember):
-                self._remove(found)
-            outcomes.append((claim, found if isinstance(found, GroupError) else GroupError.NONE))
+                member = self._members.static_member(claim.instance_id)
+            member = member or self._members.find(claim)
+            if isinstance(member, ConsumerMember):
+                self._remove(member)
+            outcomes.append((claim, member if isinstance(member, GroupError) else GroupError.NONE))
         self._answer(ticket, LeaveAnswer(members=tuple(outcomes)))
-        return self._taken_effects()
+        return self._take_effects()
 
 
-# From one protocol to the other -----------------------------------------------------------------
+# Migration --------------------------------------------------------------------------------------
 
 
 def mixed_from(
     group: GroupDocument, limits: GroupLimits, known: Callable[[], KnownTopics], now_ms: int
 ) -> MixedGroup | None:
-    """Return a classic group as a consumer group; None if the broker cannot assign for it.
+    """Upgrade a classic group to a consumer group; return None if that is impossible.
 
-    It cannot if the members are not consumers, or if their assignor adds data of its own.
+    It is impossible if the members are not consumers, or if their assignor uses custom user data.
     """
     if group.members and group.protocol_type != PROTOCOL_TYPE:
         return None
@@ -222,7 +223,9 @@ def mixed_from(
     taken: dict[TopicIdPartition, None] = {}
     topics = known().topics
     for member in group.members:
-        metadata = next((each for each in member.protocols if each.name == group.protocol), None)
+        metadata = next(
+            (protocol for protocol in member.protocols if protocol.name == group.protocol), None
+        )
         chosen = metadata or member.protocols[0]
         subscription = read_subscription(chosen.metadata)
         assignment = read_assignment(member.assignment, group.protocol)
@@ -239,16 +242,16 @@ def mixed_from(
 def after_heartbeat(
     group: Group | MixedGroup, mixed: MixedGroup, effects: list[Effect]
 ) -> tuple[Group | MixedGroup, list[Effect]]:
-    """Return the group that goes on after a heartbeat, and all effects.
+    """Return the group that continues after a heartbeat, and all effects.
 
     Args:
-        group: The group as it was.
-        mixed: The same group; or, if that was a classic one, what `mixed_from` made of it.
-        effects: Those of the heartbeat in `mixed`.
+        group: The group before the heartbeat.
+        mixed: The same group, or its upgraded form if it was classic.
+        effects: The effects of the heartbeat on `mixed`.
     """
     has_changed = any(isinstance(effect, Save) for effect in effects)
     if group is mixed or not has_changed:
-        # A client that is refused must not make the members of a classic group join again.
+        # A rejected heartbeat must not make the members of a classic group rejoin.
         return group, effects
     return mixed, [*group.close(GroupError.REBALANCE_IN_PROGRESS), *effects]
 
@@ -280,7 +283,7 @@ def _as_consumer(
 
 
 def classic_document(group: SubscribedGroupDocument, known: KnownTopics) -> GroupDocument:
-    """Return a group whose broker assigns as one of the classic protocol would be stored."""
+    """Convert a consumer or share group to the stored form of a classic group."""
     is_shared = isinstance(group, ShareGroupDocument)
     members = [
         MemberDocument(

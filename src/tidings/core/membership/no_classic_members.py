@@ -1,4 +1,4 @@
-"""Answers of groups that have no members of the classic protocol."""
+"""Error responses to classic requests, for share and streams groups."""
 
 from tidings.core.membership.messages import (
     Answer,
@@ -15,7 +15,7 @@ from tidings.core.membership.messages import (
 
 
 class NoClassicMembers:
-    """Refuses the requests of classic members."""
+    """A mixin that rejects all requests of the classic protocol."""
 
     def join(self, ticket: Ticket, request: JoinRequest, now_ms: int) -> list[Effect]:
         """Refuse a member of the classic protocol."""

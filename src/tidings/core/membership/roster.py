@@ -33,7 +33,7 @@ class Roster(Generic[M]):
         return member_id in self.by_id
 
     def all(self) -> list[M]:
-        """Return the members as they are now."""
+        """Return a snapshot of the members."""
         return list(self.by_id.values())
 
     def add(self, member: M) -> None:
@@ -55,7 +55,7 @@ class Roster(Generic[M]):
         return None if member_id is None else self.by_id[member_id]
 
     def find(self, claim: Claim) -> M | GroupError:
-        """Return the member that a request claims to come from, or why that is refused."""
+        """Return the member that a request claims to come from, or the error."""
         if claim.instance_id is not None:
             static = self._by_instance.get(claim.instance_id)
             if static is None:

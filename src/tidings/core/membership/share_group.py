@@ -20,7 +20,7 @@ from tidings.types import TopicPartition
 
 
 class ShareGroup(NoClassicMembers, ConsumerGroup):
-    """A share group, through its epochs."""
+    """A share group."""
 
     _layout = ShareGroupDocument
 

@@ -1,9 +1,9 @@
-"""One streams group (KIP-1071): its members run the tasks of a Kafka Streams application.
+"""A streams group (KIP-1071): its members run the tasks of a Kafka Streams application.
 
-`tidings.core.membership.heartbeat_group` handles epochs, sessions and the moves of tasks. This
-module has the application and the targets. The first member sends the topology of the application,
-from which `tidings.core.membership.topology` computes topics and tasks. Members have no tasks while
-topics are missing or wrong, or while the group waits for more members.
+`tidings.core.membership.heartbeat_group` handles epochs, sessions and reconciliation. This module
+handles the topology and target assignments. The first member sends the topology, from which
+`tidings.core.membership.topology` derives topics and tasks. No tasks are assigned while topics are
+missing or incorrectly partitioned, or during the initial rebalance delay.
 """
 
 import zlib
@@ -57,9 +57,9 @@ class StreamsGroup(NoClassicMembers, HeartbeatGroup[StreamsMember, Task]):
         self._standby_count = document.standby_count
         # The topics and tasks that the application needs, as of the last check.
         self._fitting = Fitting({}, {}, None)
-        # When the group stops waiting for more members.
+        # The end of the initial rebalance delay.
         self._opens_ms = now_ms
-        # The member that asked for the end of the whole application. Not stored: it asks again.
+        # The member that requested an application shutdown. Not stored: it repeats the request.
         self._shut_down_by = ""
         # The partitions of each process, and their epoch.
         self._partitions: tuple[int, tuple[ProcessPartitions, ...]] | None = None
@@ -71,14 +71,14 @@ class StreamsGroup(NoClassicMembers, HeartbeatGroup[StreamsMember, Task]):
     def _size_max(self) -> int | None:
         return self._limits.streams_size_max
 
-    # What others may ask ------------------------------------------------------------------------
+    # Queries ------------------------------------------------------------------------------------
 
     @property
     def state(self) -> GroupState:
         """The state of the group."""
-        found = super().state
-        is_over = found in (GroupState.DEAD, GroupState.EMPTY)
-        return GroupState.NOT_READY if self._task_counts is None and not is_over else found
+        state = super().state
+        is_over = state in (GroupState.DEAD, GroupState.EMPTY)
+        return GroupState.NOT_READY if self._task_counts is None and not is_over else state
 
     @property
     def document(self) -> StreamsGroupDocument:
@@ -100,9 +100,9 @@ class StreamsGroup(NoClassicMembers, HeartbeatGroup[StreamsMember, Task]):
     def _readers(self, topic: str) -> Iterator[str]:
         """Yield the subtopologies that read a topic."""
         if self._topology is not None:
-            for each in self._topology.subtopologies:
-                if topic in each.reads:
-                    yield each.subtopology_id
+            for subtopology in self._topology.subtopologies:
+                if topic in subtopology.reads:
+                    yield subtopology.subtopology_id
 
     def _read_for(self, partitions: Iterable[TopicPartition]) -> list[Task]:
         return [
@@ -116,57 +116,59 @@ class StreamsGroup(NoClassicMembers, HeartbeatGroup[StreamsMember, Task]):
     def streams_heartbeat(
         self, ticket: Ticket, request: StreamsHeartbeat, now_ms: int
     ) -> list[Effect]:
-        """Add a member, move it closer to its target, or remove it."""
+        """Handle a heartbeat: add, reconcile or remove a member."""
         if self._is_closed:
             answer = StreamsAnswer(error=GroupError.COORDINATOR_NOT_AVAILABLE)
         elif request.epoch == LEAVES:
-            answer = self._let_go(request)
+            answer = self._handle_leave(request)
         else:
-            answer = self._go_on(request, now_ms)
+            answer = self._handle_heartbeat(request, now_ms)
         self._answer(ticket, answer)
-        return self._taken_effects()
+        return self._take_effects()
 
-    def _let_go(self, request: StreamsHeartbeat) -> StreamsAnswer:
-        found = self._members.find(request.claim)
-        if isinstance(found, GroupError):
-            return StreamsAnswer(error=found, member_id=request.member_id)
-        self._remove(found)
+    def _handle_leave(self, request: StreamsHeartbeat) -> StreamsAnswer:
+        member = self._members.find(request.claim)
+        if isinstance(member, GroupError):
+            return StreamsAnswer(error=member, member_id=request.member_id)
+        self._remove(member)
         return StreamsAnswer(member_id=request.member_id, epoch=LEAVES)
 
-    def _go_on(self, request: StreamsHeartbeat, now_ms: int) -> StreamsAnswer:
+    def _handle_heartbeat(self, request: StreamsHeartbeat, now_ms: int) -> StreamsAnswer:
         topology = self._topology or request.topology
-        wrong = _why_invalid(request, topology)
-        if topology is None or wrong is not None:
-            return StreamsAnswer(error=GroupError.INVALID_REQUEST, reason=wrong)
-        found = self._find_or_admit(request, now_ms)
-        if isinstance(found, GroupError):
-            return StreamsAnswer(error=found, member_id=request.member_id)
-        before = sorted(found.assigned)
-        self._update(found, request)
-        self._begin_session(found, now_ms)
-        self._move(found, request.owned, now_ms)
-        after = sorted(found.assigned)
-        # A member that has other tasks may have missed an answer.
-        has_other = request.owned is not None and sorted(request.owned) != after
+        problem = _why_invalid(request, topology)
+        if topology is None or problem is not None:
+            return StreamsAnswer(error=GroupError.INVALID_REQUEST, reason=problem)
+        member = self._find_or_admit(request, now_ms)
+        if isinstance(member, GroupError):
+            return StreamsAnswer(error=member, member_id=request.member_id)
+        before = sorted(member.assigned)
+        self._update(member, request)
+        self._begin_session(member, now_ms)
+        self._move(member, request.owned, now_ms)
+        after = sorted(member.assigned)
+        # A member that reports other tasks may have missed a response.
+        reports_other_tasks = request.owned is not None and sorted(request.owned) != after
         statuses = tuple(self._statuses(now_ms))
         partitions_epoch, partitions = self._find_partitions(topology)
         return StreamsAnswer(
-            member_id=found.member_id,
-            epoch=found.epoch,
-            tasks=tuple(after) if request.epoch == JOINS or before != after or has_other else None,
+            member_id=member.member_id,
+            epoch=member.epoch,
+            tasks=tuple(after)
+            if request.epoch == JOINS or before != after or reports_other_tasks
+            else None,
             statuses=statuses,
             missing=self._fitting.missing,
             partitions_epoch=partitions_epoch,
             partitions=None if partitions_epoch == request.partitions_epoch else partitions,
-            is_waiting=found.is_waiting or bool(statuses),
+            is_waiting=member.is_waiting or bool(statuses),
         )
 
     def _find_or_admit(self, request: StreamsHeartbeat, now_ms: int) -> StreamsMember | GroupError:
         if request.epoch != JOINS:
             return self._find(request.claim, request.epoch, request.owned)
-        known = self._members.by_id.get(request.member_id)
-        if known is not None:
-            return known
+        existing = self._members.by_id.get(request.member_id)
+        if existing is not None:
+            return existing
         if not self._members:
             self._opens_ms = now_ms + request.initial_delay_ms
             self._shut_down_by = ""
@@ -180,13 +182,13 @@ class StreamsGroup(NoClassicMembers, HeartbeatGroup[StreamsMember, Task]):
 
     def _update(self, member: StreamsMember, request: StreamsHeartbeat) -> None:
         """Update a member and the group from a heartbeat."""
-        before = member.says
+        before = member.metadata
         self._update_sender(member, request)
         if request.endpoint is not None:
             member.endpoint = request.endpoint
         if request.client_tags is not None:
             member.client_tags = request.client_tags
-        if before != member.says:
+        if before != member.metadata:
             self._has_changed = True
         if self._topology is None:
             self._topology = request.topology
@@ -198,19 +200,19 @@ class StreamsGroup(NoClassicMembers, HeartbeatGroup[StreamsMember, Task]):
             self._shut_down_by = self._shut_down_by or member.member_id
 
     def _statuses(self, now_ms: int) -> Iterator[Status]:
-        """Yield the reasons why members cannot work, or should not."""
+        """Yield the statuses that keep members from working."""
         if self._fitting.status is not None:
             yield self._fitting.status
         elif now_ms < self._opens_ms:
             text = "The group waits for more members before it assigns tasks."
             yield Status(StatusCode.ASSIGNMENT_DELAYED, text)
         if self._shut_down_by:
-            text = f"Member {self._shut_down_by} has asked for the end of the whole application."
+            text = f"Member {self._shut_down_by} has requested a shutdown of the application."
             yield Status(StatusCode.SHUTDOWN_APPLICATION, text)
 
-    # From one epoch to the next -----------------------------------------------------------------
+    # Assignment ---------------------------------------------------------------------------------
 
-    def _look_at_topics(self, now_ms: int) -> None:
+    def _update_targets(self, now_ms: int) -> None:
         """Compute new targets if members, topics or the number of standbys have changed."""
         topology = self._topology
         assert topology is not None, "the first member sends it"
@@ -221,11 +223,15 @@ class StreamsGroup(NoClassicMembers, HeartbeatGroup[StreamsMember, Task]):
             self._begin_epoch()
         if self._fitting.status is not None:
             # Check again with the next heartbeat: it may be fixed by then.
-            self._look_ms = now_ms
+            self._next_check_ms = now_ms
         if self._epoch == self._target_epoch or now_ms < self._opens_ms:
             return
         members = self._members.all()
-        stateful = {each.subtopology_id: None for each in topology.subtopologies if each.changelogs}
+        stateful = {
+            subtopology.subtopology_id: None
+            for subtopology in topology.subtopologies
+            if subtopology.changelogs
+        }
         targets = assign_tasks(
             [Worker(member.process_id, member.target) for member in members],
             task_counts or {},
@@ -240,15 +246,15 @@ class StreamsGroup(NoClassicMembers, HeartbeatGroup[StreamsMember, Task]):
     # Interactive queries ------------------------------------------------------------------------
 
     def _find_partitions(self, topology: Topology) -> tuple[int, tuple[ProcessPartitions, ...]]:
-        """Return the partitions of each process, and an epoch that says whether they changed.
+        """Return the partitions of each process, and an epoch that changes with them.
 
-        The epoch is a digest, so that it is the same on the next coordinator. Whatever moves tasks
-        also gives each member a new epoch, so the partitions are looked up again.
+        The epoch is a checksum, so the next coordinator computes the same one. Moving tasks always
+        changes member epochs, which invalidates the cached result.
         """
         if self._partitions is None or self._has_changed:
-            found = by_process(self._members.all(), topology, self._fitting.partition_counts)
-            digest = zlib.crc32(repr(found).encode()) if found else 0
-            self._partitions = digest & 0x7FFFFFFF, found
+            processes = by_process(self._members.all(), topology, self._fitting.partition_counts)
+            digest = zlib.crc32(repr(processes).encode()) if processes else 0
+            self._partitions = digest & 0x7FFFFFFF, processes
         return self._partitions
 
 
@@ -258,7 +264,7 @@ def new_document(epoch: int = FIRST_EPOCH) -> StreamsGroupDocument:
 
 
 def _why_invalid(request: StreamsHeartbeat, topology: Topology | None) -> str | None:
-    """Return why a heartbeat does not fit the application of the group, or None."""
+    """Return why a heartbeat conflicts with the group's topology, or None."""
     if topology is None:
         return "the group has no topology: join it again"
     if request.topology not in (None, topology):
@@ -266,6 +272,8 @@ def _why_invalid(request: StreamsHeartbeat, topology: Topology | None) -> str | 
             "the topology differs from that of the group: stop all members and delete the group, "
             "or use another application.id"
         )
-    known = {each.subtopology_id: None for each in topology.subtopologies}
-    unknown = [task.subtopology_id for task in request.owned or () if task[1] not in known]
+    subtopology_ids = {subtopology.subtopology_id: None for subtopology in topology.subtopologies}
+    unknown = [
+        task.subtopology_id for task in request.owned or () if task[1] not in subtopology_ids
+    ]
     return f"the topology has no subtopology {unknown[0]}" if unknown else None

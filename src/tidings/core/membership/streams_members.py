@@ -12,14 +12,14 @@ from tidings.core.membership.task_assignor import Role, Task
 class StreamsMember(AssignedMember[Task]):
     """One member: a thread of an application."""
 
-    # Its process, which may have more members. It never changes.
+    # The member's process, which may host several members. It never changes.
     process_id: str
     # Host and port where the process answers interactive queries, if it does.
     endpoint: tuple[str, int] | None = None
     client_tags: dict[str, str] = field(default_factory=dict)
 
     @property
-    def says(self) -> tuple[object, ...]:
+    def metadata(self) -> tuple[object, ...]:
         """The stored fields that its heartbeats can change."""
         return (
             self.rack_id,
@@ -35,17 +35,17 @@ class StreamsMember(AssignedMember[Task]):
 class StreamsMembers(AssignedMembers[StreamsMember, Task]):
     """The members, and the owner of each task.
 
-    An active task has one member. A process has a task in one role and for one member, because its
-    members share a folder for state.
+    An active task has one owner. A process holds a task at most once, in any role, because its
+    members share a state directory.
     """
 
-    def _excluding(self, member: StreamsMember, name: Task) -> tuple[Hashable, ...]:
+    def _exclusive_keys(self, member: StreamsMember, name: Task) -> tuple[Hashable, ...]:
         role, *task = name
         in_process = (*task, member.process_id)
         return (tuple(task), in_process) if role is Role.ACTIVE else (in_process,)
 
 
-# As they are stored ---------------------------------------------------------------------------
+# Stored form ----------------------------------------------------------------------------------
 
 
 def stored(member: StreamsMember) -> StreamsMemberDocument:
@@ -98,10 +98,10 @@ def restored(document: StreamsMemberDocument) -> StreamsMember:
 
 def planned(tasks: Iterable[Task]) -> PlannedTasks:
     """Return partitions by role and subtopology."""
-    found: PlannedTasks = {}
+    plan: PlannedTasks = {}
     for role, subtopology_id, partition in tasks:
-        found.setdefault(role, {}).setdefault(subtopology_id, []).append(partition)
-    return found
+        plan.setdefault(role, {}).setdefault(subtopology_id, []).append(partition)
+    return plan
 
 
 def tasks_of(plan: PlannedTasks | HeldTasks) -> Iterator[Task]:
@@ -112,10 +112,10 @@ def tasks_of(plan: PlannedTasks | HeldTasks) -> Iterator[Task]:
 
 
 def _held(tasks: Mapping[Task, int]) -> HeldTasks:
-    found: HeldTasks = {}
+    held: HeldTasks = {}
     for (role, subtopology_id, partition), epoch in tasks.items():
-        found.setdefault(role, {}).setdefault(subtopology_id, {})[partition] = epoch
-    return found
+        held.setdefault(role, {}).setdefault(subtopology_id, {})[partition] = epoch
+    return held
 
 
 def _since(held: HeldTasks) -> dict[Task, int]:

@@ -1,11 +1,11 @@
-"""The metadata and assignments of classic consumers, as far as a coordinator reads or writes them.
+"""The subscriptions and assignments of classic consumers, as far as a coordinator needs them.
 
-Layouts, of all versions (ConsumerProtocolSubscription and ConsumerProtocolAssignment): version
-INT16, then an array of topics with an INT32 count; names of topics have an INT16 length, bytes an
-INT32 length, -1 for none. Fields that later versions add at the end are ignored.
+These are Kafka's ConsumerProtocolSubscription and ConsumerProtocolAssignment, in all versions. A
+version is an INT16. Arrays have an INT32 count, strings an INT16 length, and bytes an INT32 length,
+-1 for null. Fields that later versions append are ignored.
 
-    subscription   version, topics, bytes of the assignor, from version 1 on the owned partitions
-    assignment     version, partitions, bytes of the assignor
+    subscription   version, topics, user data, and from version 1 the owned partitions
+    assignment     version, partitions, user data
     partitions     an array of topics, each with an INT32 array of partitions
 """
 
@@ -20,7 +20,7 @@ SHARE_PROTOCOL_TYPE = "share"
 """The protocol type of share groups, for tools."""
 
 STREAMS_PROTOCOL_TYPE = "streams"
-"""What tools are told of the members of streams groups."""
+"""The protocol type of streams groups, for tools."""
 
 _OLDEST_VERSION = 0
 """All clients can read it: later versions have the same fields, and more after them."""
@@ -33,13 +33,13 @@ class Subscription(NamedTuple):
 
     topics: list[str]
     owned: list[tuple[str, int]]
-    """The partitions that it still has; none for a consumer that gives up all before it joins."""
+    """The partitions that it still owns; empty with eager rebalancing."""
 
 
 class _Reader:
-    """Reads fields one after the other. A count that is too high fails at the first missing item.
+    """Reads fields in sequence. An excessive count fails at the first missing item.
 
-    Raises `struct.error` or `UnicodeDecodeError` where the bytes are no such field.
+    Raises `struct.error` or `UnicodeDecodeError` on invalid input.
     """
 
     def __init__(self, data: bytes) -> None:
@@ -65,15 +65,15 @@ class _Reader:
         return self.take(max(0, self.number(">i")))
 
     def partitions(self) -> list[tuple[str, int]]:
-        found = []
+        partitions = []
         for _ in range(self.number(">i")):
             name = self.name()
-            found += [(name, self.number(">i")) for _ in range(self.number(">i"))]
-        return found
+            partitions += [(name, self.number(">i")) for _ in range(self.number(">i"))]
+        return partitions
 
 
 def read_topics(metadata: bytes) -> list[str] | None:
-    """Return the subscribed topics in order; None if the bytes are no subscription."""
+    """Return the subscribed topics in order; None for invalid input."""
     reader = _Reader(metadata)
     try:
         reader.number(">h")
@@ -83,7 +83,7 @@ def read_topics(metadata: bytes) -> list[str] | None:
 
 
 def read_subscription(metadata: bytes) -> Subscription | None:
-    """Return a whole subscription; None if the bytes are none."""
+    """Decode a subscription; None for invalid input."""
     reader = _Reader(metadata)
     try:
         version = reader.number(">h")
@@ -95,13 +95,13 @@ def read_subscription(metadata: bytes) -> Subscription | None:
 
 
 _STICKY = ("sticky", "cooperative-sticky")
-"""Assignors whose data are only their former assignment, which is known without them."""
+"""Assignors whose user data is only the previous assignment, which the broker knows anyway."""
 
 
 def read_assignment(assignment: bytes, assignor: str | None = None) -> list[tuple[str, int]] | None:
-    """Return assigned partitions; None if the bytes are no assignment, or have data of an assignor.
+    """Decode an assignment; None for invalid input or custom user data.
 
-    A member without an assignment has no bytes.
+    Empty input is an empty assignment.
     """
     if not assignment:
         return []

@@ -1,9 +1,9 @@
-"""The assignor of streams groups: which member gets which tasks (KIP-1071).
+"""The assignor of streams groups (KIP-1071).
 
-Its result depends only on its arguments and their order.
+It is deterministic: the result depends only on the arguments and their order.
 
-An *active* task does the work. Its *standbys*, in other processes, copy its state to take over
-quickly. Members of one process share a folder for state, so a process has a task at most once.
+An *active* task does the work. Its *standbys*, in other processes, replicate its state to take over
+quickly. Members of one process share a state directory, so a process has a task at most once.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -28,14 +28,15 @@ class Task(NamedTuple):
 
 
 Tasks: TypeAlias = dict[Task, None]
-"""Tasks in order, each once."""
+"""An ordered set of tasks."""
 
 _Place: TypeAlias = tuple[int, str]
-"""A task in any role: partition, then subtopology. A member that keeps the first of its tasks in
-this order keeps tasks of each subtopology."""
+"""A task without its role. Sorting by partition first means that any prefix of a member's tasks
+covers all subtopologies.
+"""
 
 _Holders: TypeAlias = dict[Role, dict[_Place, list[int]]]
-"""The workers that had each task last, by role."""
+"""The indexes of the workers that last had each task, by role."""
 
 
 class Worker(NamedTuple):
@@ -43,7 +44,7 @@ class Worker(NamedTuple):
 
     process_id: str
     before: Collection[Task]
-    """The tasks of its last assignment."""
+    """Its previous assignment."""
 
 
 def assign_tasks(
@@ -52,24 +53,24 @@ def assign_tasks(
     stateful: Collection[str],
     standby_count: int,
 ) -> list[Tasks]:
-    """Spread active tasks evenly, and let members keep as many of theirs as possible.
+    """Spread active tasks evenly, and move as few as possible.
 
-    Tasks of subtopologies in `stateful` get `standby_count` standbys, as far as there are
+    Tasks of the `stateful` subtopologies get `standby_count` standbys, if there are enough
     processes.
     """
-    found: list[Tasks] = [{} for _ in workers]
+    assignments: list[Tasks] = [{} for _ in workers]
     places = sorted(
         (partition, name) for name, count in task_counts.items() for partition in range(count)
     )
     holders = _holders(workers)
     active = _assign_active(len(workers), places, holders)
-    for (partition, name), at in active.items():
-        found[at][Task(Role.ACTIVE, name, partition)] = None
+    for (partition, name), index in active.items():
+        assignments[index][Task(Role.ACTIVE, name, partition)] = None
     if standby_count:
         kept = [place for place in places if place[1] in stateful]
-        for (partition, name), at in _standbys(workers, kept, active, holders, standby_count):
-            found[at][Task(Role.STANDBY, name, partition)] = None
-    return found
+        for (partition, name), index in _standbys(workers, kept, active, holders, standby_count):
+            assignments[index][Task(Role.STANDBY, name, partition)] = None
+    return assignments
 
 
 def _assign_active(
@@ -89,7 +90,7 @@ def _assign_active(
                 found[place] = at
                 return
 
-    # First to the members that have the task, then to its standbys.
+    # Prefer the previous owner, then its standbys.
     for role in Role:
         for place in places:
             if place not in found:
@@ -106,11 +107,11 @@ def _assign_active(
 
 
 def _holders(workers: Sequence[Worker]) -> _Holders:
-    found: _Holders = {role: {} for role in Role}
-    for at, worker in enumerate(workers):
+    holders: _Holders = {role: {} for role in Role}
+    for index, worker in enumerate(workers):
         for role, name, partition in worker.before:
-            found[role].setdefault((partition, name), []).append(at)
-    return found
+            holders[role].setdefault((partition, name), []).append(index)
+    return holders
 
 
 def _standbys(
@@ -120,7 +121,7 @@ def _standbys(
     holders: _Holders,
     standby_count: int,
 ) -> list[tuple[_Place, int]]:
-    """Return the standbys of each task: first workers that have its state, then the idlest."""
+    """Place the standbys: first on workers that have the state, then on the least loaded."""
     sizes = [0] * len(workers)
     for at in active.values():
         sizes[at] += 1

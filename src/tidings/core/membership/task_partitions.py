@@ -1,4 +1,4 @@
-"""The partitions that belong to tasks, for those who ask for partitions."""
+"""Maps the tasks of a streams group to the partitions that they read."""
 
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -21,14 +21,16 @@ def by_process(
     members: Iterable[StreamsMember], topology: Topology, partition_counts: Mapping[str, int]
 ) -> tuple[ProcessPartitions, ...]:
     """Return the partitions of each process that has an endpoint for interactive queries."""
-    found: dict[tuple[str, int], ProcessPartitions] = {}
+    processes: dict[tuple[str, int], ProcessPartitions] = {}
     for member in members:
         if member.endpoint is not None:
-            process = found.setdefault(member.endpoint, ProcessPartitions(member.endpoint, [], []))
+            process = processes.setdefault(
+                member.endpoint, ProcessPartitions(member.endpoint, [], [])
+            )
             for task in sorted(member.assigned):
                 partitions = process.active if task.role is Role.ACTIVE else process.standby
                 partitions.extend(_partitions([task], topology, partition_counts))
-    return tuple(found.values())
+    return tuple(processes.values())
 
 
 def as_classic(document: StreamsGroupDocument, known: KnownTopics) -> GroupDocument:
@@ -68,7 +70,9 @@ def _partitions(
     tasks: Iterable[Task], topology: Topology, partition_counts: Mapping[str, int]
 ) -> Iterator[TopicPartition]:
     """Yield the partitions that tasks read."""
-    reads = {each.subtopology_id: each.reads for each in topology.subtopologies}
+    reads = {
+        subtopology.subtopology_id: subtopology.reads for subtopology in topology.subtopologies
+    }
     for _, subtopology_id, partition in tasks:
         for topic in reads[subtopology_id]:
             if partition < partition_counts.get(topic, 0):

@@ -14,13 +14,13 @@ import msgspec
 from tidings.core.topics import Topic
 
 TOPICS_MAX = 2_000
-"""The most topics of a topology: its group checks them every second."""
+"""The maximum number of topics in a topology. Its group checks them every second."""
 
 TASKS_MAX = 20_000
-"""The most tasks of an application: to assign them holds the broker for a quarter of a second."""
+"""The maximum number of tasks. Assigning that many blocks the broker for a quarter of a second."""
 
 TOPOLOGY_BYTES_MAX = 512 * 1024
-"""The largest stored form of a topology: each change of a group stores it again."""
+"""The maximum stored size of a topology. Every change of the group stores it again."""
 
 
 class InternalTopic(msgspec.Struct, frozen=True, array_like=True):
@@ -28,9 +28,9 @@ class InternalTopic(msgspec.Struct, frozen=True, array_like=True):
 
     name: str
     partition_count: int
-    """0: as many as the topics from which its records come."""
+    """0 to derive it from the upstream topics."""
     replication_factor: int
-    """0: the default."""
+    """0 for the broker's default."""
     configs: dict[str, str]
 
 
@@ -39,12 +39,12 @@ class Subtopology(msgspec.Struct, frozen=True, array_like=True):
 
     subtopology_id: str
     sources: list[str]
-    """The topics that it reads, without internal ones."""
+    """The source topics, excluding repartition topics."""
     repartition_sources: list[InternalTopic]
     repartition_sinks: list[str]
     changelogs: list[InternalTopic]
     copartitioned: list[list[str]]
-    """Groups of topics that it joins: these must have the same number of partitions."""
+    """Groups of joined topics, which must have the same partition count."""
 
     @property
     def reads(self) -> list[str]:
@@ -60,7 +60,7 @@ class Topology(msgspec.Struct, frozen=True, array_like=True):
 
 
 class StatusCode(IntEnum):
-    """Why the members of a group cannot work, or should not. The numbers are Kafka's."""
+    """Why members cannot or should not work, with Kafka's codes."""
 
     MISSING_SOURCE_TOPICS = 1
     INCORRECTLY_PARTITIONED_TOPICS = 2
@@ -70,7 +70,7 @@ class StatusCode(IntEnum):
 
 
 class Status(NamedTuple):
-    """A problem of a group, for its members."""
+    """A group status in a heartbeat response."""
 
     code: StatusCode
     detail: str
@@ -84,9 +84,9 @@ class Fitting(NamedTuple):
     partition_counts: dict[str, int]
     """The partition count that each topic needs, by name; empty if it cannot be computed."""
     task_counts: dict[str, int] | None
-    """By subtopology; None while topics are missing or wrong."""
+    """By subtopology; None while topics are missing or incorrectly partitioned."""
     status: Status | None = None
-    """Which topics are missing or wrong."""
+    """The missing or incorrectly partitioned topics, if any."""
     missing: tuple[InternalTopic, ...] = ()
     """The internal topics to be created."""
 
@@ -96,31 +96,34 @@ class Fitting(NamedTuple):
         return self.task_counts is not None
 
 
-class _WronglyPartitioned(Exception):
-    """Partition counts that do not fit together."""
+class _IncorrectlyPartitioned(Exception):
+    """Partition counts conflict."""
 
 
 def fit(topology: Topology, topics: Mapping[str, Topic]) -> Fitting:
     """Compute the partitions and tasks that a topology needs, and which topics are missing."""
-    there = [topics[name] for name in names_of(topology) if name in topics]
-    known = {topic.topic_id: topic.partition_count for topic in there}
-    sources = {name: None for each in topology.subtopologies for name in each.sources}
+    existing = [topics[name] for name in names_of(topology) if name in topics]
+    counts_by_id = {topic.topic_id: topic.partition_count for topic in existing}
+    sources = {name: None for subtopology in topology.subtopologies for name in subtopology.sources}
     absent = sorted(name for name in sources if name not in topics)
     if absent:
         text = f"Source topics {', '.join(absent)} are missing."
-        return Fitting(known, {}, None, Status(StatusCode.MISSING_SOURCE_TOPICS, text))
+        return Fitting(counts_by_id, {}, None, Status(StatusCode.MISSING_SOURCE_TOPICS, text))
     try:
         read = {name: topics[name].partition_count for name in sources}
         counts = _partition_counts(topology, read)
         missing = _missing(topology, counts, topics)
-    except _WronglyPartitioned as error:
+    except _IncorrectlyPartitioned as error:
         status = Status(StatusCode.INCORRECTLY_PARTITIONED_TOPICS, str(error))
-        return Fitting(known, {}, None, status)
+        return Fitting(counts_by_id, {}, None, status)
     if missing:
         text = f"Internal topics are missing: {', '.join(topic.name for topic in missing)}"
         status = Status(StatusCode.MISSING_INTERNAL_TOPICS, text)
-        return Fitting(known, counts, None, status, missing)
-    tasks = {each.subtopology_id: _widest(each, counts) for each in topology.subtopologies}
+        return Fitting(counts_by_id, counts, None, status, missing)
+    tasks = {
+        subtopology.subtopology_id: _widest(subtopology, counts)
+        for subtopology in topology.subtopologies
+    }
     total = sum(tasks.values())
     if total > TASKS_MAX:
         text = (
@@ -129,21 +132,21 @@ def fit(topology: Topology, topics: Mapping[str, Topic]) -> Fitting:
         status = Status(
             StatusCode.INCORRECTLY_PARTITIONED_TOPICS, f"{text}and at most {TASKS_MAX} are allowed."
         )
-        return Fitting(known, {}, None, status)
-    return Fitting(known, counts, tasks)
+        return Fitting(counts_by_id, {}, None, status)
+    return Fitting(counts_by_id, counts, tasks)
 
 
 def names_of(topology: Topology) -> list[str]:
-    """Return the name of every topic of a topology, each once."""
-    found: dict[str, None] = {}
-    for each in topology.subtopologies:
-        found |= dict.fromkeys([*each.reads, *each.repartition_sinks])
-        found |= {topic.name: None for topic in each.changelogs}
-    return list(found)
+    """Return the distinct names of all topics of a topology."""
+    names: dict[str, None] = {}
+    for subtopology in topology.subtopologies:
+        names |= dict.fromkeys([*subtopology.reads, *subtopology.repartition_sinks])
+        names |= {topic.name: None for topic in subtopology.changelogs}
+    return list(names)
 
 
 def _widest(subtopology: Subtopology, counts: Mapping[str, int]) -> int:
-    """Return the highest partition count of what a subtopology reads."""
+    """Return the highest partition count among a subtopology's inputs."""
     return max((counts[name] for name in subtopology.reads), default=0)
 
 
@@ -151,19 +154,21 @@ def _partition_counts(topology: Topology, sources: Mapping[str, int]) -> dict[st
     """Return the partition count that each topic needs.
 
     Raises:
-        _WronglyPartitioned: Counts contradict each other, or one cannot be computed.
+        _IncorrectlyPartitioned: Counts contradict each other, or one cannot be computed.
     """
-    internal = {t.name: t for each in topology.subtopologies for t in each.repartition_sources}
+    internal = {
+        t.name: t for subtopology in topology.subtopologies for t in subtopology.repartition_sources
+    }
     counts = {t.name: t.partition_count for t in internal.values() if t.partition_count}
     counts |= sources
     flexible = {name: None for name in internal if name not in counts}
     _follow(topology, counts, flexible)
-    for each in topology.subtopologies:
-        for group in each.copartitioned:
+    for subtopology in topology.subtopologies:
+        for group in subtopology.copartitioned:
             _align(group, counts, internal, flexible)
-    for each in topology.subtopologies:
-        for topic in each.changelogs:
-            counts.setdefault(topic.name, _widest(each, counts))
+    for subtopology in topology.subtopologies:
+        for topic in subtopology.changelogs:
+            counts.setdefault(topic.name, _widest(subtopology, counts))
     return counts
 
 
@@ -182,7 +187,7 @@ def _follow(topology: Topology, counts: dict[str, int], flexible: Iterable[str])
         partial = [name for name, read in inputs.items() if any(map(counts.__contains__, read))]
         complete = [name for name in partial if all(map(counts.__contains__, inputs[name]))]
         if not partial:
-            raise _WronglyPartitioned(
+            raise _IncorrectlyPartitioned(
                 "Cannot compute the partition count of these repartition topics, because no source "
                 f"topic feeds them: {', '.join(sorted(inputs))}"
             )
@@ -198,37 +203,37 @@ def _align(
     internal: Collection[str],
     flexible: Collection[str],
 ) -> None:
-    """Give topics that are joined the same number of partitions."""
-    others = [name for name in group if name not in internal]
+    """Give co-partitioned topics the same partition count."""
+    external = [name for name in group if name not in internal]
     fixed = [name for name in group if name not in flexible]
-    wanted = max((counts[name] for name in others or fixed or group), default=0)
-    wrong = [name for name in fixed if counts[name] != wanted]
+    required = max((counts[name] for name in external or fixed or group), default=0)
+    wrong = [name for name in fixed if counts[name] != required]
     if wrong:
-        told = ", ".join(f"{name} has {counts[name]}" for name in sorted(fixed))
-        raise _WronglyPartitioned(
-            f"Topics that are joined need the same number of partitions: {told}"
+        details = ", ".join(f"{name} has {counts[name]}" for name in sorted(fixed))
+        raise _IncorrectlyPartitioned(
+            f"Topics that are joined need the same number of partitions: {details}"
         )
-    counts.update(dict.fromkeys(group, wanted))
+    counts.update(dict.fromkeys(group, required))
 
 
 def _missing(
     topology: Topology, counts: Mapping[str, int], topics: Mapping[str, Topic]
 ) -> tuple[InternalTopic, ...]:
-    """Return the internal topics that do not exist, as they are to be created.
+    """Return the internal topics to create, with their partition counts.
 
     Raises:
-        _WronglyPartitioned: One exists, but has another partition count.
+        _IncorrectlyPartitioned: One exists with a different partition count.
     """
-    found: dict[str, InternalTopic] = {}
-    for each in topology.subtopologies:
-        for topic in (*each.repartition_sources, *each.changelogs):
+    missing: dict[str, InternalTopic] = {}
+    for subtopology in topology.subtopologies:
+        for topic in (*subtopology.repartition_sources, *subtopology.changelogs):
             count = counts[topic.name]
-            there = topics.get(topic.name)
-            if there is None:
-                found[topic.name] = msgspec.structs.replace(topic, partition_count=count)
-            elif there.partition_count != count:
-                raise _WronglyPartitioned(
-                    f"The internal topic {topic.name} has {there.partition_count} partitions, "
+            existing = topics.get(topic.name)
+            if existing is None:
+                missing[topic.name] = msgspec.structs.replace(topic, partition_count=count)
+            elif existing.partition_count != count:
+                raise _IncorrectlyPartitioned(
+                    f"The internal topic {topic.name} has {existing.partition_count} partitions, "
                     f"but needs {count}"
                 )
-    return tuple(found.values())
+    return tuple(missing.values())

@@ -344,7 +344,7 @@ def parse_group_configs(configs: Mapping[str, str]) -> dict[str, str]:
     """
     unknown = [name for name in configs if name not in GROUP_CONFIGS]
     if unknown:
-        raise InvalidConfig(f"groups have no config {unknown[0]}")
+        raise InvalidConfig(f"Unknown group config name: {unknown[0]}")
     return {
         name: value
         if name == _RESET and _looks_back_ms(value)

@@ -37,7 +37,7 @@ Beyond it they start no more partitions.
 STORAGE_FULL = "share groups have used up their storage: delete those that nobody needs any more"
 
 PARTITIONS_MAX = 20_000
-"""Partitions of groups in memory. Those without locks are dropped first."""
+"""The maximum number of share partitions in memory. Those without locks are evicted first."""
 
 
 class ShareKey(NamedTuple):
@@ -74,7 +74,7 @@ class ShareLog(Protocol):
 
     @property
     def state(self) -> ShareState:
-        """The folded state, to be read only."""
+        """The folded state. Do not modify it."""
 
     async def barrier(self) -> None:
         """Wait until everything that was settled is folded."""
@@ -97,7 +97,7 @@ class LiveSharePartition:
         self._log = log
         self._forget = forget
         self._version = 0
-        # The newest state that has to be stored, its number, and the number of the one that is.
+        # The newest state to store, its sequence number, and that of the state last stored.
         self._wanted = SharePartitionDocument(0)
         self._wanted_count = 0
         self._saved_count = 0
@@ -167,7 +167,7 @@ class LiveSharePartition:
             self._is_settled.set()
 
     def give_up(self) -> None:
-        """Drop the partition with its locks. Waiting requests look again."""
+        """Drop the partition and its locks. Waiting requests retry."""
         self.is_given_up = True
         self._forget()
         self.stir()
@@ -182,7 +182,7 @@ class SharePartitions:
     """All partitions of share groups in memory."""
 
     def __init__(self, log: ShareLog, *, has_rivals: bool) -> None:
-        """`has_rivals` says whether other brokers could lead the same partitions."""
+        """`has_rivals` is whether other brokers could lead the same partitions."""
         self._log = log
         self._has_rivals = has_rivals
         self._live: dict[ShareKey, LiveSharePartition] = {}
@@ -191,7 +191,7 @@ class SharePartitions:
         self._beginnings: dict[ShareKey, asyncio.Event] = {}
 
     def __iter__(self) -> Iterator[LiveSharePartition]:
-        """Iterate over the partitions in memory as they are now."""
+        """Iterate over a snapshot of the partitions in memory."""
         return iter(list(self._live.values()))
 
     def stored(self, key: ShareKey) -> SharedDocument | None:
@@ -251,7 +251,7 @@ class SharePartitions:
 
     @property
     def is_storage_full(self) -> bool:
-        """Whether share groups have stored so much that no new one can start."""
+        """Whether share groups have reached their storage limit, so that no new one can start."""
         return self._log.state.shared.size_of(DOCUMENTS) >= STORED_BYTES_MAX
 
     def _refused(self, reason: str) -> Unavailable:

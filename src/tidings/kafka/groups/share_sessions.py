@@ -12,7 +12,7 @@ from tidings.core.membership.assignors import TopicIdPartition
 from tidings.protocol.security.principal import Client
 
 SESSIONS_MAX = 2_000
-"""The most sessions."""
+"""The maximum number of sessions."""
 
 BEGINS, ENDS = 0, -1
 """Epochs that open and close a session."""
@@ -31,7 +31,7 @@ class ShareSession:
     """One session."""
 
     def __init__(self, client: Client) -> None:
-        """`client` is the connection's own object."""
+        """`client` identifies the connection, by object identity."""
         self.client = client
         # The epoch that the next request must have.
         self.next_epoch = 1
@@ -53,7 +53,7 @@ class ShareSessions:
         return key in self._sessions
 
     def is_of(self, key: SessionKey, client: Client) -> bool:
-        """Whether a member has a session, and on this connection."""
+        """Whether a member has a session on this connection."""
         session = self._sessions.get(key)
         return session is not None and session.client is client
 
@@ -86,5 +86,5 @@ class ShareSessions:
         return [key for key, session in self._sessions.items() if session.client is client]
 
     def idle(self, before_ms: int) -> list[SessionKey]:
-        """Return the sessions that were not used since a time: their clients are gone."""
+        """Return the sessions that have been unused since a time."""
         return [key for key, session in self._sessions.items() if session.used_ms < before_ms]

@@ -37,20 +37,20 @@ from tidings.topics.workers import NO_THREADS, Workers
 from tidings.types import Offset, TopicPartition
 
 TIDY_INTERVAL_S = 600.0
-"""The time between two searches for deleted partitions."""
+"""The interval between sweeps for deleted partitions."""
 
 SAVED_AT_ONCE = 500
-"""The most documents that one operation replaces or removes, so that it fits an entry."""
+"""The maximum number of documents in one operation, so that it fits an entry."""
 
 LOOK_INTERVAL_MS = 5_000
-"""The time between two searches for sessions whose clients are gone."""
+"""The interval between sweeps for idle sessions."""
 
 
 logger = logging.getLogger(__name__)
 
 
 class Wish(NamedTuple):
-    """The limits of a member's request."""
+    """The limits of a ShareFetch request."""
 
     records_max: int
     bytes_max: int
@@ -60,7 +60,7 @@ class Wish(NamedTuple):
 
 
 class Handed(NamedTuple):
-    """The records of a partition for a member."""
+    """The result of a ShareFetch for one partition."""
 
     error: ErrorCode = ErrorCode.none
     acquired: Sequence[Acquired] = ()
@@ -130,7 +130,7 @@ class Sharing:
             return _code(error)
 
     def name_of(self, name: TopicIdPartition) -> TopicPartition | None:
-        """Return a partition with its topic's name; None if there is no such topic."""
+        """Resolve a partition's topic id to its name; None if the id is unknown."""
         topic = self._log.state.topic_ids.get(name[0])
         return None if topic is None else TopicPartition(topic, name[1])
 
@@ -141,7 +141,7 @@ class Sharing:
     ) -> dict[TopicIdPartition, ErrorCode]:
         """Apply a member's acknowledgements; return the result for each partition."""
         async with asyncio.TaskGroup() as tasks:
-            # Saved together, which takes one write.
+            # Concurrent saves share one write.
             outcomes = {
                 name: tasks.create_task(self._acknowledge(who, name, each))
                 for name, each in said.items()
@@ -175,7 +175,7 @@ class Sharing:
         """
         for who in self.sessions.of(client):
             self.end_session(who)
-            # A waiting request of it needs no answer.
+            # Wake its waiting fetch, which needs no response now.
             self.partitions.stir(who.group_id)
 
     def end_idle_sessions(self) -> None:
@@ -189,7 +189,7 @@ class Sharing:
             if who in self.sessions.idle(now_ms - patience_ms):
                 self.end_session(who)
 
-    # Forgetting ---------------------------------------------------------------------------------
+    # Cleanup ------------------------------------------------------------------------------------
 
     async def run(self) -> None:
         """Drop partitions of deleted topics, until cancelled."""
@@ -216,10 +216,10 @@ class Sharing:
         await self.replace({key.document: None async for key in self.stored() if is_gone(key)})
 
     async def replace(self, documents: Mapping[str, bytes | None]) -> None:
-        """Replace the state of partitions, whatever it is; None removes it.
+        """Overwrite the state of partitions unconditionally; None removes it.
 
         Raises:
-            Unavailable, Indeterminate: Some are left as they were, or may be.
+            Unavailable, Indeterminate: Some partitions are unchanged, or may be.
         """
         found = list(documents.items())
         for first in range(0, len(found), SAVED_AT_ONCE):
@@ -266,7 +266,7 @@ class Sharing:
     async def _save_moved(
         self, live: Mapping[TopicIdPartition, LiveSharePartition]
     ) -> dict[TopicIdPartition, Handed]:
-        """Store what was passed over without a record, such as the marker of a transaction.
+        """Save start offsets that advanced without a delivery, such as past a transaction marker.
 
         Otherwise the group would seem to lag behind until the next record. Return the errors.
         """
@@ -302,8 +302,8 @@ class Sharing:
         wish: Wish,
         settings: GroupSettings,
     ) -> dict[TopicIdPartition, Handed]:
-        """Lock records in one partition after the other, until the member has enough."""
-        found: dict[TopicIdPartition, Handed] = {}
+        """Acquire records partition by partition until the request's limits are reached."""
+        results: dict[TopicIdPartition, Handed] = {}
         left = wish
         for name, place in places.items():
             if left.records_max <= 0 or left.bytes_max <= 0:
@@ -313,12 +313,12 @@ class Sharing:
             except TidingsError as error:
                 handed = Handed(_code(error))
             if handed.acquired or handed.error is not ErrorCode.none:
-                found[name] = handed
+                results[name] = handed
                 left = left._replace(
                     records_max=left.records_max - handed.record_count,
                     bytes_max=left.bytes_max - handed.size_bytes,
                 )
-        return found
+        return results
 
     async def _acquire(
         self,
@@ -376,7 +376,7 @@ class Sharing:
         try:
             return await self._log.fetch(place, offset, size_bytes_max)
         except OffsetOutOfRange:
-            # It was deleted a moment ago, so the next search starts later.
+            # The offset was just deleted. The next attempt starts at the new log start offset.
             return []
 
 
@@ -400,7 +400,7 @@ def _with_any(batches: Sequence[RecordBatch], acquired: Sequence[Acquired]) -> l
 
 
 def _is_hidden(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> bool:
-    """Whether a batch has no records for members: a marker, or one of an aborted transaction."""
+    """Whether a batch must not be delivered: a marker, an empty batch, or an aborted one."""
     header = read_header(batch.data)
     # Compaction may leave a batch without records.
     return (
@@ -416,7 +416,7 @@ def _is_hidden(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> boo
 
 
 def _code(error: TidingsError) -> ErrorCode:
-    """Return the code for a partition; if others may lead it, clients look for the leader."""
+    """Return a partition's error code. After a conflict, the client must find the new leader."""
     if isinstance(error, Conflict):
         return ErrorCode.not_leader_or_follower
     return code_of(error)

@@ -241,7 +241,7 @@ def _check_right(context: Context, rights: Mapping[int, Right], wanted: Entity) 
 def _group_id(wanted: Entity) -> str:
     """Return the name of the group, which need not exist yet."""
     if not wanted.resource_name:
-        raise Refused(ErrorCode.invalid_request, "name the group")
+        raise Refused(ErrorCode.invalid_request, "a group name is required")
     return str(wanted.resource_name)
 
 
@@ -279,7 +279,7 @@ def _check_broker(broker: Broker, name: str) -> None:
     if name != str(broker.settings.node_id):
         raise Refused(
             ErrorCode.invalid_request,
-            f"this is broker {broker.settings.node_id}; it cannot speak for {name!r}",
+            f"this is broker {broker.settings.node_id}; send the request to broker {name!r}",
         )
 
 
@@ -393,7 +393,7 @@ async def _alter_all(broker: Broker, context: Context, request: Entity, plan: _P
             )
         if await repeated(config.name for config in wanted.configs):
             raise Refused(
-                ErrorCode.invalid_request, "a config is named more than once; name it once"
+                ErrorCode.invalid_request, "a config appears more than once in the request"
             )
         _check_right(context, _RIGHTS_TO_ALTER, wanted)
         match wanted.resource_type:
@@ -427,7 +427,9 @@ def _alter_loggers(broker: Broker, wanted: Entity, plan: _Plan, *, validate_only
         config.config_operation not in (_Operation.SET, _Operation.DELETE)
         for config in wanted.configs
     ):
-        raise Refused(ErrorCode.invalid_request, "levels of loggers are set or deleted one by one")
+        raise Refused(
+            ErrorCode.invalid_request, "log levels support only incremental SET and DELETE"
+        )
     changes = {
         config.name: config.value if config.config_operation == _Operation.SET else None
         for config in wanted.configs
@@ -439,7 +441,9 @@ def _alter_loggers(broker: Broker, wanted: Entity, plan: _Plan, *, validate_only
 
 async def _alter_topic(broker: Broker, wanted: Entity, plan: _Plan, *, validate_only: bool) -> None:
     if not wanted.resource_name:
-        raise Refused(ErrorCode.invalid_request, "name the topic; for all topics, alter brokers")
+        raise Refused(
+            ErrorCode.invalid_request, "a topic name is required; defaults are broker configs"
+        )
     topic = _topic(broker, wanted.resource_name)
     present = own_configs(topic.configs)
     changes = plan(topic_table(broker), present, wanted.configs)
@@ -534,7 +538,7 @@ def _increment(table: _Table, present: Mapping[str, str], config: Entity) -> str
 def _items(table: _Table, present: Mapping[str, str], config: Entity) -> list[str]:
     known = table.rows.get(config.name)
     if known is None or known.type is not ConfigType.LIST:
-        raise InvalidConfig(f"{config.name} is not a list, so nothing can be added or taken away")
+        raise InvalidConfig(f"{config.name} is not a list, so APPEND and SUBTRACT do not apply")
     return split_list(present.get(config.name, known.default))
 
 

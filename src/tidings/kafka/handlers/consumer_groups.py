@@ -45,7 +45,7 @@ from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
 
 WAITING_INTERVAL_MS = 1_000
-"""The longest time between heartbeats of a member that waits for partitions of others."""
+"""The maximum heartbeat interval while a member waits for partitions that others still own."""
 
 _MILLISECOND = timedelta(milliseconds=1)
 _CLASSIC, _CONSUMER = 0, 1
@@ -114,14 +114,15 @@ def _invalid_field(context: Context, request: Entity) -> str | None:
         "MemberEpoch is below -2": request.member_epoch < LEAVES_FOR_NOW,
         "InstanceId is empty": request.instance_id == "",
         "RackId is empty": request.rack_id == "",
-        "only a member with an InstanceId can leave for now": (
+        "MemberEpoch -2 requires an InstanceId": (
             request.member_epoch == LEAVES_FOR_NOW and request.instance_id is None
         ),
-        "a member that joins says its RebalanceTimeoutMs": (
+        "RebalanceTimeoutMs is required when joining": (
             joins and request.rebalance_timeout < timedelta()
         ),
-        "a member that joins says what it subscribes to": joins and has_no_topics,
-        "a member that joins has no partitions yet: TopicPartitions must be empty": (
+        "SubscribedTopicNames or SubscribedTopicRegex is required when joining": joins
+        and has_no_topics,
+        "TopicPartitions must be empty when joining": (
             joins and (request.topic_partitions is None or bool(request.topic_partitions))
         ),
     }
@@ -130,18 +131,18 @@ def _invalid_field(context: Context, request: Entity) -> str | None:
 
 REASONS = {
     GroupError.FENCED_INSTANCE_ID: "another member has taken over this group.instance.id",
-    GroupError.FENCED_MEMBER_EPOCH: "the member has another epoch by now: it has to join again",
-    GroupError.GROUP_MAX_SIZE_REACHED: "the group has as many members as it may have",
-    GroupError.UNKNOWN_MEMBER_ID: "the group has no such member: it has to join again",
+    GroupError.FENCED_MEMBER_EPOCH: "the member epoch is outdated: the member must rejoin",
+    GroupError.GROUP_MAX_SIZE_REACHED: "the group has reached its maximum size",
+    GroupError.UNKNOWN_MEMBER_ID: "the member is not in the group: it must rejoin",
     GroupError.UNRELEASED_INSTANCE_ID: (
-        "another member has this group.instance.id: close it, or wait until its session ends"
+        "another member has this group.instance.id: close it, or wait until its session expires"
     ),
 }
-"""What the user of a client is told, if the group says no more."""
+"""Error messages for responses that have no more specific one."""
 
 
 def heartbeat_response(answer: ConsumerAnswer, interval_ms: int) -> dict[str, Any]:
-    """Return the response to a heartbeat, of a share group too."""
+    """Build a ConsumerGroupHeartbeat or ShareGroupHeartbeat response."""
     assignment = None
     if answer.assignment is not None:
         partitions: Planned = {}
@@ -171,7 +172,7 @@ def heartbeat_response(answer: ConsumerAnswer, interval_ms: int) -> dict[str, An
 async def consumer_group_describe(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
-    """Describe groups whose partitions the broker assigns."""
+    """Describe consumer groups."""
     described = (
         await describe(broker, context, group_id, ConsumerGroupDocument)
         for group_id in request.group_ids
@@ -182,8 +183,8 @@ async def consumer_group_describe(
 async def describe(
     broker: Broker, context: Context, group_id: str, kind: type[SubscribedGroupDocument]
 ) -> dict[str, Any]:
-    """Describe a group of one of the kinds whose partitions the broker assigns."""
-    # A request may name thousands, and what is in memory needs no wait.
+    """Describe a consumer or share group."""
+    # A request may name thousands of groups, and nothing below yields to the event loop.
     await asyncio.sleep(0)
     if not context.allows(DESCRIBE_GROUP, group_id):
         lack = lacking(DESCRIBE_GROUP, group_id)

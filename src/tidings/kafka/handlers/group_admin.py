@@ -59,7 +59,7 @@ _TYPES = {
     ShareGroupDocument: "share",
     StreamsGroupDocument: "streams",
 }
-"""Kafka's names for the protocols of groups."""
+"""Kafka's names of the group types."""
 
 _PROTOCOL_TYPES = {
     ConsumerGroupDocument: PROTOCOL_TYPE,
@@ -72,7 +72,7 @@ _OLDER_STATES = {
     GroupState.ASSIGNING: GroupState.PREPARING_REBALANCE,
     GroupState.RECONCILING: GroupState.COMPLETING_REBALANCE,
 }
-"""States for clients that know only those of classic groups."""
+"""The closest classic state, for clients that know no others."""
 
 _OPERATIONS_NOT_ASKED = -(2**31)
 
@@ -152,7 +152,7 @@ def shows_topics(
     context: Context,
     document: SubscribedGroupDocument | StreamsGroupDocument,
 ) -> bool:
-    """Whether a client may know all topics of a group whose partitions the broker assigns."""
+    """Whether a client may describe all topics of a consumer, share or streams group."""
     names: Iterable[str] = ()
     if not isinstance(document, StreamsGroupDocument):
         names = _topic_names(broker.log.state.topic_ids, document)
@@ -163,11 +163,13 @@ def shows_topics(
 
 def _topic_names(names: Mapping[bytes, str], document: SubscribedGroupDocument) -> set[str]:
     """Return the topics that the members of a group subscribe to or read."""
-    found = set()
+    topics = set()
     for member in document.members:
-        found.update(member.topics)
-        found.update(names[each] for each in (*member.assigned, *member.target) if each in names)
-    return found
+        topics.update(member.topics)
+        topics.update(
+            names[topic_id] for topic_id in (*member.assigned, *member.target) if topic_id in names
+        )
+    return topics
 
 
 def _described(group_id: str, state: GroupState, document: GroupDocument) -> dict[str, Any]:
@@ -208,7 +210,7 @@ def _undescribed(group_id: str, code: ErrorCode, text: str | None) -> dict[str, 
 
 
 async def list_groups(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """List the groups that this broker coordinates; all for a client that asks only this one."""
+    """List the groups that this broker coordinates, or all if the client asks no other broker."""
     shows_all = context.shows(DESCRIBE_CLUSTER)
     states = _filter_of(request, "states_filter")
     types = _filter_of(request, "types_filter")
@@ -260,7 +262,7 @@ async def delete_groups(broker: Broker, context: Context, request: Entity) -> di
             continue
         codes[group_id] = code_of_refusal(refusal)
         if refusal in (GroupError.NONE, GroupError.GROUP_ID_NOT_FOUND):
-            # Also groups that were only deleted in part.
+            # A missing group may have left share partitions behind, after a partial deletion.
             gone.add(group_id)
     try:
         if gone:

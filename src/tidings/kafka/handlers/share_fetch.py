@@ -31,11 +31,11 @@ _NO_RECORDS = Handed()
 _NO_LEADER = {"leader_id": -1, "leader_epoch": -1}
 
 Acknowledgements = dict[TopicIdPartition, list[Acknowledgement] | None]
-"""By partition; None where a request is invalid."""
+"""By partition; None for invalid acknowledgements."""
 
 
 async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Take acknowledgements, and return records that are locked for the member."""
+    """Apply acknowledgements, and acquire records for the member."""
     who, acknowledgements = (
         SessionKey(request.group_id or "", request.member_id or ""),
         await _acknowledgements(request),
@@ -50,7 +50,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
     async for some in slices(_each_partition(request)):
         added |= {name: _NO_RECORDS for name, _ in some if name not in session.partitions}
         session.partitions |= dict.fromkeys([name for name, _ in some])
-    # After that: a partition that is forgotten may be named for its last acknowledgements.
+    # Only now, because a forgotten partition may also be listed for its last acknowledgements.
     for topic in request.forgotten_topics_data:
         for name in _names(topic, topic.partitions):
             session.partitions.pop(name, None)
@@ -78,7 +78,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
 
 
 async def share_acknowledge(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Take acknowledgements."""
+    """Apply acknowledgements."""
     who, acknowledgements = (
         SessionKey(request.group_id or "", request.member_id or ""),
         await _acknowledgements(request),
@@ -93,7 +93,7 @@ async def share_acknowledge(broker: Broker, context: Context, request: Entity) -
 
 
 def _renews_and_fetches(request: Entity) -> bool:
-    """Whether a request for more time asks for records too, which it must not."""
+    """Whether a renewal request also fetches records, which is invalid."""
     return field(request, "is_renew_ack", default=False) and bool(
         request.max_records or request.max_bytes or request.min_bytes or request.max_wait
     )
@@ -136,7 +136,7 @@ def _may_read(broker: Broker, context: Context, name: TopicIdPartition) -> bool:
 
 
 def _in_turn(broker: Broker, names: Sequence[TopicIdPartition]) -> Sequence[TopicIdPartition]:
-    """Return partitions in an order that starts elsewhere each time, so that none starves."""
+    """Rotate the partitions for each request, so that none starves."""
     first = broker.next_fetch_turn() % len(names) if names else 0
     return [*names[first:], *names[:first]]
 
@@ -195,7 +195,7 @@ async def _acknowledge(
     return outcomes | await broker.sharing.acknowledge(who, allowed)
 
 
-# Answers ----------------------------------------------------------------------------------------
+# Responses --------------------------------------------------------------------------------------
 
 
 async def _answer(
@@ -207,7 +207,7 @@ async def _answer(
     outcomes: Mapping[TopicIdPartition, ErrorCode] | None = None,
     handed: Mapping[TopicIdPartition, Handed] | None = None,
 ) -> dict[str, Any]:
-    """Return the answer to either request; fields that only one has are left out by the encoder."""
+    """Build the response to either API. The encoder omits fields that it does not have."""
     acknowledgements, got = outcomes or {}, handed or {}
     topics: dict[bytes, list[dict[str, Any]]] = {}
     leaders: dict[int, None] = {}

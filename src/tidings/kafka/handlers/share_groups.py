@@ -51,7 +51,7 @@ async def share_group_heartbeat(
         return error_fields(refusal)
     is_new = request.member_epoch == JOINS and request.group_id not in broker.log.state.groups
     if is_new and broker.sharing.partitions.is_storage_full:
-        # Its members would wait for records without a word.
+        # Otherwise its members would wait for records without any error.
         return error_fields(Refused(ErrorCode.group_max_size_reached, STORAGE_FULL))
     settings = broker.group_configs.of(request.group_id)
     heartbeat = ConsumerHeartbeat(
@@ -72,7 +72,7 @@ async def share_group_heartbeat(
 
 
 def _check_heartbeat(context: Context, request: Entity) -> None:
-    """Raise an error for invalid fields of a heartbeat, or a missing right."""
+    """Raise `Refused` for an invalid heartbeat or a missing permission."""
     _check_right(context, READ_GROUP, request.group_id)
     for name in request.subscribed_topic_names or ():
         _check_right(context, DESCRIBE_TOPIC, name)
@@ -82,7 +82,8 @@ def _check_heartbeat(context: Context, request: Entity) -> None:
         "MemberId is empty": not request.member_id,
         "MemberEpoch is below -1": request.member_epoch < LEAVES,
         "RackId is empty": request.rack_id == "",
-        "a member that joins names its topics": joins and not request.subscribed_topic_names,
+        "SubscribedTopicNames is required when joining": joins
+        and not request.subscribed_topic_names,
     }
     for text, is_wrong in wrong.items():
         if is_wrong:
@@ -109,9 +110,9 @@ async def share_group_describe(broker: Broker, context: Context, request: Entity
 async def describe_share_group_offsets(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
-    """Return the start offsets of a group: the first that is not done in each partition.
+    """Return the start offsets of share groups: the first unfinished record of each partition.
 
-    What is not there has the offset -1 and no error: a group, a topic or a partition.
+    An unknown group, topic or partition has offset -1 and no error.
     """
     await broker.log.barrier()
     stored: dict[str, list[ShareKey]] = {group.group_id: [] for group in request.groups}
@@ -181,7 +182,7 @@ def _offset_of(
 
 
 def _lag(document: SharePartitionDocument, log_start: int, end: int) -> int:
-    """Return how many records are not done."""
+    """Return the number of unfinished records."""
     done, offset = 0, document.start_offset
     for size, state, _count in document.runs:
         offset += size
@@ -208,7 +209,7 @@ def _topic_id(broker: Broker, name: str) -> uuid.UUID | None:
 
 
 async def _check_group(broker: Broker, group_id: str, *, may_be_new: bool = False) -> None:
-    """Raise an error unless there is such a share group, without members."""
+    """Raise `Refused` unless this is an empty share group."""
     if not group_id:
         raise Refused(ErrorCode.invalid_group_id, "GroupId is empty")
     description = await broker.coordinator.describe(group_id)
@@ -256,7 +257,7 @@ async def alter_share_group_offsets(
 
 
 async def _begin_group(broker: Broker, group_id: str) -> None:
-    """Have a share group exist, so that its first members go on where they are told to."""
+    """Create a share group if it is missing, so that its first members use the altered offsets."""
     if await broker.coordinator.describe(group_id) is None:
         answer = await broker.coordinator.begin_share_group(group_id)
         if answer.error is not GroupError.NONE:

@@ -99,7 +99,7 @@ async def _provide(
     heartbeat: StreamsHeartbeat,
     answer: StreamsAnswer,
 ) -> StreamsAnswer:
-    """Create missing topics, and return the answer that the group gives with them."""
+    """Create the missing internal topics, then repeat the heartbeat."""
     refused = await create_internal_topics(broker, context, answer.missing)
     if refused:
         text = "; ".join(f"{name}: {reason}" for name, reason in refused.items())
@@ -129,18 +129,18 @@ def _check_fields(request: Entity) -> None:
         "GroupId is empty": not request.group_id,
         "MemberId is empty": not request.member_id,
         "RackId is empty": request.rack_id == "",
-        "streams groups have no static members yet: leave out InstanceId": (
+        "streams groups do not support static members: remove group.instance.id": (
             request.instance_id is not None
         ),
         "MemberEpoch is below -1": request.member_epoch < LEAVES,
-        "a member that joins says its RebalanceTimeoutMs": (
+        "RebalanceTimeoutMs is required when joining": (
             joins and request.rebalance_timeout < timedelta()
         ),
-        "a member sends its Topology when it joins, and only then": (
+        "Topology is required when joining, and not allowed otherwise": (
             joins is (request.topology is None)
         ),
-        "a member that joins has no tasks yet": joins and any(tasks),
-        "ActiveTasks, StandbyTasks and WarmupTasks are either all null or none": (
+        "the task lists must be empty when joining": joins and any(tasks),
+        "ActiveTasks, StandbyTasks and WarmupTasks must be all null or all set": (
             None in tasks and any(each is not None for each in tasks)
         ),
     }
@@ -153,7 +153,7 @@ def _check_fields(request: Entity) -> None:
 
 
 def _owned(request: Entity) -> tuple[Task, ...] | None:
-    """Return the tasks that a member has, or None. There are no warm-up tasks."""
+    """Return the tasks that a member reports, or None. Warm-up tasks are not supported."""
     if request.active_tasks is None:
         return None
     found = {Role.ACTIVE: request.active_tasks, Role.STANDBY: request.standby_tasks}
@@ -166,18 +166,18 @@ def _owned(request: Entity) -> tuple[Task, ...] | None:
 
 
 def _task_ids(tasks: Iterable[Task]) -> Values:
-    """Return the fields of both responses for tasks."""
-    found = planned(tasks)
-    told = {
+    """Return the task fields, which both responses share."""
+    plan = planned(tasks)
+    by_role = {
         role: [
             {"subtopology_id": name, "partitions": sorted(partitions)}
-            for name, partitions in sorted(found.get(role, {}).items())
+            for name, partitions in sorted(plan.get(role, {}).items())
         ]
         for role in Role
     }
     return {
-        "active_tasks": told[Role.ACTIVE],
-        "standby_tasks": told[Role.STANDBY],
+        "active_tasks": by_role[Role.ACTIVE],
+        "standby_tasks": by_role[Role.STANDBY],
         "warmup_tasks": [],
     }
 

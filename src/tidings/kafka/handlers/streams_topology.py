@@ -26,7 +26,7 @@ Values = dict[str, Any]
 
 
 def read_topology(context: Context, topology: Entity) -> Topology:
-    """Return the topology of a request, in an order that is the same for all members.
+    """Return a request's topology in canonical order, so that equal topologies compare equal.
 
     Raises:
         Refused: It is invalid, or has topics that the client may not describe.
@@ -35,11 +35,11 @@ def read_topology(context: Context, topology: Entity) -> Topology:
     for one, other in pairwise(parts):
         if one.subtopology_id == other.subtopology_id:
             raise _invalid(f"there are two subtopologies {one.subtopology_id}")
-    found = Topology(topology.epoch, parts)
-    names = names_of(found)
+    parsed = Topology(topology.epoch, parts)
+    names = names_of(parsed)
     if len(names) > TOPICS_MAX:
         raise _invalid(f"a topology has at most {TOPICS_MAX} topics, not {len(names)}")
-    if len(msgspec.msgpack.encode(found)) > TOPOLOGY_BYTES_MAX:
+    if len(msgspec.msgpack.encode(parsed)) > TOPOLOGY_BYTES_MAX:
         raise _invalid(f"a topology has at most {TOPOLOGY_BYTES_MAX} bytes")
     for name in names:
         if reason := name_refusal(name):
@@ -47,7 +47,7 @@ def read_topology(context: Context, topology: Entity) -> Topology:
         if name in INTERNAL_TOPICS or name == METADATA_TOPIC:
             raise _invalid(f"a topology cannot use the internal topic {name}")
         check_right(context, DESCRIBE_TOPIC, name)
-    return found
+    return parsed
 
 
 def _invalid(text: str) -> Refused:
@@ -56,7 +56,7 @@ def _invalid(text: str) -> Refused:
 
 def _subtopology(part: Entity) -> Subtopology:
     if part.source_topic_regex:
-        text = "streams groups have no sources by regular expression yet: name the topics"
+        text = "streams groups do not support regular-expression sources: list the topics"
         raise Refused(ErrorCode.invalid_request, text)
     for topic in part.state_changelog_topics:
         if topic.partitions:
@@ -112,7 +112,7 @@ def _at(items: Sequence[Any], places: Iterable[int]) -> Iterator[Any]:
 
 
 def topology_response(topology: Topology, fitting: Fitting) -> Values:
-    """Return the fields of a response for a topology and the partitions that it needs."""
+    """Return a topology with its resolved partition counts, for a response."""
 
     def internal(topics: Iterable[InternalTopic]) -> list[Values]:
         return [

@@ -143,9 +143,7 @@ async def _create_all(
     return refusals, plans.by_name
 
 
-_NAMED_TWICE = Refused(
-    ErrorCode.invalid_request, "the request names this more than once; name it once"
-)
+_NAMED_TWICE = Refused(ErrorCode.invalid_request, "the topic appears more than once in the request")
 
 
 def _named_twice(who: Values) -> Values:
@@ -251,13 +249,13 @@ def _assigned(broker: Broker, topic: Entity) -> tuple[int, int]:
     if topic.num_partitions != _DEFAULT or topic.replication_factor != _DEFAULT:
         raise Refused(
             ErrorCode.invalid_request,
-            "with a manual assignment, partition count and replication factor have to be -1",
+            "with a manual assignment, partition count and replication factor must be -1",
         )
     partitions = sorted(assignment.partition_index for assignment in topic.assignments)
     if partitions != list(range(len(partitions))):
         raise Refused(
             ErrorCode.invalid_replica_assignment,
-            "a manual assignment names each partition from 0 on exactly once",
+            "a manual assignment must list each partition from 0 exactly once",
         )
     factor = len(topic.assignments[0].broker_ids)
     for assignment in topic.assignments:
@@ -384,7 +382,7 @@ def _resolve(
         Refused: There is none, or the request does not name it clearly.
     """
     if (name is None) == (topic_id is None):
-        raise Refused(ErrorCode.invalid_request, "name a topic by its name or by its id")
+        raise Refused(ErrorCode.invalid_request, "specify either the name or the id of a topic")
     state = broker.log.state
     if topic_id is not None:
         name = state.topic_ids.get(topic_id.bytes)
@@ -400,7 +398,9 @@ def _resolve(
     if not context.allows(DELETE_TOPIC, name):
         raise lacking(DELETE_TOPIC, shown)
     if name in resolved:
-        raise Refused(ErrorCode.invalid_request, f"{name} is named by its name and by its id")
+        raise Refused(
+            ErrorCode.invalid_request, f"{name} appears in the request both by name and by id"
+        )
     return name
 
 
