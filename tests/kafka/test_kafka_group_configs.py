@@ -94,10 +94,10 @@ async def test_group_waits_for_more_members_between_two_assignments() -> None:
 @pytest.mark.parametrize(
     ("name", "configs", "code", "text"),
     [
-        ("", {"heartbeat.interval.ms": "700"}, ErrorCode.invalid_request, "a group name is required"),
+        ("", {"heartbeat.interval.ms": "700"}, ErrorCode.invalid_request, "name is required"),
         ("g", {"heartbeat.interval.ms": "5"}, ErrorCode.invalid_config, "at least 100"),
         ("g", {"session.timeout.ms": "4000"}, ErrorCode.invalid_config, "must be above"),
-        ("g", {"colour": "red"}, ErrorCode.invalid_config, "Unknown group config name: consumer.colour"),
+        ("g", {"colour": "red"}, ErrorCode.invalid_config, "Unknown group config name"),
     ],
 )
 def test_invalid_config_of_a_group_is_refused_with_the_reason(

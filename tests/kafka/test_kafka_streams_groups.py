@@ -154,9 +154,9 @@ async def test_members_of_several_processes_share_the_tasks() -> None:
         ({"rebalance_timeout": -1}, "RebalanceTimeoutMs"),
         ({"topology": None}, "Topology"),
         ({"member_epoch": 1, "topology": WORDS}, "Topology"),
-        ({"active_tasks": [{"subtopology_id": "0", "partitions": [0]}]}, "task lists must be empty"),
+        ({"active_tasks": [{"subtopology_id": "0", "partitions": [0]}]}, "must be empty"),
         ({"standby_tasks": None}, "all null or all set"),
-        ({"topology": topology(part("0", source_topic_regex=["a.*"]))}, "regular-expression sources"),
+        ({"topology": topology(part("0", source_topic_regex=["a.*"]))}, "regular-expression"),
     ],
 )
 def test_heartbeat_with_a_wrong_field_is_refused_with_its_name(

@@ -238,7 +238,7 @@ async def _answer(
     rules = broker.group_configs.of(request.group_id or "").sharing
     return {
         "error_code": error,
-        "acquisition_lock_timeout": rules.lock_ms,
+        "acquisition_lock_timeout": rules.lock_ms if error is ErrorCode.none else 0,
         "responses": [
             {"topic_id": uuid.UUID(bytes=topic_id), "partitions": partitions}
             for topic_id, partitions in topics.items()
