@@ -1,7 +1,7 @@
-"""CRC-32C in C, without the other imports of its package.
+"""The C implementation of CRC-32C, loaded without the rest of its package.
 
-The package `crc32c` looks up its own version and has a command line. These imports take a
-tenth of a broker's start. The function itself is in a separate module.
+Importing `crc32c` looks up its version and loads a command-line interface, which would take a tenth
+of a broker's startup time. The function itself is in a separate extension module.
 """
 
 from collections.abc import Callable
@@ -18,9 +18,9 @@ def _load() -> Checksum:
     assert package is not None, "crc32c is installed with this package"
     native = PathFinder.find_spec("_crc32c", package.submodule_search_locations)
     if native is None or native.loader is None:
-        # Another version of the package, with another layout.
-        found: Checksum = import_module("crc32c").crc32c
-        return found
+        # A version of the package with a different layout.
+        fallback: Checksum = import_module("crc32c").crc32c
+        return fallback
     module = module_from_spec(native)
     native.loader.exec_module(module)
     function: Checksum = module.crc32c

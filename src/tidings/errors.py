@@ -9,31 +9,31 @@
     ├── OutOfOrderSequence        an idempotent producer skipped a batch; it had no effect
     ├── UnknownProducer           a transactional id is not this producer's; register it again
     ├── ProducerFenced            a newer producer has the transactional id; stop
-    ├── NoTransaction             no open transaction has this in it; abort, and begin another
+    ├── NoTransaction             not part of an open transaction; abort, and begin another
     ├── Unavailable               definitely not done; try again later
     ├── Indeterminate             may or may not be done; repeat only what is idempotent
     └── Corrupt                   stored bytes are not what was written, or may not be; stop
 
 A kind exists only where a caller would act differently. Each front end maps the kinds to its own
-codes. The texts say what to do; they are no API.
+codes. Messages say what to do; their wording is not API.
 """
 
 from typing import ClassVar
 
 
 class TidingsError(Exception):
-    """The root; raised only as one of its leaves."""
+    """The base class; only its subclasses are raised."""
 
     definite: ClassVar[bool] = True
-    """Whether the operation certainly did not happen and will not."""
+    """Whether the operation has certainly not taken effect, and never will."""
 
 
 class InvalidRequest(TidingsError):
-    """The call itself is wrong; the text says what to change."""
+    """The call is invalid; the message says what to change."""
 
 
 class UnknownTopicOrPartition(TidingsError):
-    """No such topic or partition at the place in the journal where the operation was applied."""
+    """The topic or partition did not exist when the operation was applied."""
 
 
 class OffsetOutOfRange(TidingsError):
@@ -61,7 +61,7 @@ class ProducerFenced(TidingsError):
 
 
 class NoTransaction(TidingsError):
-    """No open transaction has this in it: it has ended, or never began."""
+    """The partition or group is not part of an open transaction."""
 
 
 class Unavailable(TidingsError):
@@ -69,12 +69,12 @@ class Unavailable(TidingsError):
 
 
 class Indeterminate(TidingsError):
-    """No answer came in time; the operation may still take effect."""
+    """The operation timed out, and may still take effect."""
 
     definite = False
 
 
 class Corrupt(TidingsError):
-    """Stored bytes fail their check, may be lost, or have a layout this version does not know."""
+    """Stored data fails its checksum, may be lost, or has an unknown format."""
 
     definite = False

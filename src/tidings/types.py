@@ -3,10 +3,10 @@
 from typing import Any, NamedTuple, NewType, TypeAlias
 
 Slot = NewType("Slot", int)
-"""A place in the journal: 0, 1, 2, … Filled once, never changed."""
+"""A position in the journal: 0, 1, 2, … Filled once, never changed."""
 
 Offset = NewType("Offset", int)
-"""A record's place in its partition: dense, from 0."""
+"""A record's position in its partition, starting at 0."""
 
 
 class TopicPartition(NamedTuple):

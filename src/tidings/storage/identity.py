@@ -22,7 +22,7 @@ class Identity(msgspec.Struct, frozen=True, array_like=True):
     """The contents of the cell. Fields may be added at the end, with defaults."""
 
     cluster_id: str
-    """22 characters, as Kafka's: 16 random bytes in base64 for URLs."""
+    """As in Kafka: 16 random bytes as 22 characters of URL-safe base64."""
     secret: bytes
 
     def __repr__(self) -> str:
@@ -31,10 +31,10 @@ class Identity(msgspec.Struct, frozen=True, array_like=True):
 
 
 async def read_or_make_identity(order: OrderStore, rng: Random) -> Identity:
-    """Return the identity of the cluster on this order store; `rng` must be hard to guess.
+    """Return the cluster's identity, creating it if needed. `rng` must be cryptographically secure.
 
     Raises:
-        Unavailable: The order store gave no answer, or its journal is still being copied there.
+        Unavailable: The order store did not respond, or its journal is still being copied to it.
         AccessDenied: The journal has moved to other stores.
         Corrupt: The cell holds something else.
     """

@@ -31,34 +31,34 @@ ENGINE = Settings(
     submission_bytes_max=128 * KIB,
     spill_bytes_max=8 * MIB,
 )
-"""Settings for stores behind a network.
+"""Engine settings for remote stores.
 
-They take some milliseconds anyway. Records go to blobs early, because etcd keeps all writes until a
-compaction, some GiB at most, and PostgreSQL would write records twice.
+Their calls take several milliseconds anyway. Records move to blobs early, because etcd keeps all
+writes until a compaction and holds only a few GiB, and PostgreSQL would write records twice.
 """
 
 LINGER_ON_POSTGRES_S = 0.002
-"""PostgreSQL answers sooner."""
+"""PostgreSQL has a lower latency."""
 
 PAUSE_S = 1.0
-"""The pause between two tries to open stores that are away."""
+"""The pause between attempts to open unavailable stores."""
 
 SAY_AGAIN_S = 60.0
-"""How often the log says so."""
+"""The interval between log messages about unavailable stores."""
 
 
 class Heard(Protocol):
     """A callback for a filled slot, with its entry if that is known."""
 
     def __call__(self, slot: Slot, entry: bytes | None, /) -> None:
-        """Take it."""
+        """Handle a filled slot."""
 
 
 class FollowedOrderStore(OrderStore, Protocol):
     """An order store that reports filled slots."""
 
     async def follow(self, heard: Heard) -> None:
-        """Call `heard` for filled slots until cancelled; some may be left out."""
+        """Call `heard` for filled slots until cancelled; some slots may be skipped."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,12 +78,12 @@ class SharedStorage:
 
 @asynccontextmanager
 async def open_shared(order_url: str, blobs_url: str) -> AsyncIterator[SharedStorage]:
-    """Open both stores, and create them if needed. Wait for a store that is away.
+    """Open both stores, creating them if needed. Wait while a store is unavailable.
 
     Raises:
-        InvalidRequest: A URL is unknown, or its library is not installed.
-        AccessDenied: A store refuses this broker's credentials.
-        Corrupt: A store holds other data than was written.
+        InvalidRequest: A URL is not supported, or its library is not installed.
+        AccessDenied: A store rejects this broker's credentials.
+        Corrupt: A store holds damaged data.
     """
     check_urls(order_url, blobs_url)
     loop = asyncio.get_running_loop()
@@ -140,7 +140,7 @@ def _scheme(url: str) -> str:
         for host in rest.split(","):
             urlsplit(f"//{host}")
     except ValueError as error:
-        # Without the URL, which may contain a password.
+        # The message omits the URL, which may contain a password.
         raise InvalidRequest(f"The URL of a store is malformed: {error}.") from error
     return scheme
 

@@ -12,8 +12,9 @@ from tidings.ports import BlobStore, OrderStore, Peers
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 
 ENGINE = Settings(linger_s=0, index_entries_max=50_000, submission_blob_bytes_max=8 * 1024 * 1024)
-"""No extra pause: while one publish syncs the disk, operations gather for the next. A disk needs
-some tens of milliseconds for the largest blob."""
+"""No linger: operations accumulate while the previous publish syncs the disk. The largest blob
+takes a disk tens of milliseconds.
+"""
 
 
 class Storage(Protocol):
@@ -34,7 +35,7 @@ class Storage(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Stores:
-    """Storage of two given stores."""
+    """Storage made of two existing stores."""
 
     order: OrderStore
     blobs: BlobStore

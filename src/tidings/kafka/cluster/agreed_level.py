@@ -1,8 +1,8 @@
-"""The format level that every broker of a cluster knows, also during an upgrade (Z2).
+"""The highest format level that every broker of a cluster supports, even during an upgrade (Z2).
 
-A broker that leaves may come back with the version that it had, so it counts for another while.
-A broker that starts does not know which ones left before, so it waits as long. Meanwhile entries
-have the level that the journal has already.
+A broker that leaves may return with its old version, so it still counts for a grace period. A
+starting broker does not know which brokers left earlier, so it waits for the same period. Until
+then, entries keep the journal's current level.
 """
 
 import logging
@@ -19,31 +19,31 @@ FEATURES = {
     " and changes of users, ACLs, quotas, broker configs and replicas",
     STREAMS_LEVEL: "Kafka Streams with group.protocol=streams",
 }
-"""What clients cannot use before the journal has a level."""
+"""The features that are unavailable until the journal reaches each level."""
 
 
 class AgreedLevel:
-    """The highest format level that entries may name, as far as one broker knows."""
+    """One broker's view of the highest format level that entries may use."""
 
     def __init__(self, newest_level: int, patience_s: float) -> None:
-        """Start at a time of 0.
+        """Start at time 0.
 
         Args:
-            newest_level: The highest level that this broker knows.
-            patience_s: How long a broker that left may come back.
+            newest_level: The highest level that this broker supports.
+            patience_s: The grace period in which a departed broker may return.
         """
         self.level = FIRST_LEVEL
         self.lowest_level = newest_level
-        """The lowest that any registered broker has as its highest."""
+        """The minimum, over all registered brokers, of the highest level that each supports."""
         self._patience_s = patience_s
-        # Since when the lowest level has been what it is.
+        # When the lowest level last changed.
         self._since_s = 0.0
         self._journal_level: Callable[[], int] | None = None
         self._has_reported = False
 
     def note(self, brokers: Sequence[Registration], now_s: float) -> None:
-        """Note all registered brokers, this one included."""
-        lowest = min(each.newest_level for each in brokers)
+        """Update the level from all registered brokers, including this one."""
+        lowest = min(broker.newest_level for broker in brokers)
         if lowest != self.lowest_level:
             self.lowest_level, self._since_s = lowest, now_s
         if lowest < self.level or now_s - self._since_s >= self._patience_s:
@@ -52,10 +52,10 @@ class AgreedLevel:
             self._report(brokers, max(lowest, self._journal_level()))
 
     def note_journal(self, level: Callable[[], int], *, is_empty: bool) -> None:
-        """Note that this broker has read the journal; `level` returns its level at any time."""
+        """Record that the journal has been read; `level` returns its current level."""
         self._journal_level = level
         if is_empty:
-            # No older broker can have left anything there to which it would come back.
+            # An empty journal has no data that an older broker could return to.
             self._since_s = -self._patience_s
             self.level = self.lowest_level
 
@@ -63,7 +63,9 @@ class AgreedLevel:
         """Log once which brokers are too old, and which features clients cannot use."""
         waiting = [feature for needed, feature in FEATURES.items() if needed > usable_level]
         if waiting and not self._has_reported:
-            older = [each.node_id for each in brokers if each.newest_level == self.lowest_level]
+            older = [
+                broker.node_id for broker in brokers if broker.newest_level == self.lowest_level
+            ]
             logger.warning(
                 "broker %s runs an older version of Tidings. Until a minute after the last old one"
                 " was upgraded, clients cannot use: %s",

@@ -1,4 +1,4 @@
-"""Which brokers of a cluster are alive.
+"""Tracks which brokers of a cluster are alive.
 
 All registrations are in one cell of the order store. Every `beat_interval_s` a broker raises a
 number there, its *beat*; a broker that shuts down removes its registration. Clocks of different
@@ -15,19 +15,19 @@ from typing import NamedTuple
 from tidings.kafka.cluster.registrations import Registration
 
 LATE_BEATS_MAX = 2
-"""The most beats that may appear in the cell after a broker's end was noticed.
+"""The maximum number of beats that can appear after a broker's exit was noticed.
 
-One may have been written while the cell was read, and the store may have delayed another.
+One may have been written while the cell was being read, and the store may have delayed another.
 """
 
 
 class Moment(NamedTuple):
-    """A time on an observer's two clocks. A clock stops while silence would prove nothing."""
+    """A time on an observer's two clocks, which stop while a missing beat would prove nothing."""
 
     readable_s: float
-    """Time in which the observer could read the beats of others."""
+    """The time during which the observer could read the other brokers' beats."""
     writable_s: float
-    """Time in which the observer could write its own beat as well."""
+    """The time during which the observer could also write its own beat."""
 
 
 class _Sighting(NamedTuple):
@@ -42,44 +42,44 @@ class Sightings:
     def __init__(self) -> None:
         # By node id.
         self._seen: dict[int, _Sighting] = {}
-        # Brokers whose process has ended, with the highest beat that they may have written before;
-        # None until the cell was read after the end.
+        # Brokers whose process has exited, with the highest beat that they may have written. That
+        # is None until the cell has been read after the exit.
         self._ended: dict[int, tuple[str, int | None]] = {}
 
     def note(self, brokers: Sequence[Registration], now: Moment) -> None:
-        """Note the current content of the cell. A broker that is new to this observer is alive."""
+        """Record the cell's current contents. A broker seen for the first time counts as alive."""
         seen = {}
         for broker in brokers:
-            former = self._seen.get(broker.node_id)
-            if former is None or former[:2] != (broker.incarnation, broker.beat):
-                former = _Sighting(broker.incarnation, broker.beat, now)
-            seen[broker.node_id] = former
+            previous = self._seen.get(broker.node_id)
+            if previous is None or previous[:2] != (broker.incarnation, broker.beat):
+                previous = _Sighting(broker.incarnation, broker.beat, now)
+            seen[broker.node_id] = previous
         self._seen = seen
         for node_id, (incarnation, last_beat) in list(self._ended.items()):
-            found = seen.get(node_id)
-            if found is None or found.incarnation != incarnation:
+            sighting = seen.get(node_id)
+            if sighting is None or sighting.incarnation != incarnation:
                 del self._ended[node_id]
             elif last_beat is None:
-                self._ended[node_id] = (incarnation, found.beat + LATE_BEATS_MAX)
-            elif found.beat > last_beat:
+                self._ended[node_id] = (incarnation, sighting.beat + LATE_BEATS_MAX)
+            elif sighting.beat > last_beat:
                 del self._ended[node_id]
 
     def note_linked(self, node_id: int, now: Moment) -> None:
-        """Note a connection to a registered broker, at a time when it could not beat."""
+        """Record a connection to a registered broker while it was unable to write its beat."""
         sighting = self._seen[node_id]
         since = sighting.since._replace(readable_s=now.readable_s)
         self._seen[node_id] = sighting._replace(since=since)
 
     def note_ended(self, node_id: int) -> None:
-        """Note that the process of a broker has ended."""
+        """Record that a broker's process has exited."""
         if node_id in self._seen:
             self._ended[node_id] = (self._seen[node_id].incarnation, None)
 
     def has_ended(self, node_id: int) -> bool:
-        """Whether a broker's process has ended, unless later beats show the contrary."""
+        """Whether a broker's process has exited, with no later beats to contradict that."""
         return node_id in self._ended
 
     def silence(self, node_id: int, now: Moment) -> Moment:
-        """Return how long a registered broker has not beaten, by each clock."""
+        """Return the time since a registered broker's last beat, on each clock."""
         since = self._seen[node_id].since
         return Moment(now.readable_s - since.readable_s, now.writable_s - since.writable_s)

@@ -24,13 +24,13 @@ PART_BYTES = 8 * MIB
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """What clients produce and read."""
+    """The load that clients put on a cluster."""
 
     bytes_per_s: float
     batch_bytes: int = 16 * KIB
     """The size of a record batch as sent. Java's default is at most this."""
     behind: float = 0.0
-    """How often each record is read after it has left the brokers' memory."""
+    """How many times each record is read after it has left the brokers' caches."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,14 +41,14 @@ class Limits:
     inline_bytes_max: int
     """Record batches up to this size are kept in the entry."""
     append_s: float
-    """How long the order store takes to answer an append."""
+    """The latency of an append to the order store."""
     put_s: float
     """How long the blob store takes to store a blob."""
     brokers: int = 3
 
     @property
     def publish_s(self) -> float:
-        """The least time from one publish to the next."""
+        """The minimum interval between two publishes."""
         courtesy_s = self.append_s * self.engine.courtesy / 2
         return max(self.engine.linger_s, self.append_s + courtesy_s)
 
@@ -116,7 +116,7 @@ def calls(traffic: Traffic, limits: Limits) -> Calls:
 
 
 def _blobs(traffic: Traffic, limits: Limits, batches: float) -> float:
-    """Return how many blobs with record bytes are stored per second; 0 if entries hold all."""
+    """Return the number of record blobs stored per second; 0 if all records are inline."""
     engine, brokers = limits.engine, limits.brokers
     # While a broker stores a blob, more records gather, so the next ones need a blob, too.
     gathered_bytes = traffic.bytes_per_s / brokers * limits.blob_s
@@ -137,16 +137,16 @@ def _is_sent(traffic: Traffic, limits: Limits, blobs: float) -> bool:
 
 
 def _repeats(arrivals: float, taken_s: float) -> float:
-    """Return how often per second a task runs that handles all arrivals since its last start.
+    """Return the runs per second of a task that handles all arrivals since its previous start.
 
-    It takes `taken_s`. Arrivals during a run wait for the next one; others start a run at once.
-    Arrivals are independent (a Poisson process).
+    A run takes `taken_s`. Arrivals during a run wait for the next one; others start a run
+    immediately. Arrivals are independent (a Poisson process).
     """
     return 1 / (taken_s + math.exp(-arrivals * taken_s) / arrivals)
 
 
 def _requests(size_bytes: float) -> int:
-    """Return how many requests store an object."""
+    """Return the number of requests needed to upload an object."""
     if size_bytes <= PART_BYTES:
         return 1
     return 2 + math.ceil(size_bytes / PART_BYTES)

@@ -30,22 +30,23 @@ from tidings.web.prometheus import Family
 logger = logging.getLogger(__name__)
 
 _EVERYWHERE = ("0.0.0.0", "::")  # noqa: S104 -- they are refused
-"""Addresses to listen on, to which no client can connect."""
+"""Wildcard addresses, to which no client can connect."""
 
 _INCARNATION_BITS = 64
 
 
 def check_advertised(settings: BrokerSettings) -> None:
-    """Check that this broker has an address for clients on each listener.
+    """Check that every listener has an address that clients can connect to.
 
     Raises:
-        InvalidRequest: A listener has none.
+        InvalidRequest: A listener on a wildcard address has no advertised address.
     """
-    for each in settings.every_listener:
-        if each.advertised_host is None and each.host in _EVERYWHERE:
+    for listener in settings.every_listener:
+        if listener.advertised_host is None and listener.host in _EVERYWHERE:
             raise InvalidRequest(
-                f"Other brokers tell clients this broker's address, which cannot be {each.host}. "
-                f"Add --advertise {each.name + '=' if each.name else ''}HOST:PORT."
+                "Other brokers advertise this broker's address to clients, so it cannot be "
+                f"{listener.host}. Add --advertise "
+                f"{listener.name + '=' if listener.name else ''}HOST:PORT."
             )
 
 
@@ -59,11 +60,11 @@ async def join(
     presence_settings: PresenceSettings | None = None,
     peer_settings: PeerSettings | None = None,
 ) -> "Member":
-    """Register a broker with these listeners, one at least.
+    """Register a broker that has at least one listener.
 
     Raises:
         InvalidRequest: Its node id is taken, or an address is invalid.
-        Unavailable: The order store gave no answer.
+        Unavailable: The order store did not respond.
         Corrupt: The registrations in the order store cannot be read.
     """
     check_advertised(settings)
@@ -162,7 +163,7 @@ class Member:
         peers: TcpPeers,
         gossip: socket.socket,
     ) -> None:
-        """`gossip` is where other brokers connect; `running` closes it."""
+        """`gossip` is the socket for other brokers; `running` closes it."""
         self.settings = settings
         self.engine: Settings = storage.engine
         self.peers = peers
@@ -206,7 +207,7 @@ class Member:
         await self.known.serve()
 
     async def _recall(self, broker: Broker) -> None:
-        """Drop pending requests that clients may have sent again to another broker."""
+        """Drop pending requests that clients may have resent to another broker."""
         while True:
             await asyncio.sleep(RECALL_INTERVAL_S)
             if self.known.may_count_as_dead:
@@ -215,14 +216,14 @@ class Member:
     def _tell_peers(self) -> None:
         self.peers.tell(
             {
-                _name(each.node_id): PeerAddress(each.gossip_host, each.gossip_port)
-                for each in self.known.registrations
+                _name(broker.node_id): PeerAddress(broker.gossip_host, broker.gossip_port)
+                for broker in self.known.registrations
             }
         )
 
 
 def hear(journal: Journal, slot: Slot, entry: bytes | None) -> None:
-    """Note a filled slot. If its entry is missing, gossip may bring it in a moment."""
+    """Record a filled slot. If its entry is missing, gossip may deliver it shortly."""
     if entry is None:
         journal.note_filled(slot)
     else:

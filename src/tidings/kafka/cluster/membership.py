@@ -1,4 +1,4 @@
-"""The membership of a broker in a cluster, or of a broker that is alone."""
+"""A broker's cluster membership, and its trivial form for a single broker."""
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any, Protocol
@@ -19,7 +19,7 @@ class ClusterMembership(Protocol):
 
     @property
     def settings(self) -> BrokerSettings:
-        """The broker's settings, with the node id that it got."""
+        """The broker's settings, with its assigned node id."""
 
     @property
     def engine(self) -> Settings:
@@ -31,13 +31,13 @@ class ClusterMembership(Protocol):
 
     @property
     def known(self) -> KnownBrokers | None:
-        """The brokers of the cluster; None if this one is alone."""
+        """The brokers of the cluster; None for a single broker."""
 
     def known_level(self) -> int:
-        """Return the highest format level that every broker of the cluster knows."""
+        """Return the highest format level that every broker of the cluster supports."""
 
     def running(self, log: Log, broker: Broker) -> Sequence[Coroutine[Any, Any, None]]:
-        """Return the coroutine that has to run while the broker serves."""
+        """Return the coroutines that must run while the broker is serving."""
 
     async def introduce(self) -> None:
         """Wait until the other brokers list this one, so that clients may connect."""
@@ -50,11 +50,11 @@ class ClusterMembership(Protocol):
 
 
 Surround = Callable[[BrokerSettings, Sequence[Listener]], Awaitable[ClusterMembership]]
-"""Registers a broker with these listeners, one at least."""
+"""Registers a broker that has at least one listener."""
 
 
 class Nobody:
-    """The membership of a broker that is alone."""
+    """The membership of a single broker."""
 
     engine = ENGINE
     known = None
@@ -84,5 +84,5 @@ class Nobody:
 
 
 async def alone(settings: BrokerSettings, _listeners: Sequence[Listener]) -> ClusterMembership:
-    """Return the membership of a broker that is alone."""
+    """Return the membership of a single broker."""
     return Nobody(settings)

@@ -12,23 +12,23 @@ def families(presence: Presence, linked: Collection[int]) -> Iterator[Family]:
     """Yield the metrics. `linked` are the node ids of brokers that are connected to this one."""
     own = presence.own.node_id
     brokers = presence.registrations
-    yield Family("tidings_broker_id", "gauge", "Its node id.", [Sample(own)])
+    yield Family("tidings_broker_id", "gauge", "The broker's node id.", [Sample(own)])
     yield Family(
         "tidings_cluster_brokers",
         "gauge",
-        "Brokers that are alive, as far as this one knows.",
+        "Live brokers, as seen by this one.",
         [Sample(len(brokers))],
     )
     yield Family(
         "tidings_cluster_broker_info",
         "gauge",
-        "Always 1; what a broker that is alive says of itself.",
+        "Always 1; the labels describe a live broker.",
         [Sample(1, _labels(broker)) for broker in brokers],
     )
     yield Family(
         "tidings_gossip_connected",
         "gauge",
-        "Whether there is a connection to another broker that is alive.",
+        "Whether there is a connection to another live broker.",
         [
             Sample(broker.node_id in linked, {"broker": str(broker.node_id)})
             for broker in brokers
@@ -38,7 +38,7 @@ def families(presence: Presence, linked: Collection[int]) -> Iterator[Family]:
     yield Family(
         "tidings_beat_age_seconds",
         "gauge",
-        "Since this broker last told the others that it is alive.",
+        "Time since this broker last wrote its beat.",
         [Sample(presence.beat_age_s)],
     )
 

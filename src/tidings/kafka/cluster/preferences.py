@@ -16,14 +16,14 @@ from tidings.kafka.state.assignments import Assignments
 from tidings.types import TopicPartition
 
 PLACES_MAX = 1000
-"""The most partitions of a topic whose leaders are chosen one by one."""
+"""The maximum number of a topic's partitions whose leaders are placed individually."""
 
 
 class Preferences:
-    """The preferences of a broker, until the live brokers are others."""
+    """A broker's cached preferences, valid until the set of live brokers changes."""
 
     def __init__(self, node_ids_on: Callable[[Listener | None], Sequence[int]]) -> None:
-        """`node_ids_on` returns the live brokers with a listener, or all; one at least."""
+        """`node_ids_on` returns the live brokers that have a listener, or all; never none."""
         self._node_ids_on = node_ids_on
         # Node ids by the name of the listener, and group, transactional id or partition.
         self._of_things: dict[tuple[str | None, str | TopicPartition], int] = {}
@@ -33,11 +33,11 @@ class Preferences:
         self._log: Log | None = None
 
     def follow(self, log: Log) -> None:
-        """Choose leaders by what the log says of their topics from now on."""
+        """From now on, choose leaders using the log's topic metadata."""
         self._log = log
 
     def clear(self) -> None:
-        """Choose again, among other brokers."""
+        """Discard the cached choices, because the live brokers have changed."""
         self._of_things.clear()
         self._of_topics.clear()
         self._partition_count = 0
@@ -47,18 +47,19 @@ class Preferences:
         if isinstance(thing, TopicPartition) and (topic := self._topic(thing.topic)) is not None:
             return self._leader(thing, topic, listener)
         key = None if listener is None else listener.name, thing
-        found = self._of_things.get(key)
-        if found is None:
+        node_id = self._of_things.get(key)
+        if node_id is None:
             if len(self._of_things) >= PREFERENCES_MAX:
                 self._of_things.clear()
-            found = preferred(thing, self._node_ids_on(listener))
-            self._of_things[key] = found
-        return found
+            node_id = preferred(thing, self._node_ids_on(listener))
+            self._of_things[key] = node_id
+        return node_id
 
     def _topic(self, name: str) -> Topic | None:
-        """Return a topic; None if its leaders are chosen one by one.
+        """Return a topic, or None if its leaders are to be chosen independently.
 
-        The former version does that, and a share group needs all brokers to name the same leader.
+        Older versions choose them independently, and a share group needs all brokers to agree on a
+        leader.
         """
         if self._log is None or self._log.state.level < EXACT_LEVEL:
             return None
@@ -67,8 +68,8 @@ class Preferences:
     def _leader(self, name: TopicPartition, topic: Topic, listener: Listener | None) -> int:
         assert self._log is not None, "the topic is from there"
         assigned = Assignments(self._log).of(topic).get(name.partition, ())
-        if found := [each for each in assigned if each in self._node_ids_on(listener)]:
-            return found[0]
+        if live := [node_id for node_id in assigned if node_id in self._node_ids_on(listener)]:
+            return live[0]
         key = None if listener is None else listener.name, name.topic, topic.partition_count
         leaders = self._of_topics.get(key)
         if leaders is None:
@@ -76,13 +77,13 @@ class Preferences:
         return leaders[name.partition % len(leaders)]
 
     def _place(self, topic: str, count: int, listener: Listener | None) -> Sequence[int]:
-        found = placed(topic, min(count, PLACES_MAX), self._node_ids_on(listener))
-        self._partition_count += len(found)
+        leaders = placed(topic, min(count, PLACES_MAX), self._node_ids_on(listener))
+        self._partition_count += len(leaders)
         if self._partition_count > PREFERENCES_MAX:
             self._of_topics.clear()
-            self._partition_count = len(found)
-        self._of_topics[None if listener is None else listener.name, topic, count] = found
-        return found
+            self._partition_count = len(leaders)
+        self._of_topics[None if listener is None else listener.name, topic, count] = leaders
+        return leaders
 
 
 def preferred(thing: str | TopicPartition, node_ids: Sequence[int]) -> int:
@@ -95,11 +96,11 @@ def preferred(thing: str | TopicPartition, node_ids: Sequence[int]) -> int:
 
 
 def placed(topic: str, partition_count: int, node_ids: Sequence[int]) -> Sequence[int]:
-    """Return the leader of each partition of a topic, from a list that is not empty.
+    """Return the leader of each partition of a topic, from a non-empty list of brokers.
 
-    No broker leads two partitions more than another. Partitions and brokers choose each other by
-    the weights of `preferred`, the highest first. So few partitions move without need when a broker
-    dies.
+    The brokers' partition counts differ by at most one. Partitions and brokers are matched in
+    descending order of the weights that `preferred` uses, so few partitions move unnecessarily when
+    a broker dies.
     """
     pairs = sorted(
         (
@@ -109,15 +110,15 @@ def placed(topic: str, partition_count: int, node_ids: Sequence[int]) -> Sequenc
         ),
         reverse=True,
     )
-    found: dict[int, int] = {}
+    leaders: dict[int, int] = {}
     loads = dict.fromkeys(node_ids, 0)
     fair = partition_count // len(node_ids)
     for load_max in (fair, fair + 1):
         for _, partition, node_id in pairs:
-            if partition not in found and loads[node_id] < load_max:
-                found[partition] = node_id
+            if partition not in leaders and loads[node_id] < load_max:
+                leaders[partition] = node_id
                 loads[node_id] += 1
-    return [found[partition] for partition in range(partition_count)]
+    return [leaders[partition] for partition in range(partition_count)]
 
 
 def _weight(thing: str | TopicPartition, node_id: int) -> bytes:

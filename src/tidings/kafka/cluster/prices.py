@@ -1,7 +1,7 @@
-"""Computes what a cluster costs in a month, beside Kafka with replicated disks.
+"""Estimates the monthly cost of a cluster, and of Kafka with replicated disks for comparison.
 
-Machines are spread over three zones. Traffic of clients is left out, because it is the same for
-both. So is the machine of a broker.
+Machines are spread over three zones. Client traffic and the brokers' machines are left out, because
+they cost the same for both.
 """
 
 from dataclasses import dataclass
@@ -22,7 +22,7 @@ _ELSEWHERE = 2 / 3
 _GB = 1e9
 
 Bill = dict[str, float]
-"""Dollars a month, by what they are for."""
+"""Dollars per month, by item."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class Prices:
     broker_month: float
     """A machine with 4 cores and 16 GiB."""
     order_machine_month: float
-    """One with 2 cores and 8 GiB: a member of etcd, or one of two of PostgreSQL."""
+    """A machine with 2 cores and 8 GiB: an etcd member, or one of two PostgreSQL servers."""
 
 
 def etcd_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: float) -> Bill:
@@ -56,12 +56,12 @@ def etcd_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: flo
 
 
 def _etcd_ways(brokers: int) -> float:
-    """Return how often a byte of an entry crosses zones."""
+    """Return how many times each byte of an entry crosses a zone boundary."""
     gossip = _gossip_ways(brokers)
     to_member = to_leader = _ELSEWHERE
     to_followers = 2
-    told = brokers * _ELSEWHERE
-    return gossip + to_member + to_leader + to_followers + told
+    notifications = brokers * _ELSEWHERE
+    return gossip + to_member + to_leader + to_followers + notifications
 
 
 def _gossip_ways(brokers: int) -> float:
@@ -88,7 +88,7 @@ def postgres_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s:
 
 
 def kafka_bill(traffic: Traffic, brokers: int, prices: Prices, retention_s: float) -> Bill:
-    """Return the bill of equally many Kafka brokers with three replicas on disks."""
+    """Return the bill for the same number of Kafka brokers, with three replicas on disks."""
     stored_gb = REPLICAS * traffic.bytes_per_s * retention_s / _GB / DISK_IN_USE
     moved_gb = (REPLICAS - 1) * traffic.bytes_per_s * MONTH_S / _GB
     return {

@@ -1,8 +1,9 @@
 """The cell in which all brokers of a cluster are registered.
 
-Every broker writes the cell again each second, also with the registrations of newer versions. It
-keeps fields there that it does not know. Early versions dropped them, except in `listeners`. So
-what must survive such a broker is also in the last of the listeners, as JSON.
+Every broker rewrites the cell each second, including registrations written by newer versions, and
+preserves the fields that it does not know. The earliest versions drop unknown fields, except inside
+`listeners`. Fields that must survive such a broker are therefore also stored as JSON in the last
+listener.
 """
 
 from collections.abc import Iterable, Sequence
@@ -17,10 +18,10 @@ CELL = "brokers"
 """The name of the cell."""
 
 BROKERS_MAX = 1000
-"""The most registrations."""
+"""The maximum number of registrations."""
 
 _NOBODY = ""
-"""Stands for the incarnation of a broker that was unregistered."""
+"""The incarnation of a broker that was unregistered."""
 
 _SURVIVING = "+"
 """The name of the listener whose host is JSON. Names of real listeners begin with a letter."""
@@ -46,13 +47,13 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
     listeners: tuple[Listener, ...] = ()
     """Where clients of its other listeners connect."""
     newest_level: int = FIRST_LEVEL
-    """The highest format level that it knows. Versions of Tidings with only one do not send it."""
+    """The highest format level that it supports. Versions that know only one level omit it."""
     listener: str = ""
-    """The name of the listener at `host` and `port`; empty for the one without a name."""
+    """The name of the listener at `host` and `port`; empty for the unnamed listener."""
 
     @classmethod
     def unregistered(cls, node_id: int, newest_level: int) -> "Registration":
-        """Return what the cell has instead of a broker that will not come back.
+        """Return the placeholder for a broker that will not come back.
 
         Like any registration without a beat, it is deleted after a while. `newest_level` is that of
         a live broker.
@@ -61,7 +62,7 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def is_unregistered(self) -> bool:
-        """Whether this tells that there is no such broker any more."""
+        """Whether this is the placeholder of an unregistered broker."""
         return self.incarnation == _NOBODY
 
     @property
@@ -71,7 +72,7 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
 
     def listener_named(self, name: str) -> Listener | None:
         """Return where clients of the listener with this name connect; None if there is none."""
-        return next((each for each in self.every_listener if each.name == name), None)
+        return next((listener for listener in self.every_listener if listener.name == name), None)
 
 
 class _Surviving(msgspec.Struct, omit_defaults=True):
@@ -121,7 +122,7 @@ def _encoded(broker: Registration) -> msgspec.Raw:
     surviving = _Surviving(broker.newest_level, broker.listener)
     text = msgspec.json.encode(surviving).decode()
     # Early versions look for a named listener only here.
-    named = [each for each in broker.every_listener if each.name]
+    named = [listener for listener in broker.every_listener if listener.name]
     listeners = (*named, Listener(text, 0, _SURVIVING))
     return msgspec.Raw(msgspec.msgpack.encode(msgspec.structs.replace(broker, listeners=listeners)))
 
@@ -134,19 +135,19 @@ def _with_surviving(broker: Registration) -> Registration:
     surviving = _decode_surviving(last.host)
     return msgspec.structs.replace(
         broker,
-        listeners=tuple(each for each in named if each.name != surviving.listener),
+        listeners=tuple(listener for listener in named if listener.name != surviving.listener),
         newest_level=surviving.newest_level,
         listener=surviving.listener,
     )
 
 
 def registered(brokers: Sequence[Registration], own: Registration) -> list[Registration]:
-    """Return the brokers with `own` instead of the one with the same node id.
+    """Return the brokers with `own` replacing the registration that has its node id.
 
     Raises:
-        Unavailable: There are too many already.
+        Unavailable: The cluster already has the maximum number of brokers.
     """
     others = [broker for broker in brokers if broker.node_id != own.node_id]
     if len(others) >= BROKERS_MAX:
-        raise Unavailable(f"{BROKERS_MAX} brokers have registered already, which is the most")
+        raise Unavailable(f"the cluster already has the maximum of {BROKERS_MAX} brokers")
     return [*others, own]

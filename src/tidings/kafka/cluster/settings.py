@@ -3,10 +3,10 @@
 from dataclasses import dataclass
 
 SWAP_TRIES_MAX = 20
-"""How often a beat is tried if other brokers change the cell at the same time."""
+"""The maximum number of attempts to write a beat while other brokers change the cell."""
 
 SWAP_PAUSE_S_MAX = 0.05
-"""The longest pause between two such tries."""
+"""The maximum pause between two attempts."""
 
 PREFERENCES_MAX = 100_000
 """Partitions and groups whose preferred brokers are kept in memory."""
@@ -18,10 +18,10 @@ RECALL_INTERVAL_S = 0.25
 
 @dataclass(frozen=True, slots=True)
 class PresenceSettings:
-    """Intervals."""
+    """Timeouts and intervals of failure detection."""
 
     beat_interval_s: float = 1.0
-    """How often a broker raises its beat and reads those of the others."""
+    """How often a broker increments its beat and reads the other brokers' beats."""
 
     session_s: float = 8.0
     """A broker without a beat for this time is considered dead.
@@ -30,7 +30,7 @@ class PresenceSettings:
     """
 
     unlinked_session_s: float = 3.0
-    """The same for a broker that is not connected to this one, because most of those have died."""
+    """The shorter timeout for a broker that is not connected to this one, and has probably died."""
 
     forget_s: float = 60.0
     """The registration of a broker that has not beaten for this time is deleted."""
@@ -39,10 +39,10 @@ class PresenceSettings:
     """A broker that left still counts for this time, because it may be restarted."""
 
     introduction_s: float = 3.0
-    """How long a starting broker waits at most until the others list it."""
+    """The maximum time that a starting broker waits for the others to list it."""
 
     introduction_look_s: float = 0.05
-    """The time between two checks whether they do."""
+    """The interval at which it checks whether they do."""
 
     leave_patience_s: float = 2.0
     """How long a stopping broker tries to remove its registration."""

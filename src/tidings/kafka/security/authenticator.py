@@ -1,4 +1,4 @@
-"""Authenticates clients by the mechanism that they choose."""
+"""Authenticates clients with the SASL mechanism that they choose."""
 
 import asyncio
 import logging
@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 RENEWAL_INTERVAL_S = 1.0
-"""A client that renews its login more often is refused."""
+"""The minimum interval between reauthentications of a client."""
 
 RETRY_PAUSE_S = 1.0
-"""The pause before storing the first users is tried again."""
+"""The pause before retrying to store the initial users."""
 
 
 class Session(NamedTuple):
@@ -46,7 +46,7 @@ def _checker(settings: TokenSettings, clock: Clock) -> "TokenChecker":
 
 
 class Authenticator:
-    """The ways to log in to this broker."""
+    """The SASL mechanisms of this broker."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class Authenticator:
         clock: Clock,
         rng: Random,
     ) -> None:
-        """`rng` must be as hard to guess as a secret: `random.SystemRandom`.
+        """`rng` must be cryptographically secure, like `random.SystemRandom`.
 
         Raises:
             InvalidRequest: A library for one of the mechanisms is missing.
@@ -76,10 +76,10 @@ class Authenticator:
             self.mechanisms = (*settings.mechanisms, OAUTHBEARER)
 
     async def prepare(self) -> None:
-        """Store the first users who were never stored. Logins wait for this, if it works."""
+        """Create the initial users that have never been stored. Logins wait while this works."""
         await self._log.wait_until_recovered()
         for is_there in (False, True):
-            # First those who are missing: logins wait for them, and not for a log message.
+            # Missing users come first, because logins wait for them.
             for name, password in self._settings.first_users:
                 if bool(self._users.credentials(name)) is is_there:
                     await self._introduce(name, password)
@@ -99,7 +99,7 @@ class Authenticator:
                 if str(error) != reported:
                     reported = str(error)
                     logger.warning("the user %r could not be stored yet: %s", name, reported)
-                # Those who are there may be needed to make room.
+                # Existing users must be able to log in, since they may be needed to free space.
                 self._has_first_users.set()
                 await asyncio.sleep(RETRY_PAUSE_S)
             except InvalidRequest as error:
@@ -113,12 +113,12 @@ class Authenticator:
             logger.info("the user %r was deleted, and is not created again", name)
 
     async def read_keys(self) -> None:
-        """Read the keys of tokens before the first client comes, if there are tokens."""
+        """Load the key set before the first client connects, if OAUTHBEARER is enabled."""
         if self._tokens is not None:
             await self._tokens.prepare()
 
     def begin(self, mechanism: str) -> Exchange:
-        """Return a new login by one of `mechanisms`."""
+        """Start an exchange for one of `mechanisms`."""
         if self._tokens is not None and mechanism == OAUTHBEARER:
             return self._tokens.begin()
         if mechanism == PLAIN:
@@ -132,7 +132,7 @@ class Authenticator:
             self._tokens.close()
 
     async def take(self, exchange: Exchange, message: bytes) -> bytes | Accepted:
-        """See `Exchange.take`; a refusal takes a time that reveals nothing."""
+        """See `Exchange.take`. Failures are delayed so that their timing reveals nothing."""
         await self._has_first_users.wait()
         began_s = asyncio.get_running_loop().time()
         try:
@@ -145,6 +145,6 @@ class Authenticator:
         """Return the session after a successful login."""
         now_s = asyncio.get_running_loop().time()
         limits_s = [accepted.lifetime_s, self._settings.reauth_ms_max / 1000 or None]
-        lifetimes_s = [each for each in limits_s if each is not None]
+        lifetimes_s = [limit_s for limit_s in limits_s if limit_s is not None]
         ends_s = now_s + min(lifetimes_s) if lifetimes_s else None
         return Session(mechanism, accepted.user, now_s, ends_s)

@@ -1,4 +1,4 @@
-"""Decides about clients' rights, by the ACLs that all brokers share.
+"""Authorizes requests against the ACLs that all brokers share.
 
 The ACLs come from the folded state, so a decision needs no call to a store. Decisions are cached
 until an ACL changes.
@@ -25,7 +25,7 @@ from tidings.protocol.security.principal import Client
 logger = logging.getLogger(__name__)
 
 DECISIONS_MAX = 50_000
-"""The most cached decisions of each kind."""
+"""The maximum number of cached decisions of each kind."""
 
 NAME_MAX = 256
 """Decisions on longer names are not cached, because clients may send any name."""
@@ -68,7 +68,7 @@ class Authorizer:
         return self._acls
 
     def allows(self, client: Client, right: Right, name: str = CLUSTER_NAME) -> bool:
-        """Whether a client has a right to the resource with this name; log it if not."""
+        """Whether a client has a permission on the named resource. A denial is logged."""
         if not self.is_on:
             return True
         shared = self._log.state.shared
@@ -90,13 +90,13 @@ class Authorizer:
         return False
 
     def shows(self, client: Client, right: Right, name: str = CLUSTER_NAME) -> bool:
-        """Do the same as `allows` for a resource that the client did not name, without logging."""
+        """Like `allows`, but without logging, for a resource that the client did not name."""
         if not self.is_on:
             return True
         return bool(self._allowed(client, right.resource_type, name) >> right.operation & 1)
 
     def allows_somewhere(self, client: Client, right: Right) -> bool:
-        """Whether a client has a right to any resource that could exist."""
+        """Whether a client has a permission on at least one resource that could exist."""
         if not self.is_on:
             return True
         if client.principal in self._super_users:

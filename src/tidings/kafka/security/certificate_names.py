@@ -8,7 +8,7 @@ Rules are separated by commas, and the first that matches the whole name wins:
 
     DEFAULT                       the unchanged name
     RULE:pattern/replacement/     a regular expression; $1 in the replacement is its first group
-    RULE:pattern/replacement/L    the same in small letters; U for capitals
+    RULE:pattern/replacement/L    the same in lowercase; U for uppercase
 """
 
 import re
@@ -39,7 +39,7 @@ _VERSION = 0xA0
 """The type of the first field of a certificate, which old ones lack."""
 
 _BEFORE_SUBJECT = 4
-"""The fields between version and subject: number, algorithm, issuer and validity."""
+"""The number of fields between version and subject: serial, algorithm, issuer and validity."""
 
 _SPECIAL = re.compile(r'([,=+<>#;"\\])')
 _BLANKS_AROUND = re.compile(r"\A[ \r]+|[ \r]+\Z")
@@ -57,7 +57,7 @@ class _Value(NamedTuple):
 
 
 def distinguished_name(certificate: bytes) -> str:
-    """Return the name of the owner of a certificate in DER.
+    """Return the subject of a DER-encoded certificate.
 
     Raises:
         ValueError: It is not a certificate.
@@ -69,7 +69,7 @@ def distinguished_name(certificate: bytes) -> str:
 
 
 def name_of(subject: bytes) -> str:
-    """Return a name that is encoded in DER."""
+    """Decode a DER-encoded distinguished name."""
     (whole,) = _values(subject)
     parts = [
         "+".join(_attribute(*_values(attribute.content)) for attribute in _values(part.content))
@@ -79,7 +79,7 @@ def name_of(subject: bytes) -> str:
 
 
 def _values(data: bytes) -> Iterator[_Value]:
-    """Yield the values that follow each other in DER."""
+    """Yield the consecutive DER values in `data`."""
     while data:
         end, content = der_value(data)
         yield _Value(data[0], content, data[:end])
@@ -100,7 +100,7 @@ def _escaped(blanks: re.Match[str]) -> str:
 
 
 def _number(content: bytes) -> str:
-    """Return an object identifier with dots."""
+    """Decode an object identifier to dotted form."""
     numbers, number = [], 0
     for byte in content:
         number = number << 7 | byte & 0x7F
@@ -114,7 +114,7 @@ def _number(content: bytes) -> str:
 class _Rule(NamedTuple):
     pattern: re.Pattern[str]
     replacement: str
-    """With references in the syntax of `re`."""
+    """With group references in the syntax of `re`."""
     fold: Callable[[str], str]
 
 
@@ -122,17 +122,17 @@ _FOLDS: dict[str, Callable[[str], str]] = {"": str, "L": str.lower, "U": str.upp
 
 
 class MappingRules:
-    """Turns distinguished names into those of users."""
+    """Maps distinguished names to user names."""
 
     def __init__(self, text: str) -> None:
-        """Read the rules.
+        """Parse the rules.
 
         Raises:
             InvalidRequest: `text` has an invalid rule; the message says which.
         """
         self._rules = list(_read(text.strip()))
         if not self._rules:
-            raise InvalidRequest("There is no rule. DEFAULT takes the whole name.")
+            raise InvalidRequest("At least one rule is required. DEFAULT uses the full subject.")
 
     def user_of(self, name: str) -> str | None:
         """Return the user with this distinguished name; None if no rule matches it."""
@@ -144,28 +144,28 @@ class MappingRules:
 
 
 def _read(text: str) -> Iterable[_Rule]:
-    place = 0
-    while place < len(text):
-        match = _RULE.match(text, place)
+    position = 0
+    while position < len(text):
+        match = _RULE.match(text, position)
         if match is None:
             raise InvalidRequest(
-                f"{text[place:]!r} is not a rule for names in certificates. Write DEFAULT or "
-                "RULE:PATTERN/REPLACEMENT/, with L or U at the end for small or capital letters."
+                f"{text[position:]!r} is not a rule for names in certificates. Write DEFAULT or "
+                "RULE:PATTERN/REPLACEMENT/, with L or U at the end for lowercase or uppercase."
             )
-        place = match.end()
+        position = match.end()
         default, pattern, replacement, fold = match.groups()
         if default:
             yield _Rule(re.compile(".*", re.DOTALL), r"\g<0>", str)
             continue
         try:
             compiled = re.compile(pattern)
-            found = _Rule(compiled, _GROUP.sub(_reference, replacement), _FOLDS[fold])
-            _check_groups(found)
+            rule = _Rule(compiled, _GROUP.sub(_reference, replacement), _FOLDS[fold])
+            _check_groups(rule)
         except (re.error, IndexError) as error:
             raise InvalidRequest(
                 f"{match[0].strip(' ,')!r} is not a rule for names in certificates: {error}."
             ) from error
-        yield found
+        yield rule
 
 
 def _reference(match: re.Match[str]) -> str:

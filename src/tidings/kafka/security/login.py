@@ -1,4 +1,4 @@
-"""The requests of a login.
+"""Handles the SASL requests of a connection.
 
 SaslHandshake names a mechanism, and SaslAuthenticate carries the messages of its exchange. A client
 whose login expires does this again before that time (KIP-368).
@@ -23,11 +23,11 @@ class Reply(NamedTuple):
 
     body: Body
     refusal: str | None = None
-    """The reason of a refusal, for the log; None if not refused."""
+    """The reason for a rejection, for the log; None on success."""
 
 
 class Login:
-    """The login of one connection, and each renewal of it."""
+    """The authentication of one connection, including reauthentications."""
 
     def __init__(self, authenticator: Authenticator) -> None:
         self._authenticator = authenticator
@@ -42,11 +42,12 @@ class Login:
         return self._exchange is not None
 
     def choose(self, mechanism: str) -> Reply:
-        """Answer a SaslHandshake. If the mechanism is not offered, the client may choose again."""
+        """Handle SaslHandshake. If the mechanism is not enabled, the client may choose another."""
         known = self._authenticator.mechanisms
         if mechanism not in known:
             code = ErrorCode.unsupported_sasl_mechanism
-            refusal = f"it wants to log in by {mechanism[:100]!r}, and can by {', '.join(known)}"
+            refusal = f"it requested the mechanism {mechanism[:100]!r}; enabled are "
+            f"{', '.join(known)}"
             return Reply({"error_code": code, "mechanisms": known}, refusal)
         now_s = asyncio.get_running_loop().time()
         if self.session is not None and now_s < self.session.began_s + RENEWAL_INTERVAL_S:
@@ -56,7 +57,7 @@ class Login:
         return Reply({"error_code": ErrorCode.none, "mechanisms": known})
 
     async def take(self, message: bytes) -> bytes:
-        """Take the next message of the exchange; return the answer. `session` says if it is over.
+        """Process the client's next message and return the response. `session` is set at the end.
 
         Raises:
             LoginRefused: The credentials are wrong, or a renewal is for another user.
@@ -78,12 +79,12 @@ class Login:
         return answer.message
 
     async def authenticate(self, message: bytes) -> Reply:
-        """Answer a SaslAuthenticate of a client that has chosen a mechanism."""
+        """Handle SaslAuthenticate from a client that has chosen a mechanism."""
         mechanism, former = self._mechanism, self.session
         try:
             answer = await self.take(message)
         except LoginRefused as refusal:
-            # The text is Kafka's.
+            # These are Kafka's messages.
             text = (
                 "Authentication failed: Invalid username or password"
                 if mechanism == PLAIN

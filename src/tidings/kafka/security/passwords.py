@@ -15,10 +15,10 @@ from tidings.kafka.security.users import Users
 from tidings.protocol.login.scram import credential, salted_password
 
 REMEMBERED_MAX = 10_000
-"""The most users whose password is cached."""
+"""The maximum number of cached passwords."""
 
 PASSWORD_CHARACTERS_MAX = 1024
-"""Longer ones are wrong."""
+"""Longer passwords are rejected."""
 
 _KEY_BYTES = 32
 
@@ -27,7 +27,7 @@ class Passwords:
     """The passwords of a broker's users."""
 
     def __init__(self, users: Users, rng: Random) -> None:
-        """`rng` must be as hard to guess as a secret: `random.SystemRandom`."""
+        """`rng` must be cryptographically secure, like `random.SystemRandom`."""
         self._users = users
         self._key = rng.randbytes(_KEY_BYTES)
         # One thread, so that guessing passwords cannot take much processor time.

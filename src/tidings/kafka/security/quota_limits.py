@@ -1,7 +1,7 @@
-"""The limits of clients: which one applies, and how they are stored (KIP-546).
+"""Quota limits: which one applies to a client, and how they are stored (KIP-546).
 
-A limit belongs to a user, a client id, both, or an IP address. Without a name it is the default for
-all others.
+A limit belongs to a user, a client id, both, or an IP address. A limit without a name is the
+default for its entity type.
 """
 
 import hashlib
@@ -44,10 +44,10 @@ Values = dict[Limit, float]
 
 
 def entity_of(parts: Iterable[tuple[str, str | None]]) -> Entity:
-    """Return an entity.
+    """Validate and return a quota entity.
 
     Raises:
-        InvalidRequest: There is no such kind of entity.
+        InvalidRequest: The combination of entity types is not supported.
     """
     entity = tuple(sorted(parts, key=lambda part: part[0]))
     types = [kind for kind, _ in entity]
@@ -57,7 +57,7 @@ def entity_of(parts: Iterable[tuple[str, str | None]]) -> Entity:
         )
     for kind, name in entity:
         if name == "":
-            raise InvalidRequest(f"the name of a {kind} is not empty")
+            raise InvalidRequest(f"the name of a {kind} must not be empty")
         if kind == IP and name is not None and (name == ANYTHING or not is_host(name)):
             raise InvalidRequest(f"{name!r} is not an IP address")
     return entity
@@ -69,16 +69,16 @@ def limit_of(entity: Entity, name: str, value: float | None) -> Limit:
     Raises:
         InvalidRequest: This kind does not exist for the entity, or the value is invalid.
     """
-    known = [each for each in Limit if (each in _OF_IP) == (entity[0][0] == IP)]
-    if name not in known:
-        raise InvalidRequest(f"{name!r} limits nothing here; {', '.join(known)} do")
+    supported = [kind for kind in Limit if (kind in _OF_IP) == (entity[0][0] == IP)]
+    if name not in supported:
+        raise InvalidRequest(f"{name!r} is not a quota for this entity; use {', '.join(supported)}")
     limit = Limit(name)
     if value is None:
         return limit
     if not (math.isfinite(value) and value > 0):
-        raise InvalidRequest(f"{name} is above 0, not {value}")
+        raise InvalidRequest(f"{name} must be above 0, not {value}")
     if limit in _WHOLE and value != int(value):
-        raise InvalidRequest(f"{name} is a whole number, not {value}")
+        raise InvalidRequest(f"{name} must be an integer, not {value}")
     return limit
 
 
@@ -115,7 +115,7 @@ class Limits:
         return _DEFAULT in self._users or user in self._users
 
     def of(self, entity: Entity) -> Values:
-        """Return the limits of just this entity."""
+        """Return the limits of exactly this entity, without defaults."""
         return self._values.get(entity, {})
 
     def find(self, limit: Limit, user: str, client_id: str) -> tuple[Owner, float] | None:
@@ -141,7 +141,7 @@ class Limits:
         return None
 
     def of_host(self, host: str) -> float | None:
-        """Return how many connections a second may come from a host."""
+        """Return the maximum connections per second from a host."""
         own = self._of.get((Limit.CONNECTIONS, host, None))
         return self._of.get((Limit.CONNECTIONS, _DEFAULT, None)) if own is None else own
 

@@ -1,7 +1,7 @@
-"""Quotas: compute how long a client has to wait after exceeding its limits.
+"""Computes how long a client is throttled after exceeding its quota.
 
-The broker answers at once, with the time that the client should wait, and does not read from its
-connection for that time (KIP-219). Each broker counts for itself.
+The broker responds immediately with the throttle time, and does not read from the client's
+connection for that long (KIP-219). Each broker measures usage independently.
 """
 
 import math
@@ -18,30 +18,30 @@ from tidings.kafka.security.quota_limits import (
 from tidings.protocol.security.principal import Client
 
 WINDOW_S = 10.0
-"""A client may save up its limit for this time; the same as in Kafka."""
+"""A client can accumulate unused quota for this long, as in Kafka."""
 
 BUSY_DELAY_S_MAX = 1.0
-"""The longest that a client waits because of the time that its requests took."""
+"""The maximum throttle time for exceeding `request_percentage`."""
 
 PURSES_MAX = 20_000
-"""The most clients whose use is remembered; the least recently used are dropped first."""
+"""The maximum number of tracked clients; the least recently used are dropped first."""
 
 
 CLIENT_ID_MAX = 256
-"""Client ids are cut to this length."""
+"""Client ids are truncated to this length."""
 
 
 class Purse:
-    """The allowance of one or several clients at some rate. It holds at most that of `WINDOW_S`."""
+    """A token bucket for one or several clients. It holds at most `WINDOW_S` of the rate."""
 
     __slots__ = ("_spent_until_s",)
 
     def __init__(self) -> None:
-        # The time up to which the rate is used up; if it is in the past, something is left.
+        # The time up to which the quota is spent. If that is in the past, some is left.
         self._spent_until_s = -math.inf
 
     def spend(self, now_s: float, amount: float, per_s: float) -> float:
-        """Use an amount; return for how many seconds to wait, so that the rate is kept."""
+        """Spend an amount, and return the seconds to wait in order to stay within the rate."""
         beginning_s = max(self._spent_until_s, now_s - WINDOW_S)
         self._spent_until_s = beginning_s + amount / per_s
         return max(0.0, self._spent_until_s - now_s)
@@ -78,17 +78,17 @@ class Quotas:
         return self._limits
 
     def spend(self, limit: Limit, client: Client, client_id: str | None, amount: float) -> float:
-        """Count a client's use; return for how many seconds it should wait."""
-        found = self.limits.find(limit, client.user, client_id or "")
-        if found is None:
+        """Record a client's usage, and return its throttle time in seconds."""
+        quota = self.limits.find(limit, client.user, client_id or "")
+        if quota is None:
             return 0.0
-        (user, client_id), per_s = found
+        (user, client_id), per_s = quota
         # A client may send any id.
         owner = user, client_id and client_id[:CLIENT_ID_MAX]
         return self._purse(limit, owner).spend(self._now_s(), amount, per_s)
 
     def connect(self, host: str) -> float:
-        """Count a connection; return for how many seconds its client should wait."""
+        """Record a new connection, and return its throttle time in seconds."""
         per_s = self.limits.of_host(host)
         if per_s is None:
             return 0.0
@@ -96,9 +96,9 @@ class Quotas:
         return purse.spend(self._now_s(), 1, per_s)
 
     def fetched_bytes_max(self, client: Client, client_id: str | None) -> float:
-        """Return how much one Fetch may return, so that the wait after it has a bound."""
-        found = self.limits.find(Limit.FETCHED_BYTES, client.user, client_id or "")
-        return math.inf if found is None else found[1] * WINDOW_S
+        """Return the largest Fetch response that keeps the resulting throttle time bounded."""
+        quota = self.limits.find(Limit.FETCHED_BYTES, client.user, client_id or "")
+        return math.inf if quota is None else quota[1] * WINDOW_S
 
     def _purse(self, limit: Limit, owner: Owner) -> Purse:
         key = (limit, owner)

@@ -1,4 +1,4 @@
-"""The table of rights that a client needs for each API.
+"""The permissions that each API requires.
 
 The handlers check these rights, as `tests/kafka/test_kafka_rights.py` verifies. To add an API, give
 it a row, which is empty if all clients may use it. docs/kafka-support.md shows the table.

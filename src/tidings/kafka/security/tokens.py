@@ -1,8 +1,7 @@
-"""OAUTHBEARER (RFC 7628): the client sends a JSON Web Token of an identity provider.
+"""OAUTHBEARER (RFC 7628): the client sends a JSON Web Token from an identity provider.
 
-The provider's keys are in a key set, at a URL or in a file. It is read again at intervals, and when
-a token names an unknown key. joserfc does the cryptography; the `oauth` extra provides
-it.
+The provider's key set is at a URL or in a file. It is reloaded periodically, and when a token names
+an unknown key. The cryptography is done by joserfc, from the `oauth` extra.
 """
 
 import asyncio
@@ -31,23 +30,23 @@ ALGORITHMS = (
     *("RS256", "RS384", "RS512", "PS256", "PS384", "PS512"),
     *("ES256", "ES384", "ES512", "EdDSA", "Ed25519"),
 )
-"""Accepted signature algorithms: those with public keys."""
+"""The accepted signature algorithms, all of them asymmetric."""
 
 CLOCK_SKEW_S = 30
-"""How much the provider's clock may differ."""
+"""The tolerated difference from the provider's clock."""
 
 KEYS_MAX_AGE_S = 3600.0
-"""The key set is read again after this time, …"""
+"""The key set is reloaded after this time."""
 
 KEYS_MIN_AGE_S = 10.0
-"""… and not sooner than this because of a key that it does not have."""
+"""The minimum interval between reloads caused by an unknown key."""
 
 FETCH_TIMEOUT_S = 5.0
 
 KEYS_BYTES_MAX = 1024 * 1024
 
 KEYS_TRIED_MAX = 16
-"""As many keys are tried for a token that does not say which is its own."""
+"""The maximum number of keys to try for a token without a key id."""
 
 _MESSAGE = re.compile(
     r"[ny],(?:a=(?P<authzid>[^,]+))?,\x01"
@@ -81,7 +80,7 @@ class TokenChecker:
         self._turn = asyncio.Lock()
 
     async def prepare(self) -> None:
-        """Read the keys before the first client comes; log it if that fails."""
+        """Load the keys before the first client connects. A failure is logged."""
         try:
             await self._fresh_keys(KEYS_MAX_AGE_S)
         except LoginRefused as refusal:
@@ -92,7 +91,7 @@ class TokenChecker:
         return TokenExchange(self)
 
     def close(self) -> None:
-        """Ask for no more keys."""
+        """Stop loading keys."""
         self._thread.shutdown(wait=False, cancel_futures=True)
 
     async def check(self, token: str) -> Accepted:
@@ -109,24 +108,24 @@ class TokenChecker:
         except errors.ExpiredTokenError as error:
             raise LoginRefused("its token has expired") from error
         except (errors.JoseError, ValueError, TypeError, AttributeError) as error:
-            # The last two because joserfc takes any JSON for a header.
+            # The last two occur because joserfc accepts any JSON value as a header.
             raise LoginRefused(f"its token is refused: {error}") from error
         lifetime_s = claims["exp"] - self._now_ms() / 1000
-        # At least a second, for a token that is valid only by the other clock.
+        # At least a second, for a token that is valid only within the clock skew.
         return Accepted(str(claims[self._settings.user_claim]), b"", max(1.0, lifetime_s))
 
     async def _claims(self, token: str) -> dict[str, Any]:
-        """Return what a token says.
+        """Verify a token's signature, and return its claims.
 
         Raises:
-            LoginRefused: There are no keys, or none of them is its own.
-            JoseError, ValueError: It is no good.
+            LoginRefused: There are no keys, or none of them signed the token.
+            JoseError, ValueError: The token is malformed.
         """
         from joserfc import errors, jws, jwt  # noqa: PLC0415 -- an extra
 
         registry = jws.JWSRegistry(algorithms=ALGORITHMS, strict_check_header=False)
         key_id = jws.extract_compact(token.encode(), registry=registry).headers().get("kid")
-        # The issuer may have begun to sign with another key.
+        # The issuer may have rotated its key.
         for age_s in (KEYS_MAX_AGE_S, KEYS_MIN_AGE_S):
             for key in _fitting(await self._fresh_keys(age_s), key_id):
                 try:
@@ -137,10 +136,10 @@ class TokenChecker:
         raise LoginRefused("its token is not signed with one of the keys")
 
     def _validate(self, claims: dict[str, Any]) -> None:
-        """Check what a token says.
+        """Validate a token's claims.
 
         Raises:
-            LoginRefused, JoseError: It is not valid here and now.
+            LoginRefused, JoseError: The token has expired, or is not meant for this broker.
         """
         from joserfc.jwt import ClaimsOption, JWTClaimsRegistry  # noqa: PLC0415 -- an extra
 
@@ -153,17 +152,17 @@ class TokenChecker:
         now_s = self._now_ms() // 1000
         JWTClaimsRegistry(now=now_s, leeway=CLOCK_SKEW_S, **wanted).validate(claims)
         if not settings.audiences and claims.get("aud") is not None:
-            # Otherwise another service could log in here with the tokens that it gets.
+            # Otherwise another service could log in here with the tokens that it receives.
             raise LoginRefused(
                 f"its token is only for the audience {claims['aud']!r}. If that is this broker,"
                 " name it with --sasl-oauthbearer-expected-audience"
             )
 
     async def _fresh_keys(self, age_s: float) -> "Sequence[Key]":
-        """Return the keys, read again if they are older than this and that is possible.
+        """Return the keys, after trying to reload them if they are older than `age_s`.
 
         Raises:
-            LoginRefused: There are none.
+            LoginRefused: No keys are available.
         """
         async with self._turn:
             loop = asyncio.get_running_loop()
@@ -188,10 +187,10 @@ def _fitting(keys: "Sequence[Key]", key_id: object) -> "Sequence[Key]":
 
 
 def read_keys(place: str) -> "Sequence[Key]":
-    """Return the keys at a URL or in a file.
+    """Load the keys from a URL or a file.
 
     Raises:
-        InvalidRequest: There are none; the text says why.
+        InvalidRequest: No usable key was found; the message has the reason.
     """
     try:
         if urlsplit(place).scheme in ("http", "https"):
@@ -199,21 +198,21 @@ def read_keys(place: str) -> "Sequence[Key]":
                 data = answer.read(KEYS_BYTES_MAX)
         else:
             data = Path(place.removeprefix("file://")).read_bytes()
-        found = json.loads(data)
-        # Some export a key by itself.
-        told = [found] if "kty" in found else list(found["keys"])
+        document = json.loads(data)
+        # Some providers export a single key instead of a set.
+        entries = [document] if "kty" in document else list(document["keys"])
     except (OSError, HTTPException) as error:
         raise InvalidRequest(f"The key set {place} cannot be read: {error}.") from error
     except (ValueError, KeyError, TypeError) as error:
         raise InvalidRequest(f"{place} has no JSON Web Key Set: {error!r}.") from error
-    keys = [key for each in told if (key := _key(each, place)) is not None]
+    keys = [key for entry in entries if (key := _key(entry, place)) is not None]
     if not keys:
         raise InvalidRequest(f"{place} has no JSON Web Key Set with a key that can be used.")
     return keys
 
 
 def _key(told: dict[str, Any], place: str) -> "Key | None":
-    """Return a key; None if it is of a kind that joserfc does not know, as RFC 7517 wants it."""
+    """Import a key. Return None for a type that joserfc does not support, as RFC 7517 requires."""
     from joserfc.errors import JoseError  # noqa: PLC0415 -- an extra
     from joserfc.jwk import JWKRegistry  # noqa: PLC0415
 
@@ -225,7 +224,7 @@ def _key(told: dict[str, Any], place: str) -> "Key | None":
 
 
 class TokenExchange:
-    """One login."""
+    """One OAUTHBEARER exchange."""
 
     def __init__(self, checker: TokenChecker) -> None:
         self._checker = checker
@@ -234,7 +233,7 @@ class TokenExchange:
         """See `Exchange`."""
         match = _MESSAGE.fullmatch(message.decode("ascii", errors="replace"))
         if match is None:
-            raise LoginRefused("its message is not one of OAUTHBEARER")
+            raise LoginRefused("its message is not a valid OAUTHBEARER message")
         accepted = await self._checker.check(match["token"])
         if match["authzid"] not in (None, accepted.user):
             raise LoginRefused("it wants to act for another user")

@@ -28,8 +28,9 @@ DOCUMENTS = "user/"
 """The prefix of the documents' names. Each holds one user."""
 
 INTRODUCTIONS = "first-user/"
-"""How the names of the documents begin that say who was among the first users of a broker. Whoever
-is deleted later does not come back when the broker starts again."""
+"""The prefix of the documents that mark initial users, so that a user who is deleted later is not
+recreated at the next start.
+"""
 
 SECRET_DOCUMENT = "login-secret"  # noqa: S105 -- its name
 """The secret from which salts for unknown users are derived."""
@@ -37,7 +38,7 @@ SECRET_DOCUMENT = "login-secret"  # noqa: S105 -- its name
 SECRET_BYTES = 32
 
 NAME_CHARACTERS_MAX = 1000
-"""What fits the name of a document, after a prefix."""
+"""The longest name that fits a document name after its prefix."""
 
 Credentials = Mapping[Scram, Credential]
 
@@ -49,13 +50,12 @@ class Users:
     """The users of a cluster."""
 
     def __init__(self, log: Log, rng: Random) -> None:
-        """`rng` must be as hard to guess as a secret: `random.SystemRandom`."""
+        """`rng` must be cryptographically secure, like `random.SystemRandom`."""
         self._log = log
         self._rng = rng
         # Used until a broker has stored one, together with the first user.
         self._secret = rng.randbytes(SECRET_BYTES)
-        # The usual size of a salt and number of iterations, and the documents' version at that
-        # time.
+        # The most common salt size and iteration count, and the documents' version at that time.
         self._shape: tuple[int, dict[Scram, tuple[int, int]]] = (-1, {})
 
     def names(self) -> list[str]:
@@ -70,33 +70,39 @@ class Users:
 
     def find(self, scram: Scram, name: str) -> Credential:
         """Return a user's credential, or a decoy if there is none."""
-        found = self.credentials(name).get(scram)
-        if found is not None:
-            return found
+        credential = self.credentials(name).get(scram)
+        if credential is not None:
+            return credential
         stored = self._log.state.shared.by_name.get(SECRET_DOCUMENT)
         secret = self._secret if stored is None else stored.content
         return decoy(scram, name, secret, *self._usual_shape(scram))
 
     def find_any(self, name: str) -> tuple[Scram, Credential]:
         """Return a user's credential with the fastest hash, or a decoy."""
-        found = self.credentials(name)
-        scram = next((each for each in Scram if each in found), Scram.SHA_256)
+        credentials = self.credentials(name)
+        scram = next((mechanism for mechanism in Scram if mechanism in credentials), Scram.SHA_256)
         return scram, self.find(scram, name)
 
     def _usual_shape(self, scram: Scram) -> tuple[int, int]:
         """Return the size of a salt and the iterations that most users have."""
         version = self._log.state.shared.version_of(DOCUMENTS)
         if self._shape[0] != version:
-            shapes: dict[Scram, Counter[tuple[int, int]]] = {each: Counter() for each in Scram}
+            shapes: dict[Scram, Counter[tuple[int, int]]] = {
+                mechanism: Counter() for mechanism in Scram
+            }
             for name in self.names():
                 for variant, one in self.credentials(name).items():
                     shapes[variant][len(one.salt), one.iterations] += 1
-            usual = {each: found.most_common(1)[0][0] for each, found in shapes.items() if found}
+            usual = {
+                mechanism: counts.most_common(1)[0][0]
+                for mechanism, counts in shapes.items()
+                if counts
+            }
             self._shape = (version, usual)
         return self._shape[1].get(scram, (SALT_BYTES, ITERATIONS_MIN))
 
     def was_introduced(self, name: str) -> bool:
-        """Whether a user was stored as one of the first, who may have been deleted since."""
+        """Whether a user was once created as an initial user. It may have been deleted since."""
         return INTRODUCTIONS + name in self._log.state.shared.by_name
 
     async def change(
@@ -106,14 +112,14 @@ class Users:
         *,
         introduces: bool = False,
     ) -> None:
-        """Replace, add and remove (None) credentials of a user. Without any, the user is deleted.
+        """Add, replace or remove (None) a user's credentials. A user without any is deleted.
 
-        `introduces` notes that this is one of the first users.
+        `introduces` marks the user as an initial user.
 
         Raises:
             InvalidRequest: The name is empty or too long.
-            Conflict: Other changes of this user always came first. Unavailable, Indeterminate: It
-            was not stored, or may not have been.
+            Conflict: Concurrent changes to this user won every attempt.
+            Unavailable, Indeterminate: The change was not stored, or may not have been.
         """
         check_name(name)
         for _ in range(_TRIES_MAX):
@@ -137,23 +143,23 @@ class Users:
 
     def new_credentials(self, password: str) -> dict[Scram, Credential]:
         """Return the stored form of a password. This is slow, so call it on a thread."""
-        found = {}
+        credentials = {}
         for scram in Scram:
             salt = self._rng.randbytes(SALT_BYTES)
             salted = salted_password(scram, password, salt, ITERATIONS_MIN)
-            found[scram] = credential(scram, salted, salt, ITERATIONS_MIN)
-        return found
+            credentials[scram] = credential(scram, salted, salt, ITERATIONS_MIN)
+        return credentials
 
 
 _TRIES_MAX = 10
-"""How often a change is tried if others change the same user."""
+"""The maximum number of attempts while others change the same user."""
 
 
 def check_name(name: str) -> None:
-    """Check that a user can have this name.
+    """Validate a user name.
 
     Raises:
         InvalidRequest: It is empty or too long.
     """
     if not 0 < len(name) <= NAME_CHARACTERS_MAX:
-        raise InvalidRequest(f"the name of a user has 1 to {NAME_CHARACTERS_MAX} characters")
+        raise InvalidRequest(f"a user name must have 1 to {NAME_CHARACTERS_MAX} characters")

@@ -1,5 +1,5 @@
-"""The web pages of a broker.
+"""Hosts the broker's HTTP services.
 
-`parts` lists them. `guard` asks visitors for what listeners ask of clients, and `exposure` knows
-who can reach the pages.
+`parts` starts them. `guard` requires the same authentication of visitors as the listeners do of
+clients, and `exposure` determines who can reach an address.
 """

@@ -1,4 +1,4 @@
-"""Warns of listeners that other machines can reach without a login."""
+"""Warns about listeners that other machines can reach without authentication."""
 
 import logging
 from collections.abc import Sequence
@@ -12,12 +12,12 @@ logger = logging.getLogger(__name__)
 
 
 def is_here(host: str) -> bool:
-    """Whether only this machine reaches an IP address."""
+    """Whether an IP address is reachable only from this machine."""
     return ip_address(host).is_loopback
 
 
 def leads_to(address: str, listener: str) -> bool:
-    """Whether everybody who can reach an IP address can reach that of a listener."""
+    """Whether everyone who can reach `address` can also reach `listener`."""
     return is_here(address) or ip_address(listener).is_unspecified or address == listener
 
 
@@ -30,12 +30,12 @@ def is_open(settings: BrokerSettings, listening: Listening) -> bool:
 
 
 def warn_of_open_listeners(settings: BrokerSettings, listeners: Sequence[Listening]) -> None:
-    """Log which listeners let other machines do everything."""
+    """Log the listeners that give other machines unrestricted access."""
     if settings.super_users or settings.allow_everyone_if_no_acl_found:
         return
-    for each in listeners:
-        if is_open(settings, each) and not is_here(each.address.host):
+    for listener in listeners:
+        if is_open(settings, listener) and not is_here(listener.address.host):
             logger.warning(
                 "every client that can connect to %s:%d has all rights: there are no ACLs",
-                *each.address,
+                *listener.address,
             )

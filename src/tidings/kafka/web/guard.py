@@ -1,7 +1,7 @@
-"""Gives the visitors of a page the rights that they would have as clients of the broker.
+"""Gives the visitors of a page the permissions that they would have as Kafka clients.
 
-A visitor could also have come through a listener: on loopback through any, from elsewhere only
-through one that is open there as well. The page asks for what these listeners ask for.
+A visitor on loopback could also connect to any listener, and a remote visitor to those that are
+reachable from there. The page requires the same authentication as those listeners.
 """
 
 import asyncio
@@ -22,16 +22,16 @@ from tidings.web.users import IsUser, User
 logger = logging.getLogger(__name__)
 
 IsRight = Callable[[str, str, str], Awaitable[bool]]
-"""Whether a user with this name and password may ask from this address."""
+"""Whether a user with this name and password may connect from this address."""
 
 
 class WebAddress(NamedTuple):
-    """Where something is served over HTTP."""
+    """The address of an HTTP service."""
 
     host: str
     port: int
     is_encrypted: bool
-    """Whether to ask by HTTPS."""
+    """Whether the service uses HTTPS."""
 
 
 class Protection(NamedTuple):
@@ -43,14 +43,14 @@ class Protection(NamedTuple):
 
 
 def protection(broker: Broker, host: str, is_right: IsRight) -> Protection:
-    """Return how to serve only users on an address: by HTTPS if others can listen there.
+    """Return the protection that admits only users, over HTTPS unless the address is loopback.
 
-    Without a certificate there is no HTTPS, as there is none for logins either.
+    Without a certificate there is no HTTPS, just as there is no TLS for logins.
     """
     complaints = Complaints()
 
     async def is_user(user: User, address: str) -> bool:
-        """Answer as slowly as to a failed login of a client of Kafka, and log it as such."""
+        """Check a login. A failure is delayed and logged like that of a Kafka client."""
         began_s = asyncio.get_running_loop().time()
         if await is_right(*user, address):
             return True
@@ -64,10 +64,10 @@ def protection(broker: Broker, host: str, is_right: IsRight) -> Protection:
 def protection_like(
     broker: Broker, listeners: Sequence[Listening], host: str, what: str
 ) -> Protection:
-    """Return how to serve a page on an address, by the listeners that its visitors can reach."""
+    """Return the protection for a page, based on the listeners that its visitors can reach."""
     settings = broker.settings
-    ways = [each for each in listeners if leads_to(host, each.address.host)]
-    if not ways and not settings.is_secure:
+    reachable = [listener for listener in listeners if leads_to(host, listener.address.host)]
+    if not reachable and not settings.is_secure:
         logger.warning(
             "everyone who can open the %s on %s has all rights, although clients can only connect "
             "from this machine",
@@ -75,12 +75,14 @@ def protection_like(
             host,
         )
         return Protection()
-    open_ways = [each for each in ways if is_open(settings, each)]
-    if any(each.settings.protocol is SecurityProtocol.PLAINTEXT for each in open_ways):
+    unauthenticated = [listener for listener in reachable if is_open(settings, listener)]
+    if any(
+        listener.settings.protocol is SecurityProtocol.PLAINTEXT for listener in unauthenticated
+    ):
         return Protection()
-    if open_ways:
+    if unauthenticated:
         return Protection(tls=_tls(settings, host))
-    has_logins = any(each.settings.protocol.has_login for each in ways)
+    has_logins = any(listener.settings.protocol.has_login for listener in reachable)
 
     async def is_right(name: str, password: str, _address: str) -> bool:
         return has_logins and await broker.passwords.is_right(name, password)

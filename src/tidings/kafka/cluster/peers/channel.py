@@ -42,7 +42,7 @@ class Channel:
         self._read = 0
 
     def write(self, kind: int, body: bytes) -> None:
-        """Write a frame of a `Kind`; `drain` afterwards, or its bytes wait in memory.
+        """Write a frame; call `drain` afterwards, or its bytes stay buffered in memory.
 
         Raises:
             OSError: The connection is closed.
@@ -68,7 +68,7 @@ class Channel:
 
     @property
     def is_closed(self) -> bool:
-        """Whether nothing can be written any more."""
+        """Whether the connection is closed for writing."""
         return self._writer.is_closing()
 
     def close(self) -> None:
@@ -90,7 +90,7 @@ class Channel:
         body = await self._reader.readexactly(size_bytes)
         seal = await self._reader.readexactly(_SEAL_BYTES)
         if not hmac.compare_digest(seal, _seal(self._keys.incoming, self._read, head, body)):
-            raise Refused("a frame whose seal is not right: bytes were changed on their way")
+            raise Refused("a frame has an invalid seal: it was altered in transit")
         self._read += 1
         return kind, body
 

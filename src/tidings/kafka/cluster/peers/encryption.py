@@ -35,13 +35,13 @@ def fingerprint(certificate: bytes) -> bytes:
 async def encrypt(
     writer: StreamWriter, role: Role, own: Encryption, expected: bytes, timeout_s: float
 ) -> None:
-    """Continue in TLS. The acceptor must have the certificate that it announced.
+    """Upgrade the connection to TLS. The acceptor must present the certificate that it announced.
 
     The caller must not await anything between the last byte of the handshake and this call.
 
     Raises:
-        Refused: It has another certificate.
-        OSError: The two do not agree, or the connection broke.
+        Refused: The acceptor presented a different certificate.
+        OSError: TLS negotiation failed, or the connection broke.
     """
     if role is Role.ACCEPTOR:
         await writer.start_tls(own.context, ssl_handshake_timeout=timeout_s)
@@ -55,5 +55,5 @@ async def encrypt(
     shown = None if connection is None else connection.getpeercert(binary_form=True)
     if shown is None or fingerprint(shown) != expected:
         raise Refused(
-            "it has another certificate than it announced: the connection may be intercepted"
+            "its certificate differs from the one it announced: the connection may be intercepted"
         )

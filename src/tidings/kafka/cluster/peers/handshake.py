@@ -31,7 +31,7 @@ import msgspec
 from tidings.kafka.cluster.peers.settings import HANDSHAKE_FRAME_BYTES_MAX, NODE_ID_CHARACTERS_MAX
 
 VERSION = 1
-"""Nodes of different versions refuse each other, and learn everything from the stores."""
+"""Nodes with different versions reject each other, and read everything from the stores."""
 
 NONCE_BYTES = 32
 
@@ -39,7 +39,7 @@ _SIZE = struct.Struct(">I")
 
 
 class Refused(Exception):
-    """The other side violates the protocol, or is not of this cluster; the message says why."""
+    """The peer violates the protocol or belongs to another cluster; the message has the reason."""
 
 
 class Knocked(Exception):
@@ -92,13 +92,13 @@ class Keys:
 async def dial(
     reader: StreamReader, writer: StreamWriter, identity: Identity, target: str, rng: Random
 ) -> Keys:
-    """Do the handshake as the dialer, with the node `target`.
+    """Perform the handshake as the dialer, with the node `target`.
 
-    `rng` must be as hard to guess as a secret: `random.SystemRandom`.
+    `rng` must be cryptographically secure, like `random.SystemRandom`.
 
     Raises:
-        Refused: It is another node, or not a node.
-        EOFError: It closed the connection, as a node does that refuses this one.
+        Refused: The peer is a different node, or not a node at all.
+        EOFError: The peer closed the connection, which is how a node rejects this one.
         OSError: The connection broke.
     """
     own = _hello_frame(identity, rng)
@@ -116,12 +116,12 @@ async def dial(
 async def accept(
     reader: StreamReader, writer: StreamWriter, identity: Identity, rng: Random
 ) -> tuple[str, Keys]:
-    """Do the handshake as the acceptor; return the other node.
+    """Perform the handshake as the acceptor, and return the peer's node id and the keys.
 
     Raises:
-        Knocked: It sent nothing.
-        Refused: It is not a node of this cluster, or one to which this node should connect itself.
-        EOFError: It closed the connection.
+        Knocked: The peer sent nothing.
+        Refused: The peer is not a node of this cluster, or this node should have dialed it.
+        EOFError: The peer closed the connection.
         OSError: The connection broke.
     """
     try:
@@ -131,11 +131,11 @@ async def accept(
             raise
         raise Knocked from None
     except ConnectionResetError:
-        # A load balancer's check ends in this way.
+        # This is how a load balancer's health check ends.
         raise Knocked from None
     hello = _check_hello(theirs, identity)
     if not dials(hello.node_id, identity.node_id):
-        raise Refused(f"{identity.node_id} waits for no connection from {hello.node_id}")
+        raise Refused(f"{identity.node_id} does not expect a connection from {hello.node_id}")
     own = _hello_frame(identity, rng)
     _write(writer, own)
     transcript = theirs + own
@@ -161,10 +161,10 @@ def _frame(body: bytes) -> bytes:
 
 
 def refuse_closed(writer: StreamWriter) -> None:
-    """Check that the connection can be written to.
+    """Check that the connection is still writable.
 
-    After they were closed, asyncio's transports ignore writes, and those of uvloop raise
-    RuntimeError, although the program may not know yet that the connection has ended.
+    Once closed, asyncio's transports ignore writes and uvloop's raise RuntimeError, even if the
+    program has not yet been told that the connection ended.
 
     Raises:
         OSError: The connection is closed.
@@ -183,7 +183,7 @@ async def _read_frame(reader: StreamReader) -> bytes:
     head = await reader.readexactly(_SIZE.size)
     (size_bytes,) = _SIZE.unpack(head)
     if size_bytes > HANDSHAKE_FRAME_BYTES_MAX:
-        raise Refused("this is not a node: its first bytes are of another protocol")
+        raise Refused("this is not a node: it speaks another protocol")
     return head + await reader.readexactly(size_bytes)
 
 
@@ -195,7 +195,7 @@ def _check_hello(frame: bytes, identity: Identity) -> Hello:
     if hello.version != VERSION:
         raise Refused(f"it speaks version {hello.version} and this node {VERSION}")
     if hello.cluster != identity.cluster:
-        raise Refused("it is of another cluster")
+        raise Refused("it belongs to another cluster")
     if len(hello.nonce) != NONCE_BYTES or not 0 < len(hello.node_id) <= NODE_ID_CHARACTERS_MAX:
         raise Refused("its hello is invalid")
     if bool(hello.certificate) != bool(identity.certificate):

@@ -10,13 +10,13 @@ from tidings.kafka.cluster.peers.settings import PeerSettings
 
 
 class Link:
-    """Carries messages both ways, and notices when the other side falls silent."""
+    """Carries messages in both directions, and detects a silent peer."""
 
     def __init__(self, channel: Channel, outbox: Outbox, settings: PeerSettings) -> None:
         self._channel = channel
         self._outbox = outbox
         self._settings = settings
-        # Loop time of the last whole frame.
+        # The loop time of the last complete frame.
         self._heard_at = asyncio.get_running_loop().time()
 
     async def run(self, receive: Callable[[bytes], None]) -> None:
@@ -31,7 +31,7 @@ class Link:
             await self._read(receive)
 
     def close(self) -> None:
-        """End the connection at once, and `run` with it."""
+        """Close the connection immediately, which ends `run`."""
         self._channel.close()
 
     async def _read(self, receive: Callable[[bytes], None]) -> None:
@@ -50,7 +50,7 @@ class Link:
         while True:
             await self._outbox.wait()
             if self._channel.is_closed:
-                # Waiting messages are for the connection that replaces this one.
+                # Queued messages are left for the connection that replaces this one.
                 raise ConnectionResetError("closed")
             self._channel.write(Kind.MESSAGE, self._outbox.take())
             await self._channel.drain()
@@ -62,7 +62,6 @@ class Link:
             silent_s = loop.time() - self._heard_at
             if silent_s > self._settings.silence_s_max:
                 raise Refused(f"silent for {silent_s:.0f} s")
-            # If the other side does not read, nothing more is written, because it would pile up
-            # here.
+            # Skip the beat if the peer is not reading, because writes would pile up in memory.
             if self._channel.is_idle:
                 self._channel.write(Kind.BEAT, b"")

@@ -1,4 +1,4 @@
-"""The messages that wait for one node: a bounded queue that drops the oldest."""
+"""The outgoing messages for one node: a bounded queue that drops the oldest."""
 
 import asyncio
 from collections import deque
@@ -34,7 +34,7 @@ class Outbox:
         await self._filled.wait()
 
     def take(self) -> bytes:
-        """Return the oldest message; there is one."""
+        """Remove and return the oldest message. The queue must not be empty."""
         message = self._messages.popleft()
         self.size_bytes -= len(message)
         if not self._messages:

@@ -49,7 +49,7 @@ _BROKEN = (Refused, EOFError, OSError)
 """Errors that end a connection; a timeout is an OSError."""
 
 _NO_ADDRESS = (ValueError, OverflowError)
-"""Further errors of connecting, for an invalid name or port."""
+"""Additional connection errors, caused by an invalid host name or port."""
 
 
 class TcpPeers:
@@ -80,13 +80,13 @@ class TcpPeers:
         """
         if len(secret) < SECRET_BYTES_MIN:
             raise InvalidRequest(
-                f"The cluster secret has {len(secret)} bytes; take {SECRET_BYTES_MIN} or more, "
-                "made by chance: openssl rand -hex 32."
+                f"The cluster secret has {len(secret)} bytes; use at least {SECRET_BYTES_MIN} "
+                "random bytes: openssl rand -hex 32."
             )
         if not 0 < len(node_id) <= NODE_ID_CHARACTERS_MAX:
-            raise InvalidRequest(f"A node id has 1 to {NODE_ID_CHARACTERS_MAX} characters.")
+            raise InvalidRequest(f"A node id must have 1 to {NODE_ID_CHARACTERS_MAX} characters.")
         self.node_id = node_id
-        # The same list for good; its contents change.
+        # The list object never changes; only its contents do.
         self.node_ids = [node_id]
         self._identity = Identity(cluster, node_id, secret)
         self._rng = rng
@@ -99,13 +99,13 @@ class TcpPeers:
         self._links: dict[str, Link] = {}
         # Incoming connections before their handshake, the oldest first.
         self._guests: dict[asyncio.StreamWriter, None] = {}
-        # The tasks that keep up outgoing connections.
+        # The tasks that maintain outgoing connections.
         self._dialers: dict[str, asyncio.Task[None]] = {}
         self.refused = 0  # incoming connections that were not from a node, since the start
         # Called with a node whose connection broke and whose port is closed; once for each
         # connection.
         self.end_observers: list[Callable[[str], None]] = []
-        # When a refused connection may be logged again, in loop time.
+        # The loop time from which a rejected connection may be logged again.
         self._complain_at = 0.0
         self._tasks: asyncio.TaskGroup | None = None
         self._receive: Receive = _lose
@@ -144,7 +144,7 @@ class TcpPeers:
         return len(self._guests)
 
     def send(self, node_id: str, message: bytes) -> None:
-        """See `Peers`; what is too long is lost, and so is the oldest if too much waits."""
+        """See `Peers`. Oversized messages are dropped, as is the oldest in a full queue."""
         if node_id in self._addresses and len(message) <= MESSAGE_BYTES_MAX:
             self._outboxes[node_id].put(message)
 
@@ -194,7 +194,7 @@ class TcpPeers:
                 self._dialers[name] = self._tasks.create_task(self._keep_up(name))
 
     async def _keep_up(self, name: str) -> None:
-        """Keep a connection to a node, and open it again when it breaks."""
+        """Maintain a connection to a node, reconnecting when it breaks."""
         loop = asyncio.get_running_loop()
         pause_s = self._settings.retry_min_s
         while True:
@@ -239,7 +239,7 @@ class TcpPeers:
             writer.transport.abort()
             return
         if len(self._guests) >= HANDSHAKES_MAX:
-            # A node is done within milliseconds: silent strangers must not keep it out.
+            # A real node finishes within milliseconds, and idle strangers must not lock it out.
             oldest = next(iter(self._guests))
             del self._guests[oldest]
             oldest.transport.abort()
@@ -287,7 +287,8 @@ class TcpPeers:
                     self._outboxes.pop(name, None)
         task = asyncio.current_task()
         if task is not None and task.cancelling():
-            # A task group of Python 3.11 and 3.12 forgets it when an error comes at the same time.
+            # In Python 3.11 and 3.12, a task group loses a cancellation that coincides with an
+            # error.
             raise asyncio.CancelledError
         if self._tasks is not None and not self._is_closed and self._is_lost(name):
             self._tasks.create_task(self._knock(name, self._addresses[name]))
@@ -303,7 +304,7 @@ class TcpPeers:
         that is alive.
         """
         for pause_s in (0.0, self._settings.retry_min_s):
-            # A process that ends may close its connections before it stops to listen.
+            # An exiting process may close its connections before its listening socket.
             await asyncio.sleep(pause_s)
             try:
                 async with asyncio.timeout(self._settings.handshake_s):
@@ -324,7 +325,7 @@ class TcpPeers:
             self._receive(name, message)
 
     def _complain(self, writer: asyncio.StreamWriter, error: Exception) -> None:
-        """Count a refused connection, and log it if the last message is long enough ago."""
+        """Count a rejected connection, and log it unless another was logged recently."""
         self.refused += 1
         now = asyncio.get_running_loop().time()
         if now >= self._complain_at:
@@ -339,7 +340,7 @@ def _lose(_source: str, _message: bytes) -> None:
 
 @contextmanager
 def _aborting(writer: asyncio.StreamWriter) -> Iterator[None]:
-    """Close the connection at the end, whatever happens."""
+    """Abort the connection when the block ends, however it ends."""
     try:
         yield
     finally:
