@@ -52,7 +52,7 @@ class FrameReader:
         self._frame_bytes_max = frame_bytes_max
         self._single_bytes_max = min(frame_bytes_max, _COPIED_BYTES_MAX - SIZE_BYTES)
         # The incomplete frame, with its size.
-        self._beginning = bytearray()
+        self._partial = bytearray()
         # The number of bytes needed for the next step: a size, or size and frame.
         self.wanted_bytes = _SIZE.size
 
@@ -66,10 +66,10 @@ class FrameReader:
         frame = self.single_frame(data)
         if frame is not None:
             return [frame]
-        if not self._beginning:
-            return self._cut(memoryview(data))
-        self._beginning += data
-        if len(self._beginning) < self.wanted_bytes:
+        if not self._partial:
+            return self._split(memoryview(data))
+        self._partial += data
+        if len(self._partial) < self.wanted_bytes:
             return []
         return self._split(memoryview(self._partial))
 
@@ -81,7 +81,7 @@ class FrameReader:
         size = len(data) - SIZE_BYTES
         if (
             0 <= size <= self._single_bytes_max
-            and not self._beginning
+            and not self._partial
             and _SIZE.unpack_from(data)[0] == size
         ):
             return data[SIZE_BYTES:]
