@@ -132,8 +132,7 @@ class RequestMetrics:
         counts = self._counts_of("produce")
         counts.request_bytes += request_bytes
         counts.response_bytes += response_bytes
-        for _ in range(count):
-            counts.durations.observe(duration_s)
+        counts.durations.observe(duration_s, count)
 
     def observe_hold(self, module: str, held_s: float) -> None:
         """Count for how long a request held the event loop; see `Holds`."""
