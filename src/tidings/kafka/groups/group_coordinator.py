@@ -237,11 +237,15 @@ class GroupCoordinator:
         details: Details,
         *,
         transaction: InTransaction | None = None,
+        may_attempt: Callable[[], bool] | None = None,
     ) -> GroupError:
         """Commit offsets, which may go back, if the generation is the current one.
 
         Offsets of a transaction take effect when it is committed. Others take effect together if
         they fit one entry of the journal, as some 10,000 do; if not, one part after the other.
+
+        If they fit one entry, `may_attempt` is called right before each attempt is queued in the
+        log. If it returns False, nothing is committed and the error is retriable.
 
         Raises:
             UnknownProducer, ProducerFenced, NoTransaction: The transaction is not open.
@@ -262,6 +266,7 @@ class GroupCoordinator:
                 {name: details[name] for name in names if name in details},
                 topic_ids=topic_ids,
                 transaction=transaction,
+                may_attempt=may_attempt if len(names) == len(offsets) else None,
             )
             if refusal is not GroupError.NONE:
                 return refusal
@@ -283,6 +288,7 @@ class GroupCoordinator:
         *,
         topic_ids: Mapping[str, bytes],
         transaction: InTransaction | None,
+        may_attempt: Callable[[], bool] | None,
     ) -> GroupError:
         """Commit offsets that fit one entry."""
         while True:
@@ -291,6 +297,8 @@ class GroupCoordinator:
             )
             if refusal is not GroupError.NONE:
                 return refusal
+            if may_attempt is not None and not may_attempt():
+                return GroupError.COORDINATOR_NOT_AVAILABLE
             version = self._groups.version(group_id)
             try:
                 await self._log.commit_offsets(
@@ -343,7 +351,8 @@ class GroupCoordinator:
         is_in_transaction: bool = False,
     ) -> GroupError:
         """Check whether a client may commit offsets of these partitions now."""
-        if not await self._is_coordinator_of(group_id):
+        # The fold checks the version (H3), so a commit without a member needs no fresh read.
+        if not await self._is_coordinator_of(group_id, trusts_own_save=generation < 0):
             return GroupError.NOT_COORDINATOR
         live = self._groups.find(group_id)
         if live is not None:

@@ -128,17 +128,19 @@ class LiveGroups:
         """Drop groups that have another coordinator now, and load those that have this one."""
         self._has_moved.set()
 
-    async def is_coordinated_here(self, group_id: str) -> bool:
+    async def is_coordinated_here(self, group_id: str, *, trusts_own_save: bool = False) -> bool:
         """Return whether a request is for this coordinator, after reading what others have saved.
 
-        Of many requests, only some get that far in one turn of the event loop.
+        Of many requests, only some get that far in one turn of the event loop. With
+        `trusts_own_save`, nothing is read if the newest known document is this coordinator's.
 
         Raises:
             Unavailable: The order store gave no answer.
         """
         await self._turnstile.enter()
         await self._has_begun.wait()
-        if self._has_rivals and self.is_own(group_id) and group_id not in self._live:
+        is_known = group_id in self._live or (trusts_own_save and self._saved_last(group_id))
+        if self._has_rivals and self.is_own(group_id) and not is_known:
             await self._log.barrier()
         return self.is_own(group_id)
 
@@ -285,13 +287,16 @@ class LiveGroups:
         That fences other coordinators. It also gives a new group a document, so that the group
         outlives its last offset, as in Kafka.
         """
-        version = self._stored_version(group_id)
-        is_own = version > 0 and (not self._has_rivals or self._taken_up.get(group_id) == version)
-        if is_own or group_id in self._live:
+        if self._saved_last(group_id) or group_id in self._live:
             return
         live = self._load(group_id)
         if not live.is_saving:
             live.do([Save(live.group.document)])
+
+    def _saved_last(self, group_id: str) -> bool:
+        """Whether this coordinator saved the newest document of a group that it knows of."""
+        version = self._stored_version(group_id)
+        return version > 0 and (not self._has_rivals or self._taken_up.get(group_id) == version)
 
     async def settled(self, group_id: str) -> LiveGroup | None:
         """Wait while a group is being saved, and return it; None if it is not being saved.

@@ -79,7 +79,7 @@ def _name_of(broker: Broker, topic: Entity) -> str | None:
 
 
 async def offset_commit(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Commit offsets."""
+    """Commit offsets. The connection's next commit begins as soon as this one is queued."""
     refusal = None if context.allows(READ_GROUP, request.group_id) else READ_GROUP.refusal
     refused, offsets, details = await offsets_to_commit(broker, context, request, refusal)
     code = ErrorCode.none
@@ -87,7 +87,7 @@ async def offset_commit(broker: Broker, context: Context, request: Entity) -> di
     if context.api_version < 9 and broker.coordinator.has_member_epoch(request.group_id, member_id):
         code = ErrorCode.unsupported_version
     elif offsets:
-        code = await _commit(broker, request, offsets, details)
+        code = await _commit(broker, context, request, offsets, details)
         if context.api_version < 9:
             code = _BEFORE_EPOCHS.get(code, code)
     return {"topics": (commit_result(broker, topic, refused, code) for topic in request.topics)}
@@ -146,6 +146,7 @@ def _check_commit(broker: Broker, name: TopicPartition, partition: Entity) -> Er
 
 async def _commit(
     broker: Broker,
+    context: Context,
     request: Entity,
     offsets: Mapping[TopicPartition, Offset],
     details: Mapping[TopicPartition, tuple[int, str]],
@@ -157,6 +158,7 @@ async def _commit(
             request.generation_id_or_member_epoch,
             offsets,
             details,
+            may_attempt=context.turn.for_attempts(),
         )
     except TidingsError as error:
         return code_of_failure(error)
