@@ -1,9 +1,9 @@
-"""THE table: which APIs and versions the broker serves, and by which function.
+"""The table of the APIs and versions that the broker supports, with their handlers.
 
-The answer to ApiVersions, the dispatch of requests and docs/kafka-support.md all come from it. To
-add an API: write a handler, and give it a row here. Two requests have a shortcut past their rows:
+The ApiVersions response, request dispatch and docs/kafka-support.md are all derived from it. To add
+an API, write a handler and add a row here. Two APIs have a fast path that bypasses their rows:
 `tidings.kafka.server.request_handler.begin` first offers Produce to `produce_one` and Fetch to
-`fetch_few`, which give the same answers to the usual requests sooner.
+`fetch_few`, which give the same responses to typical requests, but faster.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -47,64 +47,64 @@ from tidings.protocol.wire.codec import API_VERSIONS_KEY, FETCH_KEY, PRODUCE_KEY
 from tidings.protocol.wire.schema import Entity
 
 Answer = Mapping[str, Any] | Encoded | None
-"""The body of a response: values by kio's names, as for the newest version, or ready buffers.
+"""The body of a response: values by kio's field names, for any version, or encoded buffers.
 
-None: the client expects no response at all.
+None means that the client expects no response.
 """
 
 Handler = Callable[[Broker, Context, Entity], Awaitable[Answer]]
-"""Takes a request, as an object of kio's class of its version."""
+"""Takes a request with the fields of its version."""
 
 
 Respond = Callable[[Encoded | None], Buffers]
-"""Makes a whole response of a body, size and header included."""
+"""Builds a complete response from a body by adding size and header."""
 
 Begin = Callable[[Broker, Context, Entity, Respond], PendingAppend[Buffers]]
-"""Begins a request without a task. The result gives the whole response when it is there."""
+"""Begins a request without a task. The result provides the complete response once it is ready."""
 
 
 @dataclass(frozen=True, slots=True)
 class Api:
-    """One row."""
+    """One supported API."""
 
     key: int
-    """Kafka's number of the API."""
+    """The API key."""
 
     module: str
     """kio's name of the API."""
 
     lowest: int
-    """The lowest version that is served."""
+    """The lowest supported version."""
 
     highest: int
-    """The highest version that is served."""
+    """The highest supported version."""
 
     handler: Handler
 
     begin: Begin | None = None
-    """Does the same as the handler, without a task."""
+    """An equivalent of the handler that needs no task."""
 
     advertised_from: int | None = None
-    """The lowest version in the answer to ApiVersions, if it is below `lowest`.
+    """The lowest version in the ApiVersions response, if it is below `lowest`.
 
-    Some clients take a broker that lacks an old version for an ancient one. A request of a version
-    that is only advertised is refused like any other that is not served.
+    Some clients disable features if a broker does not list an old version. A version that is only
+    advertised is rejected like any other unsupported version.
     """
 
     is_pipelined: bool = False
-    """Whether several requests of this API, on one connection, are handled at the same time.
+    """Whether several requests of this API, on one connection, are handled concurrently.
 
-    Its handler ends `Context.turn` when what it does is in order; only then does the next begin.
+    The handler ends `Context.turn` once its effects are ordered; only then does the next begin.
     """
 
     only_reads: bool = False
     """Whether a request can be dropped when its client leaves: it may wait, and changes nothing."""
 
     carries_records: bool = False
-    """Whether a request is as large as its records, and not just some names and numbers."""
+    """Whether requests contain records, and therefore have a higher size limit."""
 
     def serves(self, version: int) -> bool:
-        """Whether a request of this version is answered."""
+        """Whether this version is supported."""
         return self.lowest <= version <= self.highest
 
 
@@ -116,7 +116,7 @@ async def _api_versions(broker: Broker, context: Context, request: Entity) -> An
 
 
 def advertised(api: Api) -> int:
-    """Return the lowest version of an API in the answer to ApiVersions."""
+    """Return the lowest version of an API in the ApiVersions response."""
     return api.lowest if api.advertised_from is None else api.advertised_from
 
 
@@ -124,7 +124,7 @@ SASL_HANDSHAKE_KEY = 17
 SASL_AUTHENTICATE_KEY = 36
 
 APIS = (
-    # librdkafka compresses nothing for a broker that does not know the versions that are gone.
+    # librdkafka disables compression unless the broker lists Produce v0.
     Api(
         PRODUCE_KEY,
         "produce",

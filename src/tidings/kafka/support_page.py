@@ -1,4 +1,4 @@
-"""docs/kafka-support.md, written from the table of APIs: `make docs`."""
+"""docs/kafka-support.md, generated from the API table: `make docs`."""
 
 import sys
 
@@ -20,23 +20,27 @@ lowest include versions that Kafka 4 removed and [older clients](clients.md) sti
 """
 
 _AFTER = """
-A request with another API or version closes the connection, as in Apache Kafka. Only ApiVersions
-answers an unknown version, with those that it knows. The broker
-logs a warning with the client id and the client setting to change.
+A request with any other API or version closes the connection, as in Apache Kafka, and the broker
+logs a warning with the client id and the client setting to change. The exception is ApiVersions,
+which responds to an unknown version with its supported range.
 
-{only_told}
+{advertised_only}
 """
 
 
 def page() -> str:
     """Return the page."""
-    only_told = " ".join(
+    advertised_only = " ".join(
         f"ApiVersions also lists {_name(api)} {_range(advertised(api), api.lowest - 1)}, which are"
-        " not served: some clients take a broker without them for an old one, and none uses them."
+        " not supported. Some clients disable features if they are not listed."
         for api in APIS
         if advertised(api) < api.lowest
     )
-    return _BEFORE + "".join(_row(api) for api in APIS) + _AFTER.format(only_told=only_told)
+    return (
+        _BEFORE
+        + "".join(_row(api) for api in APIS)
+        + _AFTER.format(advertised_only=advertised_only)
+    )
 
 
 def _row(api: Api) -> str:

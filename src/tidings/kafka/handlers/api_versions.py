@@ -1,9 +1,9 @@
 """ApiVersions, v0 to v5: which APIs and versions this broker serves.
 
-Most clients send this request first. If its version is unknown, the answer has version 0 and the
-error UNSUPPORTED_VERSION, and the client asks again (KIP-511).
+Most clients send this request first. If its version is unknown, the response has version 0 and the
+error UNSUPPORTED_VERSION, and the client retries with a lower one (KIP-511).
 
-v3: the client sends the name and version of its software (KIP-511). The answer names features of
+v3: the client sends the name and version of its software (KIP-511). The response lists features of
 the cluster (KIP-584): with `transaction.version` 2 clients need no AddPartitionsToTxn (KIP-890),
 with `group.version` 1 the broker assigns the partitions of groups that want it (KIP-848), and with
 `streams.version` 1 the tasks of Kafka Streams (KIP-1071).
