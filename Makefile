@@ -81,8 +81,10 @@ clients: setup  ## the matrix of client releases, and comparisons with Apache Ka
 software: setup  ## frameworks and tools for Kafka, doing work on the broker; writes docs/software.md
 	$(BIN)/python tests/clients/run_software.py
 
-trouble: setup  ## applications with the usual mistakes, until trouble finds them; writes docs/promises.md
+trouble: setup  ## historical bugs and common mistakes, until trouble finds them; writes docs/trouble-results.md
 	$(BIN)/python tests/testing/trouble/applications/run_collection.py $(OPTIONS)
+	$(BIN)/python tests/testing/trouble/bugs/run_bugs.py $(OPTIONS)
+	$(BIN)/python tests/testing/trouble/run_spring_example.py
 
 SIM_DESIGNS := journal gossip offset-list naive
 SIM_SEEDS := 2000
