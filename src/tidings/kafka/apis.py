@@ -2,8 +2,8 @@
 
 The ApiVersions response, request dispatch and docs/kafka-support.md are all derived from it. To add
 an API, write a handler and add a row here. Two APIs have a fast path that bypasses their rows:
-`tidings.kafka.server.request_handler.begin` first offers Produce to `produce_one` and Fetch to
-`fetch_few`, which give the same responses to typical requests, but faster.
+typical Produce requests go to `tidings.kafka.server.produce_rounds`, and typical Fetch requests to
+`fetch_few`. Both give the same responses, but faster.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -139,7 +139,7 @@ APIS = (
     Api(FETCH_KEY, "fetch", 4, 18, fetch.fetch, only_reads=True),
     Api(2, "list_offsets", 0, 11, list_offsets.list_offsets, only_reads=True),
     Api(3, "metadata", 0, 13, metadata.metadata),
-    Api(8, "offset_commit", 1, 10, offsets.offset_commit),
+    Api(8, "offset_commit", 1, 10, offsets.offset_commit, is_pipelined=True),
     Api(9, "offset_fetch", 1, 10, offsets.offset_fetch),
     Api(10, "find_coordinator", 0, 6, find_coordinator.find_coordinator),
     Api(11, "join_group", 0, 9, classic_groups.join_group),

@@ -7,6 +7,6 @@
 - `refusing` builds the response that rejects a whole request, for any API.
 - `decoding` and `encoding` read and write the fields of a layout. `paced_encoding` writes
   large responses in steps, using `pacing` like other long-running work.
-- `produce_request`, `produce_response`, `fetch_request` and `fetch_response` are fast paths for
-  Produce and Fetch that create no object per field.
+- `produce_response`, `fetch_request` and `fetch_response` are fast paths for Produce and Fetch that
+  create no object per field.
 """
