@@ -245,6 +245,14 @@ async def test_adjacent_batches_are_acquired_in_ranges_of_the_batch_size(broker:
     assert await Member(broker).take(batch_size=4) == [(0, 3, 1), (4, 7, 1), (8, 9, 1)]
 
 
+@sharing(lambda: {"group_share_max_share_sessions": 1})
+async def test_session_above_the_limit_of_the_broker_is_refused(broker: Broker) -> None:
+    await Member(broker, "first").fetch()
+    response = await Member(broker, "second").ask("share_fetch", max_wait=0, min_bytes=1)
+    assert response.error_code is ErrorCode.share_session_limit_reached
+    assert not response.acquisition_lock_timeout
+
+
 @sharing(auto_offset_reset="latest")
 async def test_only_the_first_response_names_a_partition_without_records(broker: Broker) -> None:
     member = Member(broker)

@@ -165,6 +165,9 @@ class BrokerSettings:
     group_streams_max_size: int | None = None
     """None for `group_size_max`."""
 
+    group_share_max_share_sessions: int = 2_000
+    """The maximum number of share sessions on this broker."""
+
     group_share_record_lock_duration_ms: int = 30_000
     group_share_delivery_count_limit: int = 5
     group_share_partition_max_record_locks: int = 2_000

@@ -499,6 +499,12 @@ _GROUP_ROWS = (
     *map(_default_of_groups, GROUP_CONFIGS.values()),
     *starmap(_upper_bound, UPPER_BOUNDS.items()),
     *map(_max_size, ("consumer", "share", "streams")),
+    _of_setting(
+        "group.share.max.share.sessions",
+        "group_share_max_share_sessions",
+        _INT,
+        "Maximum number of share sessions on this broker. Each share consumer opens one.",
+    ),
 )
 
 GROUP_SETTINGS = sorted(row.name for row in _GROUP_ROWS if row.field)

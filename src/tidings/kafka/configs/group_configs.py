@@ -265,6 +265,7 @@ class GroupConfigs:
         """`settings` has the defaults."""
         self._log = log
         self.defaults = defaults_of_groups(settings)
+        self.share_sessions_max = settings.group_share_max_share_sessions
         self._maximums = {
             name: max(getattr(settings, field_of(bound)), int(self.defaults[name]))
             for name, bound in UPPER_BOUNDS.items()

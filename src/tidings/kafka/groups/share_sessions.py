@@ -11,9 +11,6 @@ from kio.schema.errors import ErrorCode
 from tidings.core.membership.assignors import TopicIdPartition
 from tidings.protocol.security.principal import Client
 
-SESSIONS_MAX = 2_000
-"""The maximum number of sessions."""
-
 BEGINS, ENDS = 0, -1
 """Epochs that open and close a session."""
 
@@ -46,7 +43,8 @@ class ShareSession:
 class ShareSessions:
     """All sessions of a broker."""
 
-    def __init__(self) -> None:
+    def __init__(self, count_max: int) -> None:
+        self._count_max = count_max
         self._sessions: dict[SessionKey, ShareSession] = {}
 
     def __contains__(self, key: SessionKey) -> bool:
@@ -60,7 +58,7 @@ class ShareSessions:
     def begin(self, key: SessionKey, client: Client, now_ms: int) -> ShareSession | ErrorCode:
         """Open a session. It replaces an older one of the same member."""
         self._sessions.pop(key, None)
-        if len(self._sessions) >= SESSIONS_MAX:
+        if len(self._sessions) >= self._count_max:
             return ErrorCode.share_session_limit_reached
         session = self._sessions[key] = ShareSession(client)
         session.used_ms = now_ms

@@ -96,7 +96,7 @@ class Sharing:
         self._workers = workers
         self._leads = leads or (lambda _: True)
         self.partitions = SharePartitions(log, has_rivals=leads is not None)
-        self.sessions = ShareSessions()
+        self.sessions = ShareSessions(configs.share_sessions_max)
         self._look_ms = 0
 
     async def _find(
