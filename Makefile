@@ -65,7 +65,7 @@ bench-cluster: setup  ## brokers on etcd and S3, and on PostgreSQL; OPTIONS=--qu
 growth: setup  ## what grows with a million small batches; OPTIONS="--batches 10000000" for months of use
 	$(BIN)/python benchmarks/growth.py --batches 1000000 $(OPTIONS)
 
-scale: setup  ## ten times the usual size, beside Apache Kafka, in 20 minutes; OPTIONS=--quick takes two
+scale: setup  ## ten times the usual size, beside Apache Kafka; OPTIONS=--quick is shorter
 	$(BIN)/python benchmarks/scale $(OPTIONS)
 
 lakehouse: setup  ## Spark and Trino read a table whose brokers were killed; OPTIONS="--records 200000 --kills 8" takes minutes

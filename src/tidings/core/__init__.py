@@ -1,4 +1,4 @@
-"""The pure part: what is stored, how it is folded, and where records are.
+"""The pure core: the stored formats, the fold, and the index of records.
 
 Nothing here awaits, logs, reads a clock, draws a random number or does I/O.
 
@@ -19,7 +19,7 @@ the producers that can be forgotten.
 - `extents` are the compacted part of a partition.
 - `salvage` reads entries that have values of wrong types.
 - `checkpoint` stores the whole state, and `documents` frames and checks everything that is stored.
-- `levels` numbers the rules by which neighbouring versions fold the same journal, and
-  `needed_levels` says which one an operation needs. `space` says what it does to the disk.
+- `levels` numbers the rules by which neighboring versions fold the same journal, and
+  `needed_levels` finds the level that an operation requires. `space` classifies its disk usage.
 - `collection`, `rewriting` and `blob_numbers` know which stored data is garbage.
 """

@@ -1,4 +1,4 @@
-"""Which data blobs may exist although no entry names them.
+"""Tracks the data blobs that may exist although no entry names them.
 
 A blob is stored BEFORE the submission that names it, so some are never named: their writer died, or
 gave up. Stores cannot list their blobs. So an origin reserves numbers before it stores blobs under
@@ -23,11 +23,11 @@ from tidings.core.entry import BlobRange, DoomBlobs, ForgetBlobs
 from tidings.core.results import Done, Reason, Refused
 
 BLOB_RANGES_MAX = 16_384
-"""The most reservations and doomed ranges together; beyond that nothing more is reserved."""
+"""The maximum number of reservations and doomed ranges together. Further reservations fail."""
 
 
 DATA_BLOBS = "data/"
-"""How the names of blobs with record bytes begin."""
+"""The name prefix of blobs with record bytes."""
 
 
 def data_blob(origin: str, number: int) -> str:
@@ -36,7 +36,7 @@ def data_blob(origin: str, number: int) -> str:
 
 
 def number_of(name: str) -> BlobRange:
-    """Return the number that a name of `data_blob` has, by itself."""
+    """Parse a name from `data_blob` into a range of one number."""
     origin, _, number = name.removeprefix(DATA_BLOBS).rpartition("/")
     return BlobRange(origin, int(number), int(number) + 1)
 
@@ -46,7 +46,7 @@ class Reservation(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     next_number: int
     end_number: int
-    """The first after them."""
+    """The first number after the range."""
     reserved_ms: int
     """The time of the entry that reserved them."""
 
@@ -60,7 +60,7 @@ class Doomed(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BlobNumbers(msgspec.Struct, array_like=True):
-    """The numbers that no submission has named, and those whose blobs can be deleted at once."""
+    """Blob numbers that no submission has named, and those whose blobs can be deleted now."""
 
     reserved: dict[str, Reservation] = {}
     """By origin; each has at most one reservation, and none once all of it is named."""
@@ -70,7 +70,7 @@ class BlobNumbers(msgspec.Struct, array_like=True):
     """Numbers of named blobs that belong to no page and are no longer needed."""
 
     def reserve(self, wanted: BlobRange, now_ms: int) -> Done | Refused:
-        """Reserve numbers; they replace what is left of the origin's former reservation."""
+        """Reserve numbers, replacing what is left of the origin's previous reservation."""
         before = self.reserved.get(wanted.origin)
         if before is not None and wanted.first_number < before.end_number:
             return Refused(Reason.INVALID)
@@ -81,7 +81,7 @@ class BlobNumbers(msgspec.Struct, array_like=True):
         return Done()
 
     def take(self, origin: str, number: int, now_ms: int) -> bool:
-        """Take the number of a blob that is about to be named; False if it is not reserved (X1)."""
+        """Consume the number of a blob about to be named; False if it is not reserved (X1)."""
         found = self.reserved.get(origin)
         if found is None or not found.next_number <= number < found.end_number:
             return False
@@ -90,7 +90,7 @@ class BlobNumbers(msgspec.Struct, array_like=True):
         return True
 
     def doom(self, operation: DoomBlobs, now_ms: int) -> Done:
-        """Doom what is still reserved of some numbers."""
+        """Doom those numbers of a range that are still reserved."""
         changed = [
             self._doom_below(wanted.origin, wanted.end_number, now_ms)
             for wanted in operation.ranges
@@ -101,24 +101,24 @@ class BlobNumbers(msgspec.Struct, array_like=True):
         """Forget numbers whose blobs were deleted."""
         before = len(self.doomed) + len(self.unneeded)
         gone = dict.fromkeys(operation.ranges)
-        self.doomed = [each for each in self.doomed if each.numbers not in gone]
-        self.unneeded = [each for each in self.unneeded if each not in gone]
+        self.doomed = [item for item in self.doomed if item.numbers not in gone]
+        self.unneeded = [item for item in self.unneeded if item not in gone]
         return Done(len(self.doomed) + len(self.unneeded) < before)
 
     def _doom_below(self, origin: str, number: int, now_ms: int) -> bool:
-        """Doom the reserved numbers of an origin below one (X2); return whether there were any."""
-        found = self.reserved.get(origin)
-        if found is None or number <= found.next_number:
+        """Doom an origin's reserved numbers below `number` (X2); return whether there were any."""
+        reservation = self.reserved.get(origin)
+        if reservation is None or number <= reservation.next_number:
             return False
-        end = min(number, found.end_number)
-        self.doomed.append(Doomed(BlobRange(origin, found.next_number, end), now_ms))
+        end = min(number, reservation.end_number)
+        self.doomed.append(Doomed(BlobRange(origin, reservation.next_number, end), now_ms))
         self._leave(origin, end)
         return True
 
     def _leave(self, origin: str, next_number: int) -> None:
-        """Keep the reserved numbers of an origin from one on."""
-        found = self.reserved[origin]
-        if next_number == found.end_number:
+        """Shrink an origin's reservation to start at `next_number`."""
+        reservation = self.reserved[origin]
+        if next_number == reservation.end_number:
             del self.reserved[origin]
         else:
-            self.reserved[origin] = msgspec.structs.replace(found, next_number=next_number)
+            self.reserved[origin] = msgspec.structs.replace(reservation, next_number=next_number)

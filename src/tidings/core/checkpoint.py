@@ -36,15 +36,15 @@ class PartitionState(msgspec.Struct, frozen=True, array_like=True):
 
     name: TopicPartition
     end_offset: Offset
-    """The next offset to be given out."""
+    """The next offset to assign."""
     end_bytes: int
-    """The bytes of all records that ever were in the partition."""
+    """The total bytes of all records ever appended to the partition."""
     highest_ms: int
     """The highest timestamp of its records."""
     log_start_offset: Offset
     """The first offset that may be read."""
     collected_offset: Offset
-    """The sections below are released."""
+    """The sections below this offset are released."""
     start_bytes: int
     """The part of `end_bytes` that lies below `log_start_offset`."""
     spine: Spine
@@ -77,13 +77,13 @@ class Checkpoint(msgspec.Struct, frozen=True, array_like=True):
     durable_slot: Slot
     """The first slot after these pages."""
     unwritten: list[Page]
-    """The pages after them that have ended."""
+    """The completed pages after the durable ones."""
     collection: Collection
     blob_numbers: BlobNumbers
     level: int = FIRST_LEVEL
     """The format level of the journal."""
     deleted_group_version: int = 0
-    """The highest version of a document that a deleted group had."""
+    """The highest document version of any deleted group."""
     transactional_ids: dict[str, TransactionalProducer] = {}
     shared: dict[str, SharedDocument] = {}
     """The documents that all nodes share, by name."""
@@ -97,7 +97,7 @@ def take_checkpoint(state: State) -> Checkpoint:
 
 def _without_partitions(state: State) -> Checkpoint:
     assert state.is_at_page_boundary, f"C1: {state.next_slot} is not a page boundary"
-    # They are encoded after the fold has gone on.
+    # They are encoded later, after the fold has continued.
     state.freeze_groups()
     return Checkpoint(
         state.page_format,
@@ -175,7 +175,7 @@ def restore_checkpoint(checkpoint: Checkpoint) -> State:
 
 
 ENCODED_AT_ONCE = 200
-"""Partitions, groups or ids that one step encodes: about a millisecond."""
+"""The number of partitions, groups or ids encoded per step, which takes about a millisecond."""
 
 _encoder = msgspec.msgpack.Encoder()
 
@@ -211,7 +211,7 @@ class CheckpointInSteps:
             dict(field) if isinstance(field, dict) else _encoder.encode(field) for field in fields
         ]
         self.steps = self._encode([_header_of_array(len(parts)), *parts])
-        """Does the work; others may have their turn between the steps."""
+        """Performs the encoding; other tasks can run between the steps."""
         self._done: list[bytes] = []
         self._checksum = level - 1
 
@@ -265,12 +265,12 @@ def _encode_partition(name: TopicPartition, partition: Partition) -> bytes:
 
 
 def _header_of_array(count: int) -> bytes:
-    # A zero takes one byte, so all before them is the header of an array of this length.
+    # A zero takes one byte, so everything before the zeros is the array header.
     return _encoder.encode([0] * count)[:-count] if count else _encoder.encode([])
 
 
 def _header_of_map(count: int) -> bytes:
-    """Return what MessagePack puts before the keys and values of a map."""
+    """Return the MessagePack header of a map with `count` entries."""
     if count < 16:
         return (0x80 | count).to_bytes()
     return b"\xde" + count.to_bytes(2) if count < 2**16 else b"\xdf" + count.to_bytes(4)
@@ -285,5 +285,5 @@ def encode_checkpoint(checkpoint: Checkpoint) -> bytes:
 
 
 def decode_checkpoint(data: SupportsBytes) -> Checkpoint:
-    """Return the checkpoint in a blob's bytes; raise `Corrupt` if they are not one."""
+    """Decode a checkpoint blob. Raises `Corrupt` if it is invalid."""
     return documents.decode(documents.Kind.CHECKPOINT, bytes(data), _decoder)

@@ -1,4 +1,4 @@
-"""Which pages and checkpoints are garbage.
+"""Tracks which pages and checkpoints are garbage.
 
 A page is needed while one of its sections may be read. A section is *dead* once all its offsets lie
 below its partition's log start offset, or its topic was deleted; it is *released* once an operation
@@ -43,35 +43,35 @@ class Condemned(msgspec.Struct, array_like=True):
     collected_offset: Offset
     sealed_offset: Offset
     created_page: int = 0
-    """The page that was open when the topic was created: none before it has a section of it."""
+    """The page that was open when the topic was created. No earlier page has a section of it."""
 
 
 class PageSize(msgspec.Struct, array_like=True, gc=False):
-    """About how many bytes a page takes, in its document and in blobs (`pages.stored_size`)."""
+    """The approximate size of a page, in its document and in blobs (`pages.stored_size`)."""
 
     live: int
-    """Of the sections that are not released."""
+    """The bytes of the sections that are not released."""
     stored: int
 
 
 class Collection(msgspec.Struct, array_like=True):
-    """The garbage, and what is needed to find it."""
+    """The garbage, and the bookkeeping needed to find it."""
 
     live_sections: dict[int, int] = {}
-    """The number of sections that are not released, by page; only of pages that have any."""
+    """The number of unreleased sections, for each page that has any."""
     dead_pages: list[int] = []
     """Pages whose blobs can be deleted once they are durable."""
     condemned: dict[int, Condemned] = {}
-    """By a number that is used once."""
+    """Partitions of deleted topics, by a unique number."""
     next_condemned: int = 0
     checkpoints: list[Slot] = []
     """The slots, ascending, at which a checkpoint may have been stored: those where pages end."""
     sizes: dict[int, PageSize] = {}
-    """Of the pages that have sections which are not released."""
+    """The sizes of the pages that have unreleased sections."""
     rewritten: dict[int, InBlob] = {}
-    """Where the documents are of pages that were rewritten."""
+    """The locations of the documents of rewritten pages."""
     unswept: list[int] = []
-    """Pages that were rewritten, and whose former blobs are not all deleted."""
+    """Rewritten pages whose previous blobs have not all been deleted."""
 
     def seal(self, page: int, sections: list[PageSection], stored_bytes: int) -> None:
         """Note a new page and the bytes stored for it, including those that no section needs."""
@@ -99,7 +99,7 @@ class Collection(msgspec.Struct, array_like=True):
                 self.dead_pages.append(page)
 
     def has_sections(self, pages: list[int]) -> bool:
-        """Whether each of these pages, which go up, has a section to release."""
+        """Whether each of these pages, in ascending order, has a section to release."""
         rising = all(before < after for before, after in pairwise(pages))
         return rising and all(page in self.live_sections for page in pages)
 
@@ -114,7 +114,7 @@ class Collection(msgspec.Struct, array_like=True):
         return Done(len(self.dead_pages) < before)
 
     def rewrite(self, operation: RewritePage, blob: InBlob) -> bool:
-        """Replace a page by the document in a blob, unless another rewriting was first (E3)."""
+        """Replace a page with the document in a blob, unless another rewrite came first (E3)."""
         page = operation.page
         size = self.sizes.get(page)
         if size is None or page in self.unswept or self.rewritten.get(page) != operation.before:
@@ -126,7 +126,7 @@ class Collection(msgspec.Struct, array_like=True):
         return True
 
     def forget_former_blobs(self, operation: ForgetFormerBlobs) -> Done:
-        """Forget the former blobs of rewritten pages, because they are deleted."""
+        """Forget the previous blobs of rewritten pages, once they are deleted."""
         gone = {
             page: None
             for page, name in operation.documents.items()

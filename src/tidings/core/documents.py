@@ -22,15 +22,16 @@ VERSION = 1
 """The layout of documents that have no format level."""
 
 MOVED = b"M"
-"""The first byte of the slot that ends a journal which `tidings copy` has moved. It is no document,
-so no version reads on."""
+"""The first byte of the slot that ends a journal moved by `tidings copy`. It is not a document
+kind, so no version reads past it.
+"""
 
 GROUP_VERSION = 5
-"""The newest layout of groups; each protocol of their members has one."""
+"""The newest layout of group documents; each group protocol has its own."""
 
 
 class Kind(Enum):
-    """What a document is."""
+    """The kind of a document."""
 
     ENTRY = b"E", NEWEST_LEVEL
     PAGE = b"P", VERSION
@@ -40,7 +41,7 @@ class Kind(Enum):
     def __init__(self, letter: bytes, newest_version: int) -> None:
         self.letter = letter
         self.newest_version = newest_version
-        # How its documents begin, by version; 0 is none.
+        # The first bytes of its documents, by version. There is no version 0.
         self.starts = [letter + version.to_bytes() for version in range(newest_version + 1)]
         self.known_starts = frozenset(self.starts[FIRST_LEVEL:])
 
@@ -55,7 +56,7 @@ def encode(kind: Kind, body: msgspec.Struct, version: int = VERSION) -> bytes:
 
 
 def header(kind: Kind, version: int, body_checksum: int) -> bytes:
-    """Return what comes before a body.
+    """Return the header that precedes a body.
 
     Its checksum is `checksum(body, version - 1)`, so that a damaged version is noticed.
     """
@@ -63,7 +64,7 @@ def header(kind: Kind, version: int, body_checksum: int) -> bytes:
 
 
 checksum = zlib.crc32
-"""Returns the checksum of some bytes, given that of the bytes before them."""
+"""Returns the checksum of some bytes, given the checksum of the preceding bytes."""
 
 
 def decode(kind: Kind, data: bytes, decoder: msgspec.msgpack.Decoder[T]) -> T:
@@ -81,7 +82,7 @@ def decode(kind: Kind, data: bytes, decoder: msgspec.msgpack.Decoder[T]) -> T:
 
 
 def decode_body(kind: Kind, data: bytes, decoder: msgspec.msgpack.Decoder[T]) -> T:
-    """Return the body of a document whose frame is known to be right.
+    """Decode the body of a document whose frame has already been validated.
 
     Raises:
         Corrupt: The body has another shape.
@@ -93,11 +94,11 @@ def decode_body(kind: Kind, data: bytes, decoder: msgspec.msgpack.Decoder[T]) ->
 
 
 def _foreign(kind: Kind, data: bytes) -> Corrupt:
-    """Return why a document's header is refused."""
+    """Return the error for a document with an unexpected header."""
     if data[:1] == MOVED:
         return Corrupt(
-            "the journal ends here: `tidings copy` has moved it to other stores. Start this again, "
-            "and it says where"
+            "the journal ends here: `tidings copy` has moved it to other stores. Restart this "
+            "process to see where"
         )
     if data[:1] != kind.letter:
         return Corrupt(f"expected a document of kind {kind.letter!r}, found {data[:1]!r}")

@@ -35,29 +35,30 @@ from tidings.core.pages import (
 from tidings.types import Offset, Slot, TopicPartition
 
 GATHERED = ".gathered"
-"""How the origin of a blob ends that holds an extent in which nothing was compacted."""
+"""The origin suffix of a blob whose extent was gathered without compaction."""
 
 
 class Extent(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The batches that compaction left, from the end of the extent before up to an offset."""
+    """The batches that survived compaction, from the end of the previous extent up to an offset."""
 
     document: InBlob
-    """Where the index page is. All bytes before it in the blob are record bytes."""
+    """The location of the index page. All bytes before it in the blob are record bytes."""
     last_offset: Offset
     highest_ms: int
     """The highest timestamp of the records in this extent and all before it."""
     end_bytes: int
-    """As of an index entry at its end. What was dropped counts as if it had been at the very
-    beginning of the partition, so that the bytes between two places can be read."""
+    """The partition's byte count at the end of the extent. Dropped records count as if they had
+    been at the very start, so the difference between two positions is the readable bytes.
+    """
 
     @property
     def size_bytes(self) -> int:
-        """The record bytes in it."""
+        """The size of its record bytes."""
         return self.document.position
 
     @property
     def is_compacted(self) -> bool:
-        """Whether compaction made it. Otherwise it has all records that were there."""
+        """Whether compaction produced it. Otherwise it still has all original records."""
         origin, _, _ = self.document.name.rpartition("/")
         return not origin.endswith(GATHERED)
 
@@ -73,7 +74,7 @@ def compacted_part(extents: Sequence[Extent]) -> Sequence[Extent]:
 
 
 def begin_before(extents: Sequence[Extent], offset: Offset) -> Offset:
-    """Return where the extent with an offset begins; beyond all extents the offset itself."""
+    """Return the start of the extent that holds `offset`, or `offset` if no extent does."""
     place = bisect_left(extents, offset, key=lambda extent: extent.last_offset)
     return end_of(extents[:place]) if place < len(extents) else offset
 
@@ -104,11 +105,11 @@ def put_extent(
 
 def _counted(extents: tuple[Extent, ...]) -> tuple[Extent, ...]:
     """Return extents whose bytes are counted back from the end of the last one."""
-    sizes = [each.size_bytes for each in reversed(extents[1:])]
+    sizes = [extent.size_bytes for extent in reversed(extents[1:])]
     ends = accumulate(sizes, lambda end, size: end - size, initial=extents[-1].end_bytes)
     return tuple(
-        msgspec.structs.replace(each, end_bytes=end)
-        for each, end in zip(extents, reversed(list(ends)), strict=True)
+        msgspec.structs.replace(extent, end_bytes=end)
+        for extent, end in zip(extents, reversed(list(ends)), strict=True)
     )
 
 
@@ -122,18 +123,18 @@ def encode_extent(name: TopicPartition, entries: list[IndexEntry]) -> bytes:
 
 
 EXTENT_PAGE = -1
-"""Instead of a page's number."""
+"""The page number used for an extent's index page."""
 
 
 def place_in_extent(position: int, size_bytes: int) -> InBlob:
-    """Return how an index entry of an extent says where its batch is."""
+    """Return the location of a batch, as an extent's index entry stores it."""
     return InBlob(OWN_BLOB, position, size_bytes)
 
 
 def find_in_extent(
     section: Section, extent: Extent, reaches: Reaches, count_max: int
 ) -> list[IndexEntry]:
-    """Return the index entries of an extent from the first that reaches on, as they are meant."""
+    """Return an extent's index entries from the first match on, with resolved locations."""
     start_bytes = extent.end_bytes - extent.size_bytes
 
     def meant(entry: IndexEntry) -> IndexEntry:

@@ -2,7 +2,7 @@
 
 A group exists while it has at least one of them. `tidings.core.state` has F3.
 
-    F6  the versions of a group's documents go up, also if it is deleted and made again.
+    F6  the versions of a group's documents go up, even if it is deleted and made again.
 """
 
 from collections.abc import Iterable
@@ -26,7 +26,7 @@ class Committed(msgspec.Struct, frozen=True, array_like=True):
     leader_epoch: int
     """As the client sent it; -1 for none."""
     metadata: str
-    """The client's own text."""
+    """An arbitrary string from the client."""
     committed_ms: int
     """Wall clock of the publisher, milliseconds since 1970."""
 
@@ -36,7 +36,7 @@ class Group(msgspec.Struct, frozen=True, array_like=True):
 
     committed: dict[TopicPartition, Committed] = {}
     version: int = 0
-    """Goes up by one with each new document; 0 for no document."""
+    """Incremented for each new document; 0 if there is none."""
     document: bytes = b""
     pending: dict[int, dict[TopicPartition, Committed | None]] = {}
     """Offsets that open transactions commit, by producer id. None: a later commit replaces it."""
@@ -52,19 +52,19 @@ class Groups:
 
     def __init__(self, by_name: dict[str, Group] | None = None, deleted_version: int = 0) -> None:
         self.by_name = by_name or {}
-        # The highest version that a document of a deleted group had. Level 2; 0 below it.
+        # The highest document version of any deleted group. Always 0 below level 2.
         self.deleted_version = deleted_version
         # The groups that were copied since `freeze`, so that their offsets can change in place.
         self._thawed: dict[str, None] = {}
 
     def freeze(self) -> None:
-        """Leave all groups that there are as they are: the next change of one is made to a copy."""
+        """Freeze all current groups, so that the next change to one is made to a copy."""
         self._thawed.clear()
 
     def _thaw(self, name: str) -> Group:
-        """Return a group whose offsets may be changed in place, to be put back with `_put`.
+        """Return a group whose offsets may be changed in place; store it again with `_put`.
 
-        So a commit costs what it names, and not what the group has committed.
+        The cost of a commit then depends on its own size, not on all offsets of the group.
         """
         group = self.by_name.get(name)
         if group is None:
@@ -75,7 +75,7 @@ class Groups:
         return group
 
     def commit(self, operation: CommitOffsets, now_ms: int) -> Done | Refused:
-        """Set committed offsets, of partitions that exist."""
+        """Set the committed offsets of partitions that exist."""
         if self.is_outdated(operation):
             return Refused(Reason.FENCED)
         if not operation.offsets:
@@ -101,9 +101,9 @@ class Groups:
     def keep(
         self, operation: CommitOffsets, producer_id: int, now_ms: int, *, is_ordered: bool
     ) -> None:
-        """Keep the offsets that a transaction commits until it ends.
+        """Hold the offsets that a transaction commits until it ends.
 
-        With `is_ordered`, each gets a later time than all that are kept for its partition.
+        With `is_ordered`, each gets a later time than all pending offsets of its partition.
         """
         group = self._thaw(operation.group)
         pending = group.pending.setdefault(producer_id, {})
@@ -117,9 +117,10 @@ class Groups:
         self._put(operation.group, group)
 
     def end(self, name: str, producer_id: int, *, is_commit: bool, is_ordered: bool) -> None:
-        """Set the offsets that a transaction kept, or drop them.
+        """Apply or discard a transaction's pending offsets.
 
-        With `is_ordered`, what others kept earlier for the same partitions does not count any more.
+        With `is_ordered`, earlier pending offsets of other transactions for the same partitions
+        become void.
         """
         if name not in self.by_name:
             return
@@ -132,11 +133,11 @@ class Groups:
         self._put(name, group)
 
     def save(self, operation: SaveGroup) -> GroupSaved | Refused:
-        """Replace a group's document, if its version is still the one before."""
+        """Replace a group's document, if the stored one is the preceding version."""
         if operation.version != self._version(operation.group) + 1:
             return Refused(Reason.FENCED)
         group = self.by_name.get(operation.group) or Group()
-        # F6: the first one follows all documents that are gone.
+        # F6: a new group's first version follows those of all deleted groups.
         version = (group.version or self.deleted_version) + 1
         self.by_name[operation.group] = replace(group, version=version, document=operation.document)
         return GroupSaved(version)
@@ -155,7 +156,7 @@ class Groups:
         return Done(len(group.committed) < count)
 
     def delete(self, operation: DeleteGroup, *, is_fenced: bool) -> Done | Refused:
-        """Forget a group, but not its version if that `is_fenced` from being used again (F6)."""
+        """Delete a group. With `is_fenced`, its version is never reused (F6)."""
         if self.is_outdated(operation):
             return Refused(Reason.FENCED)
         if is_fenced:
@@ -165,10 +166,10 @@ class Groups:
         return Done(is_known)
 
     def forget_topic(self, topic: str) -> None:
-        """Forget what any group committed of a topic."""
+        """Delete all committed offsets of a topic."""
         for name, group in list(self.by_name.items()):
             named: list[Iterable[TopicPartition]] = [group.committed, *group.pending.values()]
-            if any(partition.topic == topic for each in named for partition in each):
+            if any(partition.topic == topic for offsets in named for partition in offsets):
                 self._put(name, _without_topic(group, topic))
 
     def is_outdated(self, operation: CommitOffsets | DeleteOffsets | DeleteGroup) -> bool:
@@ -180,7 +181,7 @@ class Groups:
         return group.version if group else 0
 
     def _put(self, name: str, group: Group) -> None:
-        """Replace a group by one of which nothing else knows; forget it if nothing is left."""
+        """Replace a group with an unshared object, or delete it if it is empty."""
         if group.is_empty:
             self.by_name.pop(name, None)
             self._thawed.pop(name, None)
@@ -194,24 +195,24 @@ _Pending = dict[int, dict[TopicPartition, Committed | None]]
 
 def _kept_times(pending: _Pending, partition: TopicPartition) -> list[int]:
     """Return when open transactions committed offsets of a partition."""
-    found = [kept.get(partition) for kept in pending.values()]
-    return [each.committed_ms for each in found if each is not None]
+    commits = [kept.get(partition) for kept in pending.values()]
+    return [commit.committed_ms for commit in commits if commit is not None]
 
 
 def _overrule(pending: _Pending, partition: TopicPartition, committed_ms: int) -> None:
     """Drop pending offsets of a partition that are older than a committed one."""
     for kept in pending.values():
-        found = kept.get(partition)
-        if found is not None and found.committed_ms < committed_ms:
+        commit = kept.get(partition)
+        if commit is not None and commit.committed_ms < committed_ms:
             kept[partition] = None
 
 
 def _without_topic(group: Group, topic: str) -> Group:
     return replace(
         group,
-        committed={name: each for name, each in group.committed.items() if name.topic != topic},
+        committed={name: commit for name, commit in group.committed.items() if name.topic != topic},
         pending={
-            number: {name: each for name, each in kept.items() if name.topic != topic}
+            number: {name: commit for name, commit in kept.items() if name.topic != topic}
             for number, kept in group.pending.items()
         },
     )

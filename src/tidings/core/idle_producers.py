@@ -1,7 +1,7 @@
-"""Forgetting the producers that have long placed nothing, also in partitions without new records.
+"""Expires idle producers, even in partitions without new records.
 
-The result depends only on what the partitions know and on the time, so it is the same on every
-node, also on one that began with a checkpoint.
+The result depends only on the partitions' state and on the time, so it is the same on every node,
+including one that started from a checkpoint.
 """
 
 from collections.abc import Iterable, Mapping
@@ -12,15 +12,15 @@ from tidings.types import TopicPartition
 
 
 class IdleProducers:
-    """Finds the partitions that have producers to forget, without a look at all partitions."""
+    """Finds the partitions that have expired producers, without scanning all partitions."""
 
     def __init__(self) -> None:
-        # Whether all partitions were looked at once.
+        # Whether all partitions have been scanned once.
         self._is_complete = False
-        # Of each partition with producers: when the next of them to be forgotten placed its last
-        # batch, or an earlier time.
+        # For each partition with producers: a lower bound on the last append time of the producer
+        # that expires next.
         self._since_ms: dict[TopicPartition, int] = {}
-        # The same, earliest first, and times that are outdated.
+        # The same times as a heap, including outdated ones.
         self._queue: list[tuple[int, TopicPartition]] = []
 
     def forget(
@@ -29,7 +29,7 @@ class IdleProducers:
         changed: Iterable[TopicPartition],
         before_ms: int,
     ) -> None:
-        """Have all partitions forget the producers that placed nothing since a time.
+        """Expire the producers that have appended nothing since a time, in all partitions.
 
         `changed` has the partitions that got records since the last call.
         """
@@ -52,18 +52,18 @@ class IdleProducers:
             heappush(self._queue, (next_ms, name))
 
     def _take(self, before_ms: int) -> list[TopicPartition]:
-        """Remove and return the partitions with a time before another."""
-        found = []
+        """Remove and return the partitions whose time is before `before_ms`."""
+        names = []
         while self._queue and self._queue[0][0] < before_ms:
             since_ms, name = heappop(self._queue)
             if self._since_ms.get(name) == since_ms:
                 del self._since_ms[name]
-                found.append(name)
-        return found
+                names.append(name)
+        return names
 
 
 def _forget_in(partition: Partition, before_ms: int) -> int | None:
-    """Do `Producers.forget` in a partition, except for producers with an open transaction."""
+    """Expire a partition's idle producers, except those with an open transaction."""
     count = len(partition.producers.known)
     next_ms = partition.producers.forget(before_ms, partition.isolation.open_since)
     if len(partition.producers.known) < count:

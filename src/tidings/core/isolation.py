@@ -18,7 +18,7 @@ from tidings.types import Offset
 
 
 class AbortedTransaction(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A transaction whose records in this partition must not reach readers of committed records."""
+    """A transaction whose records in this partition must be hidden from read_committed readers."""
 
     producer_id: int
     first_offset: Offset
@@ -36,12 +36,12 @@ class Isolation:
         open_since: dict[int, Offset] | None = None,
         aborted: list[AbortedTransaction] | None = None,
     ) -> None:
-        # Of each producer with an open transaction here: the offset of its first record.
+        # The first offset of each open transaction, by producer id.
         self.open_since = open_since or {}
         # By marker offset. Grows by `end`, shrinks by `forget`.
         self.aborted = aborted or []
-        # Of each, the lowest first offset of itself and all after it; so these never go down.
-        self._lowest = [each.first_offset for each in self.aborted]
+        # For each, the lowest first offset of it and all later ones, so this list never decreases.
+        self._lowest = [transaction.first_offset for transaction in self.aborted]
         for place in range(len(self._lowest) - 1, 0, -1):
             self._lowest[place - 1] = min(self._lowest[place - 1], self._lowest[place])
 
@@ -60,7 +60,7 @@ class Isolation:
             self.aborted.append(AbortedTransaction(producer_id, first_offset, marker_offset))
             self._lowest.append(first_offset)
             place = len(self._lowest) - 2
-            # Only those that were open at the same time begin later.
+            # Only transactions that overlapped with this one begin later.
             while place >= 0 and self._lowest[place] > first_offset:
                 self._lowest[place] = first_offset
                 place -= 1
@@ -74,7 +74,11 @@ class Isolation:
             return []
         first = bisect_left(self.aborted, start, key=_marker_offset)
         last = bisect_left(self._lowest, end)
-        return [each for each in self.aborted[first:last] if each.first_offset < end]
+        return [
+            transaction
+            for transaction in self.aborted[first:last]
+            if transaction.first_offset < end
+        ]
 
     def forget(self, log_start_offset: Offset) -> None:
         """Drop aborted transactions whose records are all deleted (T4)."""

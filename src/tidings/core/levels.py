@@ -1,4 +1,4 @@
-"""Format levels: how nodes of neighbouring versions fold one journal to the same state.
+"""Format levels: how nodes of neighboring versions fold one journal to the same state.
 
 A change of how entries are folded, or a new operation, needs a new *format level*. Every entry
 names its level, and its frame has it as the layout version. So a version of Tidings that does not
@@ -18,7 +18,7 @@ FIRST_LEVEL = 1
 """The level of entries that name none."""
 
 FENCED_LEVEL = 2
-"""Operations name topics by id, and versions of groups are not used again."""
+"""Operations identify topics by id, and group versions are never reused."""
 
 TRANSACTIONS_LEVEL = 3
 """Producers have transactional ids, and their transactions end."""
@@ -28,8 +28,9 @@ SHARED_LEVEL = 4
 are compacted."""
 
 STRICT_LEVEL = 5
-"""A transaction takes only what surely belongs to it, and of two that commit an offset the later
-counts."""
+"""A transaction accepts only operations that certainly belong to it. If two transactions commit an
+offset, the later one wins.
+"""
 
 STREAMS_LEVEL = 6
 """Groups may run the tasks of Kafka Streams applications."""
@@ -39,14 +40,13 @@ EXACT_LEVEL = 7
 takes any first sequence of a producer that it does not know."""
 
 NEWEST_LEVEL = EXACT_LEVEL
-"""The highest level that this version of Tidings knows."""
+"""The highest level that this version of Tidings supports."""
 
 
 class Since(NamedTuple):
-    """Marks a field of an operation that is newer than the operation.
+    """Marks a field that was added to an operation later.
 
-    Older nodes ignore the field. So no operation may give it another value than its default before
-    the journal has this level.
+    Older nodes ignore the field, so it must keep its default until the journal has this level.
     """
 
     level: int

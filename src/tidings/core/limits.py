@@ -1,4 +1,4 @@
-"""The limits of operations, whatever the state is.
+"""The limits of operations, independent of the state.
 
 An entry may come from a node with a bug or from a newer version of Tidings. The fold refuses
 operations outside these limits, on every node alike. Values within them fit the 64 bits of the
@@ -44,16 +44,16 @@ OFFSET_MAX = 2**63 - 1
 """The largest end offset and committed offset."""
 
 RECORD_COUNT_MAX = 2**31 - 1
-"""Records in one batch."""
+"""The maximum number of records in a batch."""
 
 BATCH_BYTES_MAX = 2**31 - 1
-"""Record bytes of one batch."""
+"""The maximum size of a batch."""
 
 BYTES_MAX = 2**63 - 1
-"""All record bytes that a partition ever had."""
+"""The maximum total of record bytes ever appended to a partition."""
 
 OFFSET_MIN = -(2**63)
-"""The smallest committed offset of Kafka's clients. Some mean a place by it, such as the end."""
+"""The smallest offset that a Kafka client can commit. Some use negative values as sentinels."""
 
 TIMESTAMP_MS_MAX = 2**63 - 1
 
@@ -72,13 +72,13 @@ SEQUENCE_MAX = 2**31 - 1
 BLOB_NUMBER_MAX = 2**63 - 1
 
 RESERVED_BLOBS_MAX = 1024
-"""Blob numbers that an origin reserves at once."""
+"""The maximum number of blob numbers in one reservation."""
 
 DOCUMENT_BYTES_MAX = 256 * 1024
-"""One document that all nodes share."""
+"""The maximum size of a shared document."""
 
 DOCUMENT_NAME_MAX = 1024
-"""Characters of its name."""
+"""The maximum length of a shared document's name."""
 
 SUBMISSION_SLOTS_MAX = 4096
 """A submission is applied at the earliest this many slots before its last slot.
@@ -171,12 +171,12 @@ def is_append_within_limits(append: Append) -> bool:
 
 
 def _lowest_offset(version: int) -> int:
-    """Return the smallest offset of a commit: only coordinators of groups take negative ones."""
+    """Return the lowest valid offset of a commit; only group coordinators allow negative ones."""
     return 0 if version == ANY_VERSION else OFFSET_MIN
 
 
 def has_negative_offsets(operation: CommitOffsets) -> bool:
-    """Whether any offset is negative, which nodes take from level 7 on."""
+    """Whether any offset is negative, which nodes accept from level 7 on."""
     return any(offset < 0 for _, offset in operation.offsets)
 
 
@@ -191,7 +191,7 @@ def _is_place(payload: Inline | InBlob) -> bool:
 
 
 def _is_document(blob: Inline | InBlob, position: int) -> bool:
-    """Whether a document can be at a position of a blob, and all before it record bytes."""
+    """Whether a document can start at this position in a blob, after the record bytes."""
     return (
         isinstance(blob, InBlob)
         and _is_place(blob)

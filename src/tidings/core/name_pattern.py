@@ -1,9 +1,9 @@
-"""Regular expressions for names of topics and transactional ids, in the syntax of RE2.
+"""Regular expressions in RE2's syntax, for topic names and transactional ids.
 
-A pattern becomes a table of states, so that a name is matched in one step a character, whatever the
-pattern. A pattern whose table would be large is refused. What RE2 has and this has not: characters
-beyond ASCII, also in the classes of Unicode. Names may have such characters; `.` and negated
-classes match them.
+A pattern is compiled to a deterministic automaton, so matching takes one step per character for any
+pattern. A pattern whose automaton would be large is rejected. Unlike in RE2, patterns and Unicode
+classes contain only ASCII characters. Names may contain others, which `.` and negated classes
+match.
 """
 
 import re
@@ -20,27 +20,27 @@ PATTERN_CHARACTERS_MAX = 4_000
 """The longest pattern."""
 
 WORK_MAX = 50_000
-"""Steps that the table of one pattern may take; this many take less than a tenth of a second."""
+"""The maximum number of steps to compile a pattern, which take less than 0.1 s."""
 
 DEPTH_MAX = 50
 """The deepest nesting of groups."""
 
 PATTERNS_KEPT_MAX = 100
-"""Tables that are kept: the members of a group mostly have the same pattern."""
+"""The number of cached automata. The members of a group usually share a pattern."""
 
 REPEAT_MAX = 1_000
-"""The highest count of a repetition, as in RE2."""
+"""The highest repetition count, as in RE2."""
 
 
 class InvalidPattern(ValueError):
-    """A pattern that is refused; the text says why."""
+    """A pattern was rejected; the message has the reason."""
 
 
 Letters: TypeAlias = int
 """A set of characters, one bit for each."""
 
 _OTHER = "\x80"
-"""Stands for every character beyond ASCII."""
+"""Represents every non-ASCII character."""
 
 _ALPHABET = "".join(map(chr, range(0x80))) + _OTHER
 _LETTER = {character: 1 << number for number, character in enumerate(_ALPHABET)}
@@ -48,11 +48,11 @@ _EVERY: Letters = (1 << len(_ALPHABET)) - 1
 
 
 def _letters(characters: Iterable[str]) -> Letters:
-    """Return a set; what stands for no character is left out."""
-    found = 0
+    """Return the set of these characters, ignoring strings that are not in the alphabet."""
+    letters = 0
     for character in characters:
-        found |= _LETTER.get(character, 0)
-    return found
+        letters |= _LETTER.get(character, 0)
+    return letters
 
 
 _DIGITS = _letters(string.digits)
@@ -109,7 +109,7 @@ class _One:
 
 
 class _At(Enum):
-    """What a place between two characters can be."""
+    """The kinds of position between two characters."""
 
     START = auto()
     END = auto()
@@ -119,7 +119,7 @@ class _At(Enum):
 
 @dataclass(frozen=True, slots=True)
 class _Edge:
-    """A condition on the place in the name."""
+    """A zero-width assertion."""
 
     at: _At
 
@@ -154,7 +154,7 @@ _POSIX_CLASS = re.compile(r"\[:(\^?)([a-z]+):\]")
 
 
 class _Parser:
-    """Reads a pattern from left to right."""
+    """A recursive-descent parser."""
 
     def __init__(self, pattern: str) -> None:
         self._pattern = pattern
@@ -163,26 +163,26 @@ class _Parser:
         self._ignores_case = False
 
     def parse(self) -> _Node:
-        found = self._choice()
+        node = self._choice()
         if self._at < len(self._pattern):
             raise self._error("unexpected )")
-        return found
+        return node
 
     def _error(self, text: str) -> InvalidPattern:
         return InvalidPattern(f"{text}, at character {self._at + 1}")
 
     def _take(self, text: str) -> bool:
-        """Step over a text if it comes next."""
-        found = self._pattern.startswith(text, self._at)
-        self._at += len(text) * found
-        return found
+        """Consume `text` if it comes next."""
+        is_next = self._pattern.startswith(text, self._at)
+        self._at += len(text) * is_next
+        return is_next
 
     def _match(self, what: re.Pattern[str]) -> re.Match[str] | None:
-        """Step over what matches next, if it does."""
-        found = what.match(self._pattern, self._at)
-        if found is not None:
-            self._at = found.end()
-        return found
+        """Consume and return a match at the current position, if there is one."""
+        match = what.match(self._pattern, self._at)
+        if match is not None:
+            self._at = match.end()
+        return match
 
     def _next(self) -> str:
         if self._at == len(self._pattern):
@@ -191,7 +191,7 @@ class _Parser:
         return self._pattern[self._at - 1]
 
     def _choice(self) -> _Node:
-        """Read up to the end of the group."""
+        """Parse alternatives up to the end of the group."""
         parts = [self._sequence()]
         while self._take("|"):
             parts.append(self._sequence())
@@ -204,7 +204,7 @@ class _Parser:
         return _Sequence(tuple(parts))
 
     def _repeated(self, atoms: list[_Node]) -> list[_Node]:
-        """Read the repetition that may follow; it is that of the last atom."""
+        """Parse an optional repetition, which applies to the last atom."""
         counts = self._repetition()
         if counts is None or not atoms:
             return atoms
@@ -217,17 +217,17 @@ class _Parser:
         for sign, counts in (("*", (0, None)), ("+", (1, None)), ("?", (0, 1))):
             if self._take(sign):
                 return counts
-        found = self._match(_COUNTS)
-        if found is None:
+        match = self._match(_COUNTS)
+        if match is None:
             return None
-        least = int(found[1])
-        most = least if found[2] is None else None if found[3] is None else int(found[3])
+        least = int(match[1])
+        most = least if match[2] is None else None if match[3] is None else int(match[3])
         if max(least, most or 0) > REPEAT_MAX or (most is not None and most < least):
-            raise self._error(f"{found[0]} is not a count of repetitions")
+            raise self._error(f"{match[0]} is not a valid repetition count")
         return least, most
 
     def _atoms(self) -> list[_Node]:
-        """Read what a repetition may follow; a quoted text has several characters."""
+        """Parse an atom. Quoted text yields one atom per character."""
         character = self._next()
         match character:
             case "(":
@@ -252,13 +252,15 @@ class _Parser:
         """Add the other case of each letter, if case is ignored."""
         if not self._ignores_case:
             return letters
-        found = [each for each in _ALPHABET if letters & _LETTER[each]]
-        return _letters(other for each in found for other in (each.lower(), each.upper()))
+        characters = [character for character in _ALPHABET if letters & _LETTER[character]]
+        return _letters(
+            other for character in characters for other in (character.lower(), character.upper())
+        )
 
     def _group(self) -> list[_Node]:
         self._depth += 1
         if self._depth > DEPTH_MAX:
-            raise self._error(f"more than {DEPTH_MAX} groups inside each other")
+            raise self._error(f"groups are nested more than {DEPTH_MAX} deep")
         ignored_case = self._ignores_case
         flags = self._match(_FLAGS)
         if flags is not None:
@@ -267,13 +269,13 @@ class _Parser:
                 self._depth -= 1
                 return []  # from here to the end of the group around this
         elif self._match(_GROUP_NAME) is None and self._take("?"):
-            raise self._error("RE2 has no such group, nor anything that looks ahead or behind")
-        found = self._choice()
+            raise self._error("unsupported group: RE2 has no lookahead or lookbehind")
+        node = self._choice()
         if not self._take(")"):
             raise self._error("a ) is missing")
         self._ignores_case = ignored_case
         self._depth -= 1
-        return [found]
+        return [node]
 
     def _escaped(self) -> list[_Node]:
         if self._take("Q"):
@@ -286,7 +288,7 @@ class _Parser:
         return [_One(self._folded(self._escaped_letters()))]
 
     def _escaped_letters(self) -> Letters:
-        """Read what follows a backslash, also inside of a class."""
+        """Parse an escape sequence, which may be inside a class."""
         character = self._escaped_character()
         if character is not None:
             return _letters(character)
@@ -298,16 +300,16 @@ class _Parser:
         raise self._error(f"there is no \\{following} in RE2")
 
     def _unicode(self, *, is_negated: bool) -> Letters:
-        """Read the name of a class of Unicode."""
-        found = self._match(_UNICODE_CLASS)
-        name = (found[1] or found[3]) if found else ""
-        if found is None or name not in _UNICODE:
-            raise self._error(f"there is no class {name or 'without a name'} of Unicode here")
-        is_negated ^= bool(found[2])
+        """Parse the name of a Unicode class."""
+        match = self._match(_UNICODE_CLASS)
+        name = (match[1] or match[3]) if match else ""
+        if match is None or name not in _UNICODE:
+            raise self._error(f"unknown Unicode class {name or 'without a name'}")
+        is_negated ^= bool(match[2])
         return _UNICODE["Any"] & ~_UNICODE[name] if is_negated else _UNICODE[name]
 
     def _escaped_character(self) -> str | None:
-        """Read what stands for one character; None if it does not."""
+        """Parse an escape for a single character; None if it is something else."""
         if (found := self._match(_HEXADECIMAL)) is not None:
             return _character(int(found[1] or found[2], 16))
         if (found := self._match(_OCTAL)) is not None:
@@ -319,14 +321,14 @@ class _Parser:
         return None
 
     def _class(self) -> Letters:
-        """Read a class up to its ]."""
+        """Parse a character class up to its closing bracket."""
         is_negated = self._take("^")
-        found, is_first = 0, True
+        letters, is_first = 0, True
         while is_first or not self._take("]"):
             is_first = False
-            found |= self._class_item()
-        found = self._folded(found)
-        return _EVERY & ~found if is_negated else found
+            letters |= self._class_item()
+        letters = self._folded(letters)
+        return _EVERY & ~letters if is_negated else letters
 
     def _class_item(self) -> Letters:
         named = self._match(_POSIX_CLASS)
@@ -341,11 +343,11 @@ class _Parser:
             return _letters(first)
         last = self._class_character()
         if isinstance(last, int) or last < first:
-            raise self._error("a range of characters must go up")
-        return _letters(each for each in _ALPHABET if first <= each <= last)
+            raise self._error("a character range must be in ascending order")
+        return _letters(character for character in _ALPHABET if first <= character <= last)
 
     def _class_character(self) -> str | Letters:
-        """Read one character, or a set that has a name."""
+        """Parse one character or a named class."""
         if not self._take("\\"):
             return self._next()
         character = self._escaped_character()
@@ -359,16 +361,16 @@ def _character(code: int) -> str:
 # The table ------------------------------------------------------------------------------------
 
 States: TypeAlias = int
-"""A set of places in a pattern, one bit for each."""
+"""A set of positions in a pattern, one bit for each."""
 
 
 class _Places:
-    """The places in a pattern, and where each leads."""
+    """The nondeterministic automaton: the positions in a pattern, and their transitions."""
 
     def __init__(self, node: _Node) -> None:
         self._work_left = WORK_MAX
-        # Of each place: the characters that lead from it to the next; or, without any, the places
-        # that are reached at once, and under which condition.
+        # For each position: the characters that lead to the next one or, if there are none, the
+        # positions reached without input, and under which assertion.
         self._letters: list[Letters] = []
         self._following: list[list[int]] = []
         self._edges: list[_At | None] = []
@@ -388,7 +390,7 @@ class _Places:
         return len(self._letters) - 1
 
     def _build(self, node: _Node, after: int) -> int:
-        """Add the places of a node, and return the first; `after` follows it."""
+        """Add the positions of a node, followed by `after`, and return the first."""
         match node:
             case _One(letters):
                 return self._add(letters, [after] if letters else [])
@@ -412,7 +414,7 @@ class _Places:
                 return first
 
     def _reached(self, place: int, *held: _At) -> States:
-        """Return the places that are reached from one without a character; `held` holds there."""
+        """Return the positions reachable without input, given the assertions that hold."""
         found, waiting = 1 << place, [place]
         while waiting:
             place = waiting.pop()
@@ -427,9 +429,9 @@ class _Places:
         return found
 
     def table(self) -> "NamePattern":
-        """Return the pattern as a table: by number of a state and character the next state."""
-        # Whether a place is the edge of a word is known only with the character behind it, so that
-        # a state has the places that are reached in either case. Few patterns need that.
+        """Return the deterministic automaton: the next state for each state and character."""
+        # A word boundary is known only once the next character is, so a state holds the positions
+        # for both cases. Few patterns need that.
         has_words = _At.WORD_EDGE in self._edges or _At.NO_WORD_EDGE in self._edges
         cases = ([_At.NO_WORD_EDGE], [_At.WORD_EDGE]) if has_words else ([],)
         after = [
@@ -465,7 +467,7 @@ class _Places:
                     every.append(state)
                 row.update(dict.fromkeys(alike[kind], numbers[state]))
             rows.append(row)
-        # Behind the last character of a word is its edge.
+        # There is a word boundary after the last character of a word.
         matching = [
             bool(reached[was_in_word] & ends[was_in_word]) for was_in_word, reached in every
         ]
@@ -473,15 +475,15 @@ class _Places:
         return NamePattern(rows, matching)
 
     def _ending(self, *held: _At) -> States:
-        """Return the places from which the end is reached without a character."""
-        found = 0
+        """Return the positions from which the end is reachable without input."""
+        states = 0
         for place in range(len(self._letters)):
             if self._reached(place, _At.END, *held) >> self.end & 1:
-                found |= 1 << place
-        return found
+                states |= 1 << place
+        return states
 
     def _alike_letters(self, *more: Letters) -> list[str]:
-        """Return the characters in groups that no place tells apart."""
+        """Return the classes of characters that no position distinguishes."""
         sets = list(dict.fromkeys(letters for letters in (*self._letters, *more) if letters))
         alike: dict[tuple[bool, ...], str] = {}
         for character, letter in _LETTER.items():
@@ -491,23 +493,23 @@ class _Places:
 
 
 def _bits(states: States) -> Sequence[int]:
-    found = []
+    positions = []
     while states:
         lowest = states & -states
-        found.append(lowest.bit_length() - 1)
+        positions.append(lowest.bit_length() - 1)
         states ^= lowest
-    return found
+    return positions
 
 
 class NamePattern:
-    """A pattern that names match as a whole, or not."""
+    """A compiled pattern, which matches only entire names."""
 
     def __init__(self, rows: Sequence[dict[str, int]], matching: Sequence[bool]) -> None:
         self._rows = rows
         self._matching = matching
 
     def matches(self, name: str) -> bool:
-        """Whether a whole name matches."""
+        """Whether the entire name matches."""
         if not name.isascii():
             name = "".join(min(character, _OTHER) for character in name)
         state = 0
@@ -521,10 +523,10 @@ class NamePattern:
 
 @lru_cache(PATTERNS_KEPT_MAX)
 def compile_pattern(pattern: str) -> NamePattern:
-    """Return a pattern to match with.
+    """Compile a pattern.
 
     Raises:
-        InvalidPattern: It is no regular expression of RE2, or one that is not supported.
+        InvalidPattern: It is not a valid RE2 expression, or is not supported.
     """
     if len(pattern) > PATTERN_CHARACTERS_MAX:
         raise InvalidPattern(f"the pattern has more than {PATTERN_CHARACTERS_MAX} characters")

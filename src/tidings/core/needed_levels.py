@@ -1,4 +1,4 @@
-"""Which format level an operation needs (`tidings.core.levels`).
+"""The format level that an operation requires (`tidings.core.levels`).
 
 Older nodes cannot decode some operations, and ignore unknown fields of others. So no operation may
 be published before the journal has its level.

@@ -52,15 +52,16 @@ class PageFormat(msgspec.Struct, frozen=True, array_like=True):
     has_segments: bool
     """Whether inline record bytes move to segments, so that entries can be trimmed."""
     stored_bytes_max: int = 2**62
-    """All that goes with the page, record bytes in blobs included. Before a page has ended, nothing
-    of it is deleted."""
+    """All bytes that belong to the page, including records in blobs. Nothing is deleted from a page
+    until it is complete.
+    """
 
 
 IN_PLACE = PageFormat(256, 2**31, 2**31, has_segments=False)
 """For stores that cannot trim: record bytes stay where they are."""
 
 IN_SEGMENTS = PageFormat(4096, 8192, 16 * MIB, has_segments=True, stored_bytes_max=256 * MIB)
-"""For stores that can. With these bounds, a node needs only some milliseconds for a page."""
+"""For stores that can trim. With these limits, writing a page takes a few milliseconds."""
 
 PAGE_SLOTS = IN_PLACE.slots_max
 
@@ -70,14 +71,14 @@ class InEntry(msgspec.Struct, frozen=True, array_like=True, tag=0, gc=False):
 
     slot: Slot
     submission: int
-    """Which of the entry's submissions, from 0."""
+    """The index of the submission within the entry."""
     operation: int
-    """Which of the submission's operations, from 0."""
+    """The index of the operation within the submission."""
     size_bytes: int
 
 
 class IndexEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One record batch of a partition, and where its bytes are."""
+    """One record batch of a partition, and the location of its bytes."""
 
     base_offset: Offset
     last_offset: Offset
@@ -99,7 +100,7 @@ class SectionRef(msgspec.Struct, frozen=True, array_like=True, gc=False):
     last_offset: Offset
     highest_ms: int
     end_bytes: int
-    """As of the tree's last index entry."""
+    """The `end_bytes` of the tree's last index entry."""
     weight: int
     """Number of sections in the tree."""
 
@@ -121,11 +122,11 @@ class IndexEnd(Protocol):
 
 
 Reaches = Callable[[IndexEnd], bool]
-"""Whether an entry, or the last entry of a part, is far enough. Then all later ones are, too."""
+"""A search predicate that is true for an entry and for all later ones."""
 
 
 class Section(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One partition's part of a page, and the trees that hang below it."""
+    """One partition's part of a page, and its subtrees."""
 
     entries: list[IndexEntry]
     """Ascending, without gaps, not empty."""
@@ -155,7 +156,7 @@ class Page(msgspec.Struct, frozen=True, array_like=True):
     blob_bytes: list[int] = []
     """In a rewritten page: the record bytes that each of these blobs held for it."""
     former: list[str] = []
-    """In a rewritten page: the blobs that it needed before, which are garbage now."""
+    """In a rewritten page: the blobs of its previous version, which are now garbage."""
 
 
 Spine = tuple[SectionRef, ...]
@@ -174,7 +175,7 @@ def push_section(spine: Spine, page: int, entries: list[IndexEntry]) -> tuple[Sp
 
 
 OWN_BLOB = ""
-"""The name by which a document calls its own blob, whose real name is chosen later."""
+"""The placeholder with which a document refers to its own blob, which is named later."""
 
 
 ENTRY_BYTES = 64
@@ -182,28 +183,28 @@ ENTRY_BYTES = 64
 
 
 def stored_size(entries: Sequence[IndexEntry]) -> int:
-    """About how many bytes a section takes, in its page and in the blobs with its records."""
+    """Estimate the size of a section, in its page and in the blobs with its records."""
     first, last = entries[0], entries[-1]
     return last.end_bytes - first.end_bytes + first.where.size_bytes + ENTRY_BYTES * len(entries)
 
 
 def drop_trees(spine: Spine, below: Offset) -> Spine:
-    """Return a spine without the trees that lie wholly below an offset."""
+    """Return a spine without the trees that lie entirely below an offset."""
     return tuple(tree for tree in spine if tree.last_offset >= below)
 
 
 def covers(offset: Offset) -> Reaches:
-    """Return the search for the entry that holds `offset`."""
+    """Return the predicate that finds the entry containing `offset`."""
     return lambda part: part.last_offset >= offset
 
 
 def find_tree(spine: Spine, reaches: Reaches) -> SectionRef | None:
-    """Return the tree with the first entry that reaches; None if none does."""
+    """Return the tree that contains the first matching entry, or None."""
     return next((tree for tree in reversed(spine) if reaches(tree)), None)
 
 
 def step_down(section: Section, reaches: Reaches) -> SectionRef | None:
-    """Return the tree below a root in which that entry lies; None if it lies in the root itself."""
+    """Return the subtree that contains the first matching entry; None if the root does."""
     children = (section.older, section.newer)
     return next((tree for tree in children if tree is not None and reaches(tree)), None)
 
@@ -227,20 +228,20 @@ def encode_page(page: Page) -> bytes:
 
 
 def decode_page(data: bytes) -> Page:
-    """Return the page in a blob's bytes; raise `Corrupt` if they are not one."""
+    """Decode a page blob. Raises `Corrupt` if it is invalid."""
     return documents.decode(documents.Kind.PAGE, data, _decoder)
 
 
 def split_page(data: bytes) -> dict[TopicPartition, msgspec.Raw]:
-    """Return the sections in a page's blob as they are stored; raise `Corrupt` if it is none.
+    """Return the undecoded sections of a page blob. Raises `Corrupt` if it is invalid.
 
-    A page may hold many sections of which a reader wants one: the others need no decoding.
+    A page may hold many sections, and a reader usually needs to decode only one.
     """
     return dict(documents.decode(documents.Kind.PAGE, data, _parts_decoder).sections)
 
 
 def decode_section(stored: msgspec.Raw) -> Section:
-    """Return one section of a page that was split; raise `Corrupt` if it is none."""
+    """Decode one section from `split_page`. Raises `Corrupt` if it is invalid."""
     try:
         return _section_decoder.decode(stored)
     except msgspec.MsgspecError as error:

@@ -1,10 +1,10 @@
 """One partition: its dense offsets, and the part of its index that is in memory.
 
-Definitions. The *end offset* is the next to be given out; since a record is readable as soon as it
+Definitions. The *end offset* is the next one to assign; since a record is readable as soon as it
 has one, it is the high watermark too. An index entry is *sealed* once it is part of an index page,
 *durable* once that page is known to be in the blob store, *pruned* once memory has dropped it.
 
-    P1  offsets are given out densely: a batch's base offset is the end offset before it. Only
+    P1  offsets are assigned densely: a batch's base offset is the end offset before it. Only
         compaction removes records, and the others keep their offsets;
     P2  the entries in memory cover start_offset … end_offset without a gap;
     P3  an entry is pruned only when durable: everything below start_offset is in pages, or in
@@ -41,7 +41,7 @@ START = Offset(0)
 class Partition:
     """The state of one partition."""
 
-    # There may be 100,000, and `_fold.c` reaches fields by their slots.
+    # There may be 100,000 partitions, and `_fold.c` accesses the fields through their slots.
     __slots__ = (
         "_sealed",
         "_sealed_offset",
@@ -70,16 +70,16 @@ class Partition:
         extents: tuple[Extent, ...] = (),
         collected_offset: Offset = START,
     ) -> None:
-        # The next offset to be given out, and the record bytes and highest timestamp before it.
+        # The next offset to assign, and the record bytes and highest timestamp before it.
         self.end_offset = end_offset
         self.end_bytes = spine[0].end_bytes if spine else 0
         self.highest_ms = spine[0].highest_ms if spine else 0
-        # The first offset that may be read, and the record bytes before its batch. Go up only.
+        # The first readable offset, and the record bytes before its batch. They only increase.
         self.log_start_offset = START
         self.start_bytes = 0
         # The sections below are released; see `tidings.core.collection`.
         self.collected_offset = collected_offset
-        # Where the records are that compaction has left.
+        # The locations of the records that survived compaction.
         self.extents = extents
         # Index entries in memory, ascending. Appended by `append`, dropped by `prune`.
         self.entries: list[IndexEntry] = []
@@ -93,7 +93,7 @@ class Partition:
         self._sealed_offset = Offset(spine[0].last_offset + 1) if spine else collected_offset
         # (page, offset where its section ends) of the sections not yet durable.
         self._sealed: deque[tuple[int, Offset]] = deque()
-        # What a checkpoint says of this partition, if it was encoded since the last change.
+        # This partition's encoded checkpoint state, unless it has changed since.
         self.encoded: bytes | None = None
 
     @property
@@ -112,16 +112,16 @@ class Partition:
 
     @property
     def compacted_offset(self) -> Offset:
-        """Remaining records below are in extents."""
+        """The remaining records below this offset are in extents."""
         return end_of(self.extents)
 
     @property
     def dead_offset(self) -> Offset:
-        """Sections that lie wholly below are not read any more."""
+        """Sections that lie entirely below this offset are never read again."""
         return min(max(self.log_start_offset, self.compacted_offset), self._sealed_offset)
 
     def release(self, to_offset: Offset) -> None:
-        """Drop the trees all of whose sections are released."""
+        """Drop the trees whose sections are all released."""
         assert self.collected_offset <= to_offset <= self.dead_offset, f"E2: {to_offset} is alive"
         self.encoded = None
         self.collected_offset = to_offset
@@ -136,13 +136,13 @@ class Partition:
 
     @property
     def size_bytes(self) -> int:
-        """The record bytes that may be read, whole batches."""
+        """The size of the readable batches."""
         return self.end_bytes - self.start_bytes
 
     def append(
         self, record_count: int, appended_ms: int, where: InEntry | InBlob, timestamp_ms: int = -1
     ) -> Offset:
-        """Give a batch the next offsets; return the first of them."""
+        """Assign the next offsets to a batch, and return its base offset."""
         base, entries = self.end_offset, self.entries
         assert not entries or entries[-1].last_offset + 1 == base, f"P2: {base} leaves a gap"
         if timestamp_ms < 0:
@@ -174,7 +174,7 @@ class Partition:
             self.start_bytes = max(self.start_bytes, min(before_bytes, self.end_bytes))
 
     def compact(self, extents: tuple[Extent, ...]) -> int:
-        """Replace the extents; return how many index entries leave memory with that."""
+        """Replace the extents, and return the number of index entries that this frees."""
         assert end_of(extents) <= self.stable_offset, f"P5: {extents[-1]} is beyond what is decided"
         self.encoded = None
         self.extents = extents
@@ -195,9 +195,9 @@ class Partition:
         self.entries.append(entry)
 
     def seal(self, page: int) -> Section | None:
-        """Make this page's section from the entries since the section before.
+        """Build this page's section from the entries since the previous section.
 
-        None if all of that is compacted.
+        Return None if all of them have been compacted.
         """
         assert self.end_offset > self._sealed_offset, f"P2: page {page} would hold an empty section"
         self.encoded = None
@@ -210,9 +210,9 @@ class Partition:
         return section
 
     def restore(self, page: int, section: Section) -> int:
-        """Take back into memory a section that was sealed but not durable at a checkpoint.
+        """Reload a section that was sealed but not yet durable at a checkpoint.
 
-        Return by how many the entries in memory have grown.
+        Return the number of entries added to memory.
         """
         before = len(self.entries)
         needed = _from(section.entries, self.compacted_offset)
@@ -227,7 +227,7 @@ class Partition:
         return len(self.entries) - before
 
     def mark_durable(self, page: int, entries: Sequence[IndexEntry] = ()) -> None:
-        """Note that every page up to this one is in the blob store, and where batches are now."""
+        """Record that all pages up to this one are durable, and the new locations of batches."""
         while self._sealed and self._sealed[0][0] <= page:
             self.durable_offset = self._sealed.popleft()[1]
         # Those before were compacted meanwhile.
@@ -244,7 +244,7 @@ class Partition:
             self.entries[start:end] = entries
 
     def prune(self, below: Offset) -> int:
-        """Drop from memory the durable entries that lie wholly below; return how many."""
+        """Drop the durable entries that lie entirely below an offset; return how many."""
         return self._drop(min(below, self.durable_offset))
 
     def _drop(self, below: Offset) -> int:
@@ -253,7 +253,7 @@ class Partition:
         return count
 
     def locate(self, reaches: Reaches, count_max: int) -> list[IndexEntry]:
-        """Return the entries in memory from the first that reaches on."""
+        """Return the entries in memory, starting with the first match."""
         position = bisect_left(self.entries, 1, key=reaches)
         return self.entries[position : position + count_max]
 
@@ -262,5 +262,5 @@ _last_offset = attrgetter("last_offset")
 
 
 def _from(entries: Sequence[IndexEntry], offset: Offset) -> Sequence[IndexEntry]:
-    """Return the entries from the one on that holds an offset."""
+    """Return the entries, starting with the one that contains `offset`."""
     return entries[bisect_left(entries, offset, key=_last_offset) :]

@@ -1,4 +1,4 @@
-"""Rewriting a page without its released sections.
+"""Rewrites a page without its released sections.
 
 The new document keeps the sections that are not released, and says where their record bytes are
 now. A blob with record bytes stays if more than a certain share of it is still needed, say half.
@@ -24,14 +24,14 @@ from tidings.types import Offset, TopicPartition
 
 
 class Rewriting(NamedTuple):
-    """How a page is rewritten."""
+    """The plan for rewriting a page."""
 
     moved: list[IndexEntry]
     """The batches whose bytes are copied in front of the document, in this order."""
     page: Page
     """The new document."""
     stored_bytes: int
-    """About how many bytes the page takes then."""
+    """The approximate size of the rewritten page."""
 
 
 def unreleased_sections(state: State, page: Page) -> list[PageSection]:
@@ -57,11 +57,11 @@ def unreleased_sections(state: State, page: Page) -> list[PageSection]:
 
 
 def _released_end(state: State, name: TopicPartition, page: int) -> Offset | None:
-    """Return the offset below which a section's partition is released; None for all of it."""
+    """Return the offset below which a section's partition is released; None if all of it is."""
     topic = state.topics.get(name.topic)
     if topic is not None and topic.created_page <= page and name in state.partitions:
         return state.partitions[name].collected_offset
-    # Topics of the same name existed one after the other, and so did their pages.
+    # Topics with the same name existed one after another, and so did their pages.
     for each in state.collection.condemned.values():
         if each.name == name and each.created_page <= page <= each.spine[0].page:
             return each.collected_offset
@@ -133,7 +133,7 @@ def _bytes_by_blob(sections: Iterable[PageSection]) -> dict[str, int]:
 def _move(
     sections: list[PageSection], copied: dict[str, None], moved: list[IndexEntry]
 ) -> list[PageSection]:
-    """Return sections with the batches of some blobs where they will be; add these to `moved`."""
+    """Return the sections with some blobs' batches relocated, and add those to `moved`."""
     position = 0
 
     def new_place(entry: IndexEntry) -> IndexEntry:
@@ -156,12 +156,12 @@ def _move(
 
 
 def call_own_blob(section: Section, name: str) -> Section:
-    """Return a section of a rewritten page as it is meant, given the blob with the document."""
+    """Resolve a rewritten section's references to its own blob, which is called `name`."""
     return replace(section, entries=[_with_own_blob(entry, name) for entry in section.entries])
 
 
 def call_own_blob_in_page(page: Page, name: str) -> Page:
-    """Return a rewritten page as it is meant, given the blob with the document."""
+    """Resolve a rewritten page's references to its own blob, which is called `name`."""
     return replace(
         page,
         sections=[

@@ -1,4 +1,4 @@
-"""Reading entries that have values of wrong types.
+"""Decodes entries that contain values of the wrong type.
 
 The first versions of Tidings stored values of a program without checking their types. Such an entry
 was folded, but could not be decoded afterwards. It may also hold records of other callers, on which
@@ -45,18 +45,18 @@ def salvage_entry(data: bytes) -> Entry:
     Raises:
         Corrupt: The bytes are damaged, of a later version, or no entry at all.
     """
-    found = documents.decode(documents.Kind.ENTRY, data, _decoder)
+    entry = documents.decode(documents.Kind.ENTRY, data, _decoder)
     submissions = [
         Submission(
-            each.origin,
-            each.number,
-            each.last_slot,
-            [_operation(raw) for raw in each.operations],
-            each.blob_number,
+            submission.origin,
+            submission.number,
+            submission.last_slot,
+            [_operation(raw) for raw in submission.operations],
+            submission.blob_number,
         )
-        for each in found.submissions
+        for submission in entry.submissions
     ]
-    return Entry(found.publisher, found.published_ms, submissions, found.level)
+    return Entry(entry.publisher, entry.published_ms, submissions, entry.level)
 
 
 def _operation(raw: msgspec.Raw) -> Operation:
@@ -69,9 +69,9 @@ def _operation(raw: msgspec.Raw) -> Operation:
 
 
 def _rounded(value: Json) -> Json:
-    """Return a value with whole numbers: a topic with 2.5 partitions had the partitions 0 to 2."""
+    """Round floats to integers: a topic with 2.5 partitions had partitions 0 to 2."""
     if isinstance(value, float) and math.isfinite(value):
         return math.ceil(value)
     if isinstance(value, list):
-        return [_rounded(each) for each in value]
+        return [_rounded(item) for item in value]
     return value

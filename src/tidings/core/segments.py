@@ -22,7 +22,7 @@ def segment_blob(page: int) -> str:
 
 
 def inline_places(page: Page) -> Iterator[InEntry]:
-    """Yield the current places of the segment's parts, in the segment's order."""
+    """Yield the current locations of the segment's batches, in segment order."""
     for part in page.sections:
         for entry in part.section.entries:
             if isinstance(entry.where, InEntry):
@@ -39,7 +39,8 @@ def move_to_segment(page: Page) -> Page:
         for entry in part.section.entries:
             where = entry.where
             if isinstance(where, InEntry):
-                # A page has thousands: to name the fields takes half as long as `replace`.
+                # A page has thousands of entries, and naming the fields is twice as fast as
+                # `replace`.
                 entries.append(
                     IndexEntry(
                         entry.base_offset,

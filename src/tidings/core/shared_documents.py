@@ -21,17 +21,17 @@ ABSENT = 0
 FIRST_SLOT = Slot(0)
 
 SAVES_MAX = 2**20
-"""Operations of one entry that save documents: far more than fit one."""
+"""An upper bound on the save operations in one entry."""
 
 SHARED_BYTES_MAX = 32 * 1024 * 1024
-"""Names and contents of all shared documents together."""
+"""The maximum total size of all shared documents, including their names."""
 
 
 class SharedDocument(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One document."""
 
     version: int
-    """Goes up with each change of the document, also after a deletion."""
+    """Increases with each change of the document, even across a deletion."""
     content: bytes
 
 
@@ -45,8 +45,8 @@ class SharedDocuments:
         self.by_name = by_name or {}
         # Not their highest version: a document that was removed may have had a higher one.
         self.version = version = next_slot * SAVES_MAX
-        """Changes with every document, so that values derived from them can be kept until then."""
-        # The same for documents of one kind; of those not here nothing has changed since `version`.
+        """Changes whenever any document does, so that derived values can be cached until then."""
+        # The same for each kind of document. Missing kinds have not changed since `version`.
         self._versions: dict[str, int] = {}
         self._first_version = version
         self._sizes: Counter[str] = Counter()
@@ -58,23 +58,23 @@ class SharedDocuments:
         return self._sizes.total()
 
     def size_of(self, kind: str) -> int:
-        """Return how many bytes the documents of a kind take, with their names."""
+        """Return the total size of the documents of a kind, including their names."""
         return self._sizes[kind]
 
     def version_of(self, kind: str) -> int:
-        """Return a number that changes whenever a document of a kind does.
+        """Return a number that changes whenever a document of this kind does.
 
-        A kind is the beginning of names, up to and including the first slash.
+        A kind is a name prefix, up to and including the first slash.
         """
         return self._versions.get(kind, self._first_version)
 
     def save(self, operation: SaveDocuments, slot: Slot) -> DocumentsSaved | Refused:
-        """Replace, add and remove documents, if none of those that the caller knew has changed."""
+        """Add, replace and remove documents, if all still have the versions that the caller saw."""
         for name, version in operation.versions.items():
             known = self.by_name.get(name)
             if version != (known.version if known else ABSENT):
                 return Refused(Reason.CHANGED)
-        # The same on a node that began with a checkpoint, and did not see the saves before.
+        # The version must be the same on a node that started from a checkpoint.
         version = max((slot + 1) * SAVES_MAX, self.version + 1)
         before = {name: self.by_name.get(name) for name in operation.documents}
         after = {

@@ -1,16 +1,16 @@
-"""What an operation does to the disk, beside its few bytes in the journal."""
+"""An operation's effect on disk space, apart from its few bytes in the journal."""
 
 import enum
 
 
 class Space(enum.Enum):
-    """When a nearly full disk refuses an operation; see `engine.reserve`."""
+    """Determines when a nearly full disk rejects an operation; see `engine.write.reserve`."""
 
     LASTING = enum.auto()
-    """It takes space until records or topics are deleted. The first to be refused."""
+    """It uses space until records or topics are deleted. Rejected first."""
 
     PASSING = enum.auto()
-    """It takes space until the journal is trimmed. Refused when the disk is all but full."""
+    """It uses space until the journal is trimmed. Rejected when the disk is almost full."""
 
     FREES = enum.auto()
-    """It frees space, or helps to free some. Accepted however full the disk is."""
+    """It frees space, or helps to. Always accepted."""

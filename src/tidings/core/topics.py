@@ -59,7 +59,7 @@ class Topics:
         return topic
 
     def create_partitions(self, operation: CreatePartitions) -> Done | Refused:
-        """Raise a topic's partition count."""
+        """Increase a topic's partition count."""
         topic = self.by_name.get(operation.topic)
         if topic is None:
             return _UNKNOWN

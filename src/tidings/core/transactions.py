@@ -5,7 +5,7 @@ the journal ends a transaction: it appends a marker to every partition, sets the
 groups, and gives the producer its next epoch. So a commit is visible as a whole, and there is no
 state between "open" and "ended".
 
-    T5  a producer id and epoch are given out once, and an older holder can change nothing;
+    T5  a producer id and epoch are assigned once, and an older holder can change nothing;
     T6  a transaction ends once. Its producer may repeat the request that ended it, and gets the
         same answer;
     T7  an operation on one transaction changes no other.
@@ -32,10 +32,10 @@ EPOCH_MAX = 2**15 - 2
 """The highest epoch that a client may hold. One more is left for markers that fence it."""
 
 ANY_GROUP = ""
-"""In the groups of a transaction: it may commit offsets of any group."""
+"""In a transaction's groups, this allows offset commits for any group."""
 
 NO_PRODUCER = (-1, -1)
-"""Instead of a producer id and epoch."""
+"""The placeholder for a missing producer id and epoch."""
 
 Identity = tuple[int, int]
 """A producer id and its epoch."""
@@ -51,18 +51,18 @@ class Status(Enum):
 
 
 class TransactionalProducer(msgspec.Struct, frozen=True, array_like=True):
-    """A transactional id with its producer and its newest transaction.
+    """A transactional id with its producer and its latest transaction.
 
-    A value: code may keep one across an await, and still knows which transaction it was about.
+    It is immutable, so code may hold one across an await and still refer to the same transaction.
     """
 
     producer_id: int
     epoch: int
     timeout_ms: int
     changed_ms: int
-    """Wall clock of the newest change; ids that are idle for long are forgotten."""
+    """The wall-clock time of the latest change; ids that stay idle expire."""
     former: Identity = NO_PRODUCER
-    """The identity that the same client had before, if it may not have received the new one."""
+    """The client's previous identity, if it may not have received the new one."""
     status: Status = Status.NONE
     number: int = 0
     """Counts the transactions of this id."""
@@ -73,7 +73,7 @@ class TransactionalProducer(msgspec.Struct, frozen=True, array_like=True):
     groups: Mapping[str, None] = {}
     """The consumer groups whose offsets the open transaction commits."""
     was_overdue: bool = False
-    """Whether the newest transaction was aborted because it was open for too long. Level 7."""
+    """Whether the latest transaction was aborted because it timed out. Level 7."""
 
     @property
     def identity(self) -> Identity:
@@ -81,9 +81,9 @@ class TransactionalProducer(msgspec.Struct, frozen=True, array_like=True):
         return self.producer_id, self.epoch
 
     def number_for(self, claim: InTransaction) -> int:
-        """Return the number of the transaction that an operation of this producer means now.
+        """Return the number of the transaction to which this producer's operation refers.
 
-        That is the newest one, or the next if the operation would begin it.
+        That is the latest one, or the next if the operation would begin it.
         """
         return self.number + (claim.joins and self.status is not Status.OPEN)
 
@@ -110,7 +110,7 @@ class Transactions:
         return [(name, self.by_id[name]) for name in self._open]
 
     def register(self, operation: RegisterProducer, now_ms: int) -> ProducerRegistered | Refused:
-        """Give a transactional id's next epoch to a client; every holder before it is fenced.
+        """Give a transactional id's next epoch to a client, fencing all previous holders.
 
         A client that names its producer id and epoch gets a new epoch only if these are the newest
         (KIP-360).
@@ -139,9 +139,9 @@ class Transactions:
     def enter(
         self, claim: InTransaction, now_ms: int, *, is_exact: bool = True
     ) -> TransactionalProducer | Refused:
-        """Return a producer's open transaction, or begin one, if the operation may.
+        """Return a producer's open transaction, beginning one if the operation allows that.
 
-        With `is_exact`, that is the one which the operation names by its number (T7).
+        With `is_exact`, it must be the transaction whose number the operation names (T7).
         """
         known = self.by_id.get(claim.transactional_id)
         if known is None or known.producer_id != claim.producer_id:
@@ -173,7 +173,7 @@ class Transactions:
         partitions: Iterable[TopicPartition] = (),
         groups: Iterable[str] = (),
     ) -> None:
-        """Make partitions and groups part of an open transaction."""
+        """Add partitions and groups to an open transaction."""
         known = self.by_id[transactional_id]
         self.by_id[transactional_id] = replace(
             known,
@@ -182,7 +182,7 @@ class Transactions:
         )
 
     def check_end(self, operation: EndTransaction) -> TransactionalProducer | Refused | None:
-        """Return the transaction that is to end; None if the request only repeats one (T6)."""
+        """Return the transaction to end, or None if the request is a retry (T6)."""
         known = self.by_id.get(operation.transactional_id)
         claimed = (operation.producer_id, operation.epoch)
         if known is None:
@@ -201,9 +201,9 @@ class Transactions:
     def end(
         self, operation: EndTransaction, now_ms: int, *, is_exact: bool = True
     ) -> TransactionalProducer:
-        """End a transaction that `check_end` returned; return its producer as it goes on.
+        """End a transaction that `check_end` returned, and return the updated producer.
 
-        With `is_exact`, it is remembered whether its time was up.
+        With `is_exact`, the producer records whether the transaction timed out.
         """
         known = self.by_id[operation.transactional_id]
         self._open.pop(operation.transactional_id, None)
@@ -222,16 +222,16 @@ class Transactions:
 
     def forget(self, producers: Iterable[tuple[str, int, int]]) -> bool:
         """Drop transactional ids that still have these identities and no open transaction."""
-        found = [
+        expired = [
             name
             for name, *identity in producers
             if (known := self.by_id.get(name)) is not None
             and known.identity == tuple(identity)
             and known.status is not Status.OPEN
         ]
-        for name in found:
+        for name in expired:
             del self.by_id[name]
-        return bool(found)
+        return bool(expired)
 
     def admit_groups(self) -> None:
         """Let all open transactions commit offsets of groups that were not added to them."""
@@ -240,9 +240,11 @@ class Transactions:
 
     def forget_topic(self, topic: str) -> None:
         """Remove the partitions of a deleted topic from open transactions."""
-        for name, known in self.open:
-            left = {each: None for each in known.partitions if each.topic != topic}
-            self.by_id[name] = replace(known, partitions=left)
+        for name, producer in self.open:
+            left = {
+                partition: None for partition in producer.partitions if partition.topic != topic
+            }
+            self.by_id[name] = replace(producer, partitions=left)
 
     def _next_epoch(self, known: TransactionalProducer) -> TransactionalProducer:
         if known.epoch < EPOCH_MAX:
@@ -253,7 +255,7 @@ class Transactions:
 def _check_end_of_holder(
     operation: EndTransaction, known: TransactionalProducer
 ) -> TransactionalProducer | Refused | None:
-    """Do what `check_end` does, for the producer that holds the transactional id."""
+    """The part of `check_end` for the current holder of the transactional id."""
     is_open = known.status is Status.OPEN
     if operation.number != ANY_TRANSACTION and not (is_open and operation.number == known.number):
         return Refused(Reason.OTHER_TRANSACTION)

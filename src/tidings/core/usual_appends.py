@@ -1,9 +1,8 @@
-"""Folds the usual appends of a submission in compiled code, if there was a compiler.
+"""Folds the common appends of a submission in compiled code, if that is available.
 
-A broker folds every batch of its cluster, and `State._append` takes most of that time. Nearly every
-batch is the next one of its producer, for a partition that has records. For these, `_fold.c` does
-the same in a fifth of the time. It leaves all others to `State._append`, and so does this module if
-there is no compiled code.
+A broker folds every batch of its cluster, and most of that time goes to `State._append`. Nearly
+every batch is its producer's next one, for a partition that already has records. `_fold.c` handles
+these in a fifth of the time, and leaves all others to `State._append`.
 """
 
 from typing import Protocol
@@ -22,7 +21,7 @@ _NATIVE_VERSION = 1
 
 
 class FoldUsual(Protocol):
-    """Folds the next operations of a submission as long as they are usual appends."""
+    """Folds the next operations of a submission until one is not a common append."""
 
     def __call__(
         self,
@@ -53,9 +52,9 @@ def _compiled() -> FoldUsual | None:
         *(Append, Inline, InEntry, IndexEntry, Isolation, Partition, Placed, PlacedBatch),
         *(Producer, ProducerStamp, Producers, Topic),
     )
-    _fold.learn({each.__name__: each for each in classes}, REMEMBERED_BATCHES)
+    _fold.learn({kind.__name__: kind for kind in classes}, REMEMBERED_BATCHES)
     return _fold.fold_usual
 
 
 fold_usual = _compiled()
-"""The compiled code, if it exists."""
+"""The compiled function, or None."""

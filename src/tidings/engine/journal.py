@@ -1,4 +1,4 @@
-"""The journal as one node knows it: the folded state, and how the node gets new entries.
+"""One node's view of the journal: the folded state, and how new entries reach it.
 
 Entries come from the node's own publisher, from gossip and from the order store, in any order and
 more than once. The node folds each once, in slot order. It reads the store when an entry is
@@ -44,12 +44,12 @@ Observer = Callable[[Slot, Entry, list[Applied]], None]
 
 
 def checkpoint_blob(slot: int) -> str:
-    """The name of the blob with the state of all slots below `slot`."""
+    """The name of the checkpoint blob with the state of all slots below `slot`."""
     return f"checkpoint/{slot}"
 
 
 def checkpoint_slot(cell: bytes | None) -> int:
-    """Return the slot below which the newest checkpoint reaches; 0 if there is none.
+    """Return the first slot that the newest checkpoint does not cover; 0 without a checkpoint.
 
     Raises:
         Corrupt: The cell holds something else.
@@ -76,7 +76,7 @@ def _decoded(slot: Slot, data: bytes) -> Entry:
 
 
 class WentBack(Corrupt):
-    """The order store went back to an earlier state and has lost entries that this node has."""
+    """The order store was rolled back, and has lost entries that this node has folded."""
 
     def __init__(self, slot: Slot) -> None:
         super().__init__(
@@ -87,9 +87,9 @@ class WentBack(Corrupt):
 
 
 class Missing(Corrupt):
-    """The stored data is not where the state says: it was moved, deleted or lost.
+    """The data is not at the location that the state names: it was moved, deleted or lost.
 
-    Do a barrier and look the place up again. If the data is still missing, it is lost.
+    Run a barrier and look up the location again. If the data is still missing, it is lost.
     """
 
 
@@ -106,17 +106,17 @@ class Journal:
         self.store = store
         self._blobs = blobs
         self._settings = settings
-        # Replaced only by `_jump`; always reach it through the journal.
+        # Replaced only by `_jump`; always access it through the journal.
         self.state = State(page_format)
         # J2. At least state.next_slot.
         self.filled = Slot(0)
-        # Entries of slots at or after state.next_slot that arrived before their turn.
+        # Entries at or after state.next_slot that arrived out of order.
         self._ahead = Ahead(settings)
         # `mark_of` the newest folded entry; None if this node has not seen it.
         self._newest: bytes | None = None
-        # Whether the store may go back. The services of a Maelstrom run cannot, nor can they trim.
+        # Whether the store can be rolled back. Maelstrom's services cannot, nor can they trim.
         self._may_go_back = store.can_trim
-        # Recent entries and those read again: for readers, and for peers that lack them.
+        # Recent and reloaded entries, for readers and for peers that lack them.
         self.entries = LoadingCache(self._load_entry, settings.entry_cache_bytes)
         self.reach = Reach(settings.forward_patience_max_s)
         self.observers: list[Observer] = []
@@ -128,7 +128,7 @@ class Journal:
         self._moved = asyncio.Event()
         # Whether a caller waits for the missing entry.
         self._urgent = False
-        # How many slots after the gap to read with it, in case they are filled as well.
+        # How many slots beyond the gap to read with it, in case they are also filled.
         self._look_ahead_slots = 0
         self._barrier_waiters: list[asyncio.Future[None]] = []
         self._barrier_wanted = asyncio.Event()
@@ -175,7 +175,7 @@ class Journal:
             self._moved.set()
 
     def look_ahead(self) -> None:
-        """Read missing entries now, and some slots after them: the end may be far away."""
+        """Read the missing entries now, and some later slots, since the end may be far ahead."""
         self._look_ahead_slots = self._settings.look_ahead_slots
         self._urgent = True
         self._moved.set()
@@ -198,7 +198,7 @@ class Journal:
             observe(slot, entry, applied)
 
     def mark_before(self, slot: Slot) -> bytes:
-        """Return `mark_of` the entry before a slot, if that is the newest one folded here."""
+        """Return the mark of the entry before `slot`, if that is the newest folded entry."""
         is_next = slot == self.state.next_slot and self._may_go_back
         return self._newest or b"" if is_next else b""
 
@@ -212,11 +212,11 @@ class Journal:
         return entry.before == self._newest
 
     async def _load_entry(self, slot: Slot) -> tuple[tuple[bytes, Entry], int]:
-        found = await self.store.read(slot, 1)
-        if isinstance(found, Trimmed) or not found:
+        entries = await self.store.read(slot, 1)
+        if isinstance(entries, Trimmed) or not entries:
             raise Missing(f"slot {slot} was filled, but the order store no longer holds its entry")
-        entry = _decoded(slot, found[0])
-        return (found[0], entry), entry_footprint(found[0], entry)
+        entry = _decoded(slot, entries[0])
+        return (entries[0], entry), entry_footprint(entries[0], entry)
 
     # Following ----------------------------------------------------------------------------------
 
@@ -272,7 +272,7 @@ class Journal:
             pass
         if self.state.next_slot > start:
             return
-        # Patience is for one gap, not for each of its slots: read all of it.
+        # The wait applies once per gap, not per slot, so read the entire gap.
         end = self.filled + self._look_ahead_slots
         self._urgent, self._look_ahead_slots = False, 0
         while (count := end - self.state.next_slot) > 0:
@@ -281,7 +281,7 @@ class Journal:
                 return
 
     async def _moves_within(self, timeout_s: float) -> bool:
-        """Wait for news of a slot; return False if none came in this time."""
+        """Wait until a slot is filled or folded; return False on timeout."""
         self._moved.clear()
         try:
             async with asyncio.timeout(timeout_s):
@@ -294,7 +294,7 @@ class Journal:
         """Read the journal from the store up to its first empty slot.
 
         Raises:
-            Unavailable: The store gave no answer.
+            Unavailable: The store did not respond.
             Corrupt: An entry cannot be decoded.
         """
         count = 1
@@ -307,10 +307,10 @@ class Journal:
             count *= 2
 
     async def _read_on(self, count: int) -> int:
-        """Read the next `count` slots at most; return how many were filled.
+        """Read up to `count` further slots, and return how many were filled.
 
         Raises:
-            Unavailable: The store gave no answer.
+            Unavailable: The store did not respond.
             Corrupt: An entry cannot be decoded, or the store went back to an earlier state.
         """
         start, newest = self.state.next_slot, self._newest
@@ -333,10 +333,10 @@ class Journal:
         return len(found)
 
     async def _jump(self) -> None:
-        """Replace the state by the newest checkpoint, if that is ahead of this node.
+        """Replace the state with the newest checkpoint, if that is ahead of this node.
 
         Raises:
-            Unavailable: A store gave no answer.
+            Unavailable: A store did not respond.
             Corrupt: The checkpoint cannot be read.
         """
         cell = await self.store.read_cell(CHECKPOINT_CELL)
@@ -376,7 +376,7 @@ class Journal:
         Concurrent callers share one read of the store. If no other node writes, none is necessary.
 
         Raises:
-            Unavailable: The store gave no answer.
+            Unavailable: The store did not respond.
         """
         if self.store.is_exclusive and self.recovered.is_set():
             return

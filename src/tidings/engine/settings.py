@@ -15,46 +15,49 @@ class Settings:
 
     # Group commit
     linger_s: float = 0.004
-    """Least time between the starts of two publishes. An idle node publishes at once."""
+    """The minimum interval between the starts of two publishes. An idle node publishes at once."""
     gather_operations: int = 1
-    """A publish waits for this many operations, but no longer than …"""
+    """A publish waits for this many operations, for at most the longer of the next two times."""
     gather_s: float = 0.0
-    """… this time, or …"""
+    """A fixed time to wait for more operations."""
     gather_appends: float = 0.0
-    """… this many times the duration of an append to the order store, if that is longer."""
+    """A time to wait for more operations, as a multiple of the order store's append latency."""
     lanes: int = 1
     """Submissions that a node may have in progress. With more than one, concurrent operations may
     be applied in any order."""
     courtesy: float = 0.25
-    """After filling a slot a publisher pauses for a random part of this many round trips, so that
-    others get slots too."""
+    """After filling a slot, a publisher pauses for a random fraction of this many round trips, so
+    that others get slots too.
+    """
     submission_operations_max: int = 4096
-    """Operations gathered into one submission."""
+    """The maximum number of operations in a submission."""
     submission_bytes_max: int = 256 * KIB
-    """Inline record bytes gathered into one submission (one batch more may go over it)."""
+    """The inline record bytes of a submission; the last batch may exceed this."""
     submission_blob_bytes_max: int = 64 * MIB
-    """Record bytes gathered into one submission if they go into a blob (one request more may go
-    over it). Other operations wait until it is stored."""
+    """The record bytes of a submission that uses a blob; the last request may exceed this. Other
+    operations wait until the blob is stored.
+    """
     spill_bytes_max: int = 0
-    """For order stores that should not carry much: a submission with more record bytes than
-    `submission_bytes_max` puts them all into a blob, up to this many (one request more may go over
-    it). With 0, a submission ends at `submission_bytes_max`."""
+    """For order stores that should hold little data: a submission with more than
+    `submission_bytes_max` of records moves them all to a blob of up to this size, which the last
+    request may exceed. With 0, a submission ends at `submission_bytes_max`.
+    """
     queued_operations_max: int = 16_384
-    """Operations that wait to be gathered. Further requests are refused as unavailable."""
+    """The maximum number of queued operations. Further requests fail as unavailable."""
     queued_bytes_max: int = 64 * MIB
-    """Record bytes that wait to be gathered."""
+    """The maximum record bytes of queued operations."""
     submission_window_slots: int = 256
     """A submission may be applied this many slots after the journal's end when it was numbered."""
     blob_patience_s: float = 3.0
     """How long a submission waits for its blob to be stored before its operations fail."""
     blobs_reserved: int = 64
-    """Numbers of blobs that a lane reserves at once, where stores can delete."""
+    """How many blob numbers a lane reserves at once, if the stores can delete."""
 
     # Gossip
     gossip: bool = True
     """Whether nodes send each other entries. Otherwise each reads all from the order store."""
     gossip_interval_s: float = 0.1
-    """How long entries may wait before they are sent to nodes that have not asked for them."""
+    """How long entries may be delayed for nodes that are not waiting for them."""
     gossip_bytes_max: int = 256 * KIB
     """Entry bytes in one message."""
     gossip_blob_bytes_max: int = 0
@@ -64,26 +67,26 @@ class Settings:
     forward_patience_max_s: float = 1.0
     """Bounds of the time that the preferred publisher has before a node publishes itself."""
     ping_interval_s: float = 0.5
-    """Time between two pings to a node that did not publish in time, while others publish."""
+    """The interval between pings to a node that failed to publish in time."""
 
     # Learning
     anti_entropy_s: float = 1.0
-    """After this time without a new entry, a node asks the order store. Doubles while idle …"""
+    """After this long without a new entry, a node reads the order store. It doubles while idle."""
     anti_entropy_idle_s: float = 2.0
-    """… up to this."""
+    """The maximum of that interval."""
     gap_patience_s: float = 0.05
     """How long a node waits for an entry that gossip skipped before it reads it from the store."""
     ahead_slots_max: int = 4096
-    """Entries in memory that arrived before their turn …"""
+    """The maximum number of buffered entries that arrived out of order."""
     ahead_bytes_max: int = 64 * MIB
-    """… and their bytes."""
+    """The maximum size of those entries."""
     read_slots_max: int = 64
     """Slots read from the order store in one call."""
     look_ahead_slots: int = 4
     """Slots that a node reads beyond the known end if it keeps losing slots to others."""
     retry_min_s: float = 0.05
     retry_max_s: float = 1.0
-    """Bounds of the pause before a store that gave no answer is asked again. The pause doubles."""
+    """Bounds of the pause before retrying an unresponsive store. The pause doubles."""
 
     # Memory. The sizes of caches include the overhead of Python objects.
     entry_cache_bytes: int = 64 * MIB
@@ -92,7 +95,8 @@ class Settings:
     fresh_blob_bytes: int = 16 * MIB
     """Blobs that this node stored or received recently."""
     index_entries_max: int = 200_000
-    """Index entries in memory. Beyond that, durable ones go even if consumers need them."""
+    """Index entries in memory. Beyond this, durable ones are dropped even if consumers need them.
+    """
     fetch_batches_max: int = 1000
     """Record batches returned by one fetch."""
     concurrent_reads_max: int = 64
@@ -100,7 +104,7 @@ class Settings:
 
     # Upkeep
     checkpoint_pages: int = 4
-    """A checkpoint is written after every so many index pages."""
+    """The number of index pages between checkpoints."""
     retention_ms: int = -1
     """The age limit of records in topics without `retention.ms`; -1 for none."""
     retention_bytes: int = -1
@@ -112,50 +116,53 @@ class Settings:
     compaction_interval_s: float = 15.0
     """Time between two searches for partitions to compact."""
     compaction_keys_max: int = 250_000
-    """Keys in memory while a partition is compacted, about 50 MB. Others wait for the next time."""
+    """The keys held in memory during a compaction, about 50 MB. The rest waits for the next run."""
     extent_bytes_max: int = 16 * MIB
-    """Record bytes in one extent of a compacted partition; memory holds two of them …"""
+    """The maximum record bytes of an extent. Memory holds two extents at a time."""
     extent_batches_max: int = 8192
-    """… and its batches."""
+    """The maximum number of batches in an extent."""
     gather_pages_min: int = 64
-    """Records of a partition move together once so many pages hold little else …"""
+    """A partition's records are gathered once they keep this many sparse pages alive."""
     gather_live_bytes_max: int = 64 * 1024
-    """… that is, no more than this."""
+    """A page is sparse if it has at most this many live bytes."""
     collect_interval_s: float = 5.0
-    """Time between two searches for garbage, where stores can delete. There is no pause while a
-    search leaves some of it."""
+    """The interval between garbage collections, if the stores can delete. There is no pause while
+    garbage remains.
+    """
     collect_partitions_max: int = 1000
-    """Partitions searched each time."""
+    """Partitions scanned per round."""
     collect_sections_max: int = 1000
-    """Sections of pages released each time."""
+    """Sections released per round."""
     collect_pages_max: int = 200
-    """Pages whose blobs are deleted each time."""
+    """Pages deleted per round."""
     collect_blobs_max: int = 1000
-    """Blobs that nothing names, deleted each time."""
+    """Orphaned blobs deleted per round."""
     rewrite_live_share: float = 0.5
-    """A page is rewritten if no more than this share of it is needed …"""
+    """A page is rewritten only if at most this fraction of it is live."""
     rewrite_dead_bytes_min: int = 32 * KIB
-    """… and that frees at least this much: record bytes and index entries."""
+    """A page is rewritten only if that frees this many bytes of records and index entries."""
     rewrite_pages_max: int = 50
-    """Pages rewritten each time."""
+    """Pages rewritten per round."""
     rewrite_copied_bytes_max: int = 64 * MIB
-    """Record bytes in memory while a page is rewritten. The rest is copied the next time."""
+    """Record bytes in memory while a page is rewritten. The rest is copied in the next round."""
     collect_orphans_after_s: float = 3600.0
-    """A blob that no entry has named for this long may not be named any more. After the same time
-    again it is deleted. Must be longer than any put takes."""
+    """A blob that no entry has named for this long can no longer be named. After the same time
+    again, it is deleted. This must be longer than any put.
+    """
 
     def __post_init__(self) -> None:
-        """Check settings whose mistakes would go unnoticed.
+        """Validate the settings whose mistakes would otherwise go unnoticed.
 
         Raises:
             InvalidRequest: A setting is out of range.
         """
         if not 1 <= self.submission_window_slots <= SUBMISSION_SLOTS_MAX:
             raise InvalidRequest(
-                f"submission_window_slots is {self.submission_window_slots}; "
-                f"the fold takes 1 to {SUBMISSION_SLOTS_MAX}"
+                f"submission_window_slots is {self.submission_window_slots}; it must be from 1 to "
+                f"{SUBMISSION_SLOTS_MAX}"
             )
         if not 1 <= self.blobs_reserved <= RESERVED_BLOBS_MAX:
             raise InvalidRequest(
-                f"blobs_reserved is {self.blobs_reserved}; the fold takes 1 to {RESERVED_BLOBS_MAX}"
+                f"blobs_reserved is {self.blobs_reserved}; it must be from 1 to "
+                f"{RESERVED_BLOBS_MAX}"
             )

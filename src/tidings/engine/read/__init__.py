@@ -1,6 +1,6 @@
-"""From an offset to the bytes of its batch.
+"""The read path: from an offset to the bytes of its batch.
 
 `reader` finds batches in memory or in `index_pages`, and `record_bytes` loads their bytes. `watch`
-wakes requests that wait for records. `cache` and `fresh_blobs` keep bytes in memory; `footprint`
-says what they take there.
+wakes requests that wait for records. `cache` and `fresh_blobs` keep bytes in memory, and
+`footprint` estimates how much memory they use.
 """

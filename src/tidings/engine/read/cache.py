@@ -1,4 +1,4 @@
-"""Caches with a bound, one of which loads missing values."""
+"""Bounded LRU caches, with and without loading of missing values."""
 
 import asyncio
 from collections import OrderedDict
@@ -13,25 +13,25 @@ class _Loading:
     """A load in progress, for the callers that wait for it."""
 
     def __init__(self) -> None:
-        # Set when the load has ended: in success, in failure, or because it was cancelled.
+        # Set when the load has succeeded, failed or been cancelled.
         self.ended = asyncio.Event()
         self.failure: Exception | None = None
 
 
 class Cache(Generic[K, V]):
-    """Keeps the most recently used values, up to a sum of sizes.
+    """Keeps the most recently used values, up to a total size.
 
     The newest value always stays, even if it alone is larger than the bound.
     """
 
     def __init__(self, size_max: int) -> None:
-        """Take the largest sum of sizes."""
+        """`size_max` is the maximum total size."""
         self._size_max = size_max
         self.size = 0
         self._held: OrderedDict[K, tuple[V, int]] = OrderedDict()
 
     def put(self, key: K, value: V, size: int) -> None:
-        """Keep a value. The least recently used ones make room."""
+        """Store a value, evicting the least recently used ones if necessary."""
         replaced = self._held.pop(key, None)
         self.size += size - (replaced[1] if replaced else 0)
         self._held[key] = (value, size)
@@ -45,18 +45,18 @@ class Cache(Generic[K, V]):
 
     def get(self, key: K) -> V | None:
         """Return a value, or None if it is not in the cache."""
-        found = self._held.get(key)
-        if found is None:
+        held = self._held.get(key)
+        if held is None:
             return None
         self._held.move_to_end(key)
-        return found[0]
+        return held[0]
 
 
 class LoadingCache(Cache[K, V]):
     """A cache that loads missing values. Concurrent callers of a key share one load."""
 
     def __init__(self, load: Callable[[K], Awaitable[tuple[V, int]]], size_max: int) -> None:
-        """Take `load`, which returns a value and its size, and the largest sum of sizes."""
+        """`load` returns a value and its size; `size_max` is the maximum total size."""
         super().__init__(size_max)
         self._load = load
         # Loads in progress.
@@ -70,10 +70,10 @@ class LoadingCache(Cache[K, V]):
                 caller is cancelled, another one loads the value.
         """
         while True:
-            found = self._held.get(key)
-            if found is not None:
+            held = self._held.get(key)
+            if held is not None:
                 self._held.move_to_end(key)
-                return found[0]
+                return held[0]
             loading = self._loading.get(key)
             if loading is None:
                 return await self._load_and_hold(key)

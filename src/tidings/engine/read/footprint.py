@@ -1,30 +1,30 @@
-"""Estimates the memory that cached objects take: for small records, several times their bytes."""
+"""Estimates the memory of cached objects, which for small records far exceeds their size."""
 
 from collections.abc import Sized
 
 from tidings.core.entry import Entry
 
 HELD_BYTES = 300
-"""A key, its place in a cache, and an object around the bytes."""
+"""The overhead of a key, its cache entry, and the bytes object."""
 
 OPERATION_BYTES = 300
-"""An operation with the objects in it, besides record bytes."""
+"""An operation and its nested objects, without the record bytes."""
 
 SECTION_BYTES = 240
-"""A section of a page that is not decoded, and its partition's name."""
+"""An undecoded section of a page, and its partition's name."""
 
 
 def bytes_footprint(data: bytes) -> int:
-    """Return what a part of a blob takes."""
+    """Estimate the memory of a cached part of a blob."""
     return HELD_BYTES + len(data)
 
 
 def entry_footprint(data: bytes, entry: Entry) -> int:
-    """Return what an entry takes, as it is stored and decoded: its records are there twice."""
+    """Estimate the memory of a cached entry, whose records exist both encoded and decoded."""
     operations = sum(len(submission.operations) for submission in entry.submissions)
     return 2 * (HELD_BYTES + len(data)) + OPERATION_BYTES * operations
 
 
 def page_footprint(data: bytes, sections: Sized) -> int:
-    """Return what an index page takes, split into its sections."""
+    """Estimate the memory of an index page that is split into sections."""
     return 2 * HELD_BYTES + len(data) + SECTION_BYTES * len(sections)

@@ -1,7 +1,7 @@
-"""Keeps the blobs that this node, or a node that sent them, stored recently.
+"""Caches the blobs that this node recently stored, or received from a peer.
 
-Consumers at the end of a partition read the newest records. The bytes under a blob's name never
-change, so a node that has them need not ask the blob store.
+Consumers at the end of a partition read the newest records. Blobs are immutable, so a node that has
+one need not read it from the blob store.
 """
 
 from tidings.core.entry import InBlob

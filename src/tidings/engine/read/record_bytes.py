@@ -18,7 +18,7 @@ from tidings.errors import Corrupt, TidingsError
 from tidings.ports import BlobStore
 
 Piece = tuple[InEntry | InBlob, list[int]]
-"""A place that is read with one call, and the sizes of the batches in it."""
+"""A range that is read with one call, and the sizes of the batches in it."""
 
 
 class RecordBytes:
@@ -37,7 +37,7 @@ class RecordBytes:
         self._blobs = blobs
         self._fresh = fresh
         self._reads = reads
-        # Parts of blobs, by the place that was read.
+        # Parts of blobs, by the range that was read.
         self._parts = LoadingCache(self._load_part, settings.blob_cache_bytes)
 
     @property
@@ -50,7 +50,7 @@ class RecordBytes:
 
         Raises:
             Missing: They are not where the index says.
-            Unavailable: A store gave no answer.
+            Unavailable: A store did not respond.
             Corrupt: Stored data is damaged.
         """
         held = self.held(index)
@@ -60,7 +60,7 @@ class RecordBytes:
         return held
 
     def held(self, index: Sequence[IndexEntry]) -> list[bytes] | None:
-        """Return the same if all of it is in memory."""
+        """Like `load`, if everything is in memory; otherwise None."""
         if len(index) == 1:
             data = self._held(index[0].where)
             return None if data is None else [data]
@@ -118,15 +118,15 @@ class RecordBytes:
 
 
 def _cut(pieces: Sequence[Piece], read: Sequence[bytes]) -> list[bytes]:
-    """Return the batches in what was read."""
-    found: list[bytes] = []
+    """Split the loaded pieces into batches."""
+    batches: list[bytes] = []
     for (_, sizes), data in zip(pieces, read, strict=True):
         if len(sizes) == 1:
-            found.append(data)
+            batches.append(data)
         else:
             ends = accumulate(sizes)
-            found += [data[end - size : end] for end, size in zip(ends, sizes, strict=True)]
-    return found
+            batches += [data[end - size : end] for end, size in zip(ends, sizes, strict=True)]
+    return batches
 
 
 def _pieces(index: Sequence[IndexEntry]) -> list[Piece]:
@@ -149,7 +149,7 @@ def _pieces(index: Sequence[IndexEntry]) -> list[Piece]:
 
 
 def inline_data(entry: Entry, place: InEntry) -> bytes:
-    """Return the record bytes at a place in an entry; raise `Corrupt` if there are none."""
+    """Return the inline record bytes at a location in an entry; raise `Corrupt` if none."""
     operation = entry.submissions[place.submission].operations[place.operation]
     # Called for each batch, and a `match` takes several times as long.
     if isinstance(operation, Append) and isinstance(operation.payload, Inline):

@@ -1,4 +1,4 @@
-"""The work of nodes in the background: it bounds memory, disk space and the time of a start.
+"""Background maintenance, which bounds memory, disk space and startup time.
 
 - `trimming` writes index pages and checkpoints, and trims the journal.
 - `retention` moves log start offsets forward.

@@ -17,24 +17,24 @@ T = TypeVar("T", bound=Hashable)
 R = TypeVar("R")
 
 FAILURES_MAX = 3
-"""After this many calls in a row without an answer, the store counts as unreachable."""
+"""After this many consecutive timeouts, the store counts as unreachable."""
 
 DONE_IN_A_ROW = 20
-"""Items that are done before other tasks get a turn."""
+"""The number of items to process before yielding to other tasks."""
 
 
 class Chore(Generic[T]):
-    """One kind of work."""
+    """One kind of recurring work."""
 
     def __init__(self, what: str) -> None:
-        """Take the name of the work for log messages."""
+        """`what` names the work in log messages."""
         self._what = what
         # Items that failed in the last round.
         self._failed: dict[T, None] = {}
         self._logged = ""
         # Whether a store was unreachable in the last round.
         self.gave_up = False
-        # Whether time or a count ended the last round before everything was done.
+        # Whether a time or count limit ended the last round early.
         self.is_cut_short = False
 
     async def do(
@@ -44,10 +44,10 @@ class Chore(Generic[T]):
         count_max: int | None = None,
         until_s: float = math.inf,
     ) -> list[R]:
-        """Do one round; return the results of `act` for the items that did not fail.
+        """Run one round, and return the results of `act` for the items that succeeded.
 
-        It tries at most `count_max` items, first those that did not fail in the last round. After
-        `until_s`, by the event loop's clock, it begins no further item.
+        At most `count_max` items are tried, starting with those that did not fail in the last
+        round. No item is started after the loop time `until_s`.
         """
         before = {thing: None for thing in things if thing in self._failed}
         chosen = [thing for thing in things if thing not in before]

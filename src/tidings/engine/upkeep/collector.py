@@ -1,4 +1,4 @@
-"""The collector: deletes blobs that will not be read any more.
+"""The collector: deletes blobs that will never be read again.
 
 It goes through the dead sections of each partition and records in the journal that they are
 released. Then it deletes the blobs of pages without other sections, and records that too. Several
@@ -42,8 +42,9 @@ WALK_SECTIONS_MAX = 16
 pages then read them while they are in the cache."""
 
 RECORDED_WITHIN_S = 0.5
-"""After this time the collector records in the journal what it has done. Otherwise a program that
-runs for two seconds would repeat the same work in each run."""
+"""The collector records its progress in the journal after this time. Otherwise a program that runs
+for two seconds would repeat the same work in every run.
+"""
 
 
 class Collector:
@@ -103,7 +104,7 @@ class Collector:
         self.has_looked.set()
 
     async def _tick(self) -> bool:
-        """Collect some garbage of each kind; return whether there is certainly more.
+        """Collect some garbage of each kind; return whether more is known to remain.
 
         One entry records all of it if possible, because entries fill pages, which have to be
         collected too. Such pages have no sections, so this comes to an end.
@@ -135,7 +136,7 @@ class Collector:
     async def _end_page_if_short(self) -> None:
         """Fill the open page with empty entries while the disk is nearly full.
 
-        Only pages that have ended can be deleted, and a small disk may be full before that.
+        Only complete pages can be deleted, and a small disk may fill up before the page does.
         """
         await self._reserve.look()
         page = self._journal.state.open_page
@@ -147,9 +148,9 @@ class Collector:
     async def _release(self, until_s: float) -> list[Operation]:
         """Return operations that release some dead sections."""
         self._sections_left = self._settings.collect_sections_max
-        found = await self._releasing.do(self._partitions(), self._walk, until_s=until_s)
+        releases = await self._releasing.do(self._partitions(), self._walk, until_s=until_s)
         self._is_cut_short |= self._releasing.is_cut_short
-        return [each for each in found if each is not None]
+        return [release for release in releases if release is not None]
 
     def _partitions(self) -> list[TopicPartition | int]:
         """Return some partitions with dead sections; those of deleted topics with their number."""
@@ -179,12 +180,12 @@ class Collector:
         sections_max = min(WALK_SECTIONS_MAX, self._sections_left)
         offset, pages, sizes = start, list[int](), list[int]()
         while len(pages) < sections_max and offset < end:
-            found = await self._sections.find(name, spine, offset, created_page)
-            if found is None or found.end_offset > end:
+            section = await self._sections.find(name, spine, offset, created_page)
+            if section is None or section.end_offset > end:
                 break
-            pages.append(found.page)
-            sizes.append(found.size)
-            offset = found.end_offset
+            pages.append(section.page)
+            sizes.append(section.size)
+            offset = section.end_offset
         self._sections_left -= len(pages)
         self._is_cut_short |= len(pages) == sections_max
         if not pages:

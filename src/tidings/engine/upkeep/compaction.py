@@ -39,7 +39,7 @@ READ_BYTES = 1024 * 1024
 """Record bytes per read."""
 
 BYTES_AT_ONCE = 32 * 1024
-"""Record bytes that are examined before other tasks get a turn."""
+"""The record bytes to examine before yielding to other tasks."""
 
 NO_TIME_MS = -1
 """The timestamp of a batch without records."""
@@ -53,7 +53,7 @@ class Left(NamedTuple):
 
 
 class Expiry(NamedTuple):
-    """When records without value are removed."""
+    """When tombstones are removed."""
 
     now_ms: int
     retention_ms: int
@@ -72,9 +72,9 @@ class BatchFormat(Protocol):
     def compact(
         self, data: bytes, base_offset: int, newest: Mapping[bytes, int], expiry: Expiry
     ) -> Left | None:
-        """Return a batch with the records that stay; None if none does.
+        """Return a batch with the surviving records, or None if there are none.
 
-        If all stay, its data is `data` itself. `newest` was filled by `note_keys`.
+        If all survive, its data is `data` itself. `newest` was filled by `note_keys`.
         """
 
     def empty(self, data: bytes) -> bytes:
@@ -147,7 +147,7 @@ class _Draft:
 
 
 class _Overtaken(Exception):
-    """Another node has changed the partition."""
+    """Another node has changed the partition concurrently."""
 
 
 class Compaction:
@@ -167,8 +167,8 @@ class Compaction:
         self._format = batch_format
         self._settings = settings
         self._aborted: dict[int, list[AbortedTransaction]] = {}
-        for each in plan.aborted:
-            self._aborted.setdefault(each.producer_id, []).append(each)
+        for transaction in plan.aborted:
+            self._aborted.setdefault(transaction.producer_id, []).append(transaction)
         # The highest offset of each key among the new records.
         self._newest: dict[bytes, int] = {}
         # The next extent, and the highest timestamp before it.
@@ -188,7 +188,7 @@ class Compaction:
             logger.debug("%s was changed while it was compacted", self._plan.name)
 
     async def _note_keys(self) -> Offset:
-        """Note the keys of the new records; return the offset at which memory for keys was full."""
+        """Index the keys of the new records; return the offset at which the key limit was hit."""
         plan = self._plan
         if plan.expiry is None:
             return plan.end_offset
@@ -256,12 +256,12 @@ class Compaction:
 
         Raises:
             _Overtaken: Another node has changed that part.
-            Unavailable: The fold refused it, or a store gave no answer.
+            Unavailable: The fold refused it, or a store did not respond.
         """
         draft, self._draft = self._draft, _Draft(end)
         entries = draft.entries(self._highest_ms)
         if not entries:
-            # The plan ends with a batch, which always leaves something.
+            # The plan ends with a batch, so the draft is never empty.
             raise _Overtaken
         self._highest_ms = entries[-1].highest_ms
         if not draft.is_changed and len(draft.former) == 1:
@@ -311,7 +311,7 @@ class Compaction:
         while offset < end:
             batches = await self._reader.fetch(self._plan.name, offset, READ_BYTES)
             if not batches:
-                # The topic was deleted. A new one has its name and ends here.
+                # The topic was deleted, and a new one with the same name ends here.
                 raise _Overtaken
             for batch in batches:
                 if batch.base_offset >= end:

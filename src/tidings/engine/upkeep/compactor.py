@@ -6,7 +6,7 @@
     min.compaction.lag.ms       younger records are not compacted
     segment.ms, segment.bytes   records in the open index page are compacted if they are this old,
                                 or if this many bytes follow them
-    delete.retention.ms         a record without value stays this long after its first compaction
+    delete.retention.ms         a tombstone stays this long after its first compaction
 
 `compaction` does the work. Several nodes may do it at the same time.
 """
@@ -47,7 +47,7 @@ class _Rules(NamedTuple):
 
 
 class _Cleaned(NamedTuple):
-    """Where a partition begins, and how far it is compacted, in record bytes."""
+    """A partition's start and the end of its compacted part, in record bytes."""
 
     start_bytes: int
     end_bytes: int
@@ -58,7 +58,7 @@ class _Cleaned(NamedTuple):
         return cls(start, max(start, extents[-1].end_bytes if extents else start))
 
     def dirty_share(self, end_bytes: int) -> float:
-        """Return the share of the bytes below a place that is not compacted yet."""
+        """Return the fraction of the bytes below `end_bytes` that is not compacted yet."""
         if end_bytes <= self.end_bytes:
             return 0.0
         return (end_bytes - self.end_bytes) / (end_bytes - self.start_bytes)
@@ -135,7 +135,7 @@ class Compactor:
         def value(key: str, default: str) -> str:
             return configs.get(key, self.topic_defaults.get(key, default))
 
-        if "compact" not in [each.strip() for each in value("cleanup.policy", "").split(",")]:
+        if "compact" not in [policy.strip() for policy in value("cleanup.policy", "").split(",")]:
             return None
         return _Rules(
             float(value("min.cleanable.dirty.ratio", "0.5")),
@@ -180,42 +180,44 @@ class Compactor:
     ) -> Offset:
         """Return the offset up to which a partition may be compacted now."""
         end = partition.stable_offset
-        # What is in no durable page yet may be as in Kafka's active segment.
+        # Records that are not in a durable page yet correspond to Kafka's active segment.
         active_ms = now_ms - min(rules.segment_ms, rules.lag_max_ms)
         active_bytes = partition.end_bytes - rules.segment_bytes
         offset = max(dirty, partition.durable_offset)
         while offset < end:
-            found = await self._reader.find(name, covers(offset), self._settings.fetch_batches_max)
+            entries = await self._reader.find(
+                name, covers(offset), self._settings.fetch_batches_max
+            )
             young = next(
                 (
-                    each
-                    for each in found
-                    if each.appended_ms > active_ms and each.end_bytes > active_bytes
+                    entry
+                    for entry in entries
+                    if entry.appended_ms > active_ms and entry.end_bytes > active_bytes
                 ),
                 None,
             )
-            if young is not None or not found:
+            if young is not None or not entries:
                 end = min(end, young.base_offset if young else offset)
-            offset = Offset(found[-1].last_offset + 1) if found else end
+            offset = Offset(entries[-1].last_offset + 1) if entries else end
         if rules.lag_min_ms:
             end = min(end, await self._first_after(name, dirty, end, now_ms - rules.lag_min_ms))
         held = self.hold(name)
-        # Newer records must not replace those that somebody still needs.
+        # Newer records must not replace those that a table has yet to read.
         return end if held is None else min(end, max(dirty, held))
 
     async def _first_after(
         self, name: TopicPartition, start: Offset, end: Offset, time_ms: int
     ) -> Offset:
-        """Return where the first batch begins with a record of a later time; `end` if none does."""
+        """Return the start of the first batch with a record after `time_ms`, or else `end`."""
         while start < end:
-            found = await self._reader.find(
+            entries = await self._reader.find(
                 name, _later(start, time_ms), self._settings.fetch_batches_max
             )
-            # The highest timestamp so far may be that of a batch before.
-            young = next((each for each in found if each.max_timestamp_ms > time_ms), None)
+            # The running maximum timestamp may come from an earlier batch.
+            young = next((entry for entry in entries if entry.max_timestamp_ms > time_ms), None)
             if young is not None:
                 return young.base_offset
-            start = Offset(found[-1].last_offset + 1) if found else end
+            start = Offset(entries[-1].last_offset + 1) if entries else end
         return end
 
 

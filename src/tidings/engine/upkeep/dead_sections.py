@@ -20,7 +20,7 @@ PAGES_MAX = 200
 
 
 class SectionPlace(NamedTuple):
-    """Which page has a section, and where the section ends."""
+    """The page that has a section, and the section's end offset."""
 
     page: int
     end_offset: Offset
@@ -29,13 +29,13 @@ class SectionPlace(NamedTuple):
 
 
 class DeadSections:
-    """Where the sections are that can be released next."""
+    """Locates the sections that can be released next."""
 
     def __init__(self, journal: Journal, reader: Reader) -> None:
         self._journal = journal
         self._reader = reader
-        # Of partitions with a damaged page: pages below have none of its sections from here on.
-        # By name and the page that was open when the topic was created.
+        # For partitions with a damaged page: the page from which the search continues. Keyed by
+        # name and by the page that was open when the topic was created.
         self._passed: dict[tuple[TopicPartition, int], int] = {}
 
     async def find(
@@ -50,7 +50,7 @@ class DeadSections:
             created_page: The page that was open when the topic was created.
 
         Raises:
-            Unavailable: A store gave no answer.
+            Unavailable: A store did not respond.
             Corrupt: Two pages side by side cannot be read, or one was moved meanwhile.
         """
         try:
@@ -106,7 +106,7 @@ def _place(page: int, section: Section) -> SectionPlace:
 
 
 def _only(unreadable: list[int], end_offset: Offset, name: TopicPartition) -> SectionPlace:
-    """Return the section that is missing up to an offset, if only one page can have it."""
+    """Return the missing section that ends at an offset, if only one page can contain it."""
     if len(unreadable) != 1:
         raise Corrupt(f"pages {unreadable} cannot be read, and any may have records of {name}")
     return SectionPlace(unreadable[0], end_offset, UNKNOWN_SIZE)

@@ -64,10 +64,12 @@ class Gatherer:
     def _scattered(self) -> list[TopicPartition]:
         """Return the partitions with many sections in sparse pages."""
         state = self._journal.state
-        return [name for name, found in state.partitions.items() if self._sparse_tree(found)]
+        return [
+            name for name, partition in state.partitions.items() if self._sparse_tree(partition)
+        ]
 
     def _sparse_tree(self, partition: Partition) -> SectionRef | None:
-        """Return the newest tree whose records can move; None if too few pages would go."""
+        """Return the newest tree whose records can move; None if that would free too few pages."""
         pages_min = self._settings.gather_pages_min
         if sum(tree.weight for tree in partition.spine) < pages_min:
             return None
@@ -118,10 +120,10 @@ def _end_bytes(partition: Partition) -> int:
 
 
 def _joined(extents: tuple[Extent, ...], size_bytes: int) -> tuple[Extent, ...]:
-    """Return the last extents that join new records of a size.
+    """Return the last extents that should be merged with new records of this size.
 
-    Each is at most as large as all after it. So a record is copied seldom, and there are few
-    extents.
+    Each is at most as large as all later ones together, so records are rarely copied and there are
+    few extents.
     """
     count = 0
     for extent in reversed(extents):

@@ -1,4 +1,4 @@
-"""Deletes orphans: stored blobs that nothing names.
+"""Deletes orphans: stored blobs that no entry names.
 
 A data blob is an orphan if its writer died or gave up before its entry was in the journal. An old
 checkpoint is one if the node that should have deleted it died. The state knows where orphans may be
@@ -43,21 +43,21 @@ class Orphans:
 
     @property
     def is_cut_short(self) -> bool:
-        """Whether time was up before all orphans were deleted."""
+        """Whether the time limit was reached before all orphans were deleted."""
         return self._deleting.is_cut_short
 
     async def collect(self, until_s: float) -> list[Operation]:
-        """Delete some orphans; return operations that forget them, and that doom old reservations.
+        """Delete some orphans; return operations that forget them and doom old reservations.
 
-        After `until_s`, by the event loop's clock, it begins no further range of numbers.
+        No range of numbers is started after the loop time `until_s`.
         """
         return [*await self._delete_doomed(until_s), *self._doom()]
 
     async def delete_checkpoints(self) -> None:
-        """Delete all checkpoints that are older than the named one.
+        """Delete all checkpoints that are older than the current one.
 
         Raises:
-            Unavailable: A store gave no answer.
+            Unavailable: A store did not respond.
         """
         checkpoints = self._journal.state.collection.checkpoints
         if not checkpoints or checkpoints[-1] <= self._cleared:
@@ -68,7 +68,7 @@ class Orphans:
             if self._deleted_below <= slot < named:
                 await self._blobs.delete(checkpoint_blob(slot))
                 self._deleted_below = Slot(slot + 1)
-        # Otherwise a newer checkpoint may still replace the named one.
+        # Otherwise a newer checkpoint may still replace the current one.
         if named >= newest:
             self._cleared = newest
 
@@ -108,12 +108,12 @@ class Orphans:
         """Return doomed numbers that are so old that no put of their blobs can still arrive."""
         ranges = self._journal.state.blob_numbers.unneeded[: self._settings.collect_blobs_max]
         left = self._settings.collect_blobs_max - len(ranges)
-        for each in self._journal.state.blob_numbers.doomed:
+        for doomed in self._journal.state.blob_numbers.doomed:
             if left <= 0:
                 break
-            if self._is_old(each.doomed_ms) or self._is_left_behind(each.numbers.origin):
-                ranges.append(each.numbers)
-                left -= each.numbers.end_number - each.numbers.first_number
+            if self._is_old(doomed.doomed_ms) or self._is_left_behind(doomed.numbers.origin):
+                ranges.append(doomed.numbers)
+                left -= doomed.numbers.end_number - doomed.numbers.first_number
         return ranges
 
     def _is_left_behind(self, origin: str) -> bool:
@@ -122,5 +122,5 @@ class Orphans:
         return is_alone and not origin.startswith(f"{self._incarnation}.")
 
     def _is_old(self, then_ms: int) -> bool:
-        """Whether a time is long ago, or so far in the future that a clock must have been wrong."""
+        """Whether a time is old, or so far in the future that a clock must have been wrong."""
         return abs(self._clock.now_ms() - then_ms) > 1000 * self._settings.collect_orphans_after_s

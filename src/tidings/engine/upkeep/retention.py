@@ -59,7 +59,7 @@ class Retention:
         self._chore: Chore[TopicPartition] = Chore("retention")
         # Configs for topics that do not set them.
         self.topic_defaults: Mapping[str, str] = {}
-        # Returns the offset from which on a partition's records are still needed, if any are.
+        # Returns the offset from which a partition's records are still needed, if any are.
         self.hold: Callable[[TopicPartition], Offset | None] = lambda _: None
 
     async def run(self) -> None:
@@ -80,8 +80,10 @@ class Retention:
         names = list(self._journal.state.partitions)
         step = self._settings.retention_partitions_max
         for start in range(0, len(names), step):
-            found = await self._chore.do(names[start : start + step], self._plan)
-            operations: list[Operation] = [each for each in found if each is not None]
+            deletions = await self._chore.do(names[start : start + step], self._plan)
+            operations: list[Operation] = [
+                deletion for deletion in deletions if deletion is not None
+            ]
             if operations:
                 try:
                     await self._submitter.submit(operations)
@@ -129,22 +131,24 @@ class Retention:
     async def _first_kept(
         self, name: TopicPartition, start: Offset, end: Offset, due: "_Due"
     ) -> IndexEntry | None:
-        """Return the first batch between two offsets that stays; None if all have expired."""
+        """Return the first unexpired batch between two offsets, or None."""
         while start < end:
-            found = await self._reader.find(
+            entries = await self._reader.find(
                 name, due.reaches_kept(start), self._settings.fetch_batches_max
             )
             # The highest timestamp so far may belong to a deleted batch.
-            kept = next((each for each in found if each.max_timestamp_ms >= due.before_ms), None)
+            kept = next(
+                (entry for entry in entries if entry.max_timestamp_ms >= due.before_ms), None
+            )
             if kept is not None:
                 return kept
-            start = Offset(found[-1].last_offset + 1) if found else end
+            start = Offset(entries[-1].last_offset + 1) if entries else end
         return None
 
 
 @dataclass(frozen=True, slots=True)
 class _Due:
-    """Which records of a partition have expired."""
+    """The thresholds below which a partition's records have expired."""
 
     before_ms: int
     """Batches whose newest record is older than this time; -1 for none."""
@@ -167,7 +171,7 @@ def _may_delete(configs: Mapping[str, str]) -> bool:
 
 
 def _limit(configs: Mapping[str, str], key: str, default: int) -> int:
-    """Return the number in a config. Values are checked when clients set them."""
+    """Return a config as an integer. Values are validated when clients set them."""
     try:
         return int(configs[key])
     except (KeyError, ValueError):

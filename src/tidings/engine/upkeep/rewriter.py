@@ -1,4 +1,4 @@
-"""The rewriter: replaces pages of which most is garbage by smaller ones.
+"""The rewriter: replaces pages that are mostly garbage with smaller ones.
 
 It copies the sections and record bytes that are still needed into a new blob. An operation replaces
 the page by it, and then the former blobs are deleted. If the node dies meanwhile, the new blob is
@@ -99,9 +99,9 @@ class Rewriter:
             )
 
     async def sweep(self, until_s: float) -> list[Operation]:
-        """Delete some former blobs of rewritten pages; return an operation that forgets them.
+        """Delete some old blobs of rewritten pages; return an operation that forgets them.
 
-        After `until_s`, by the event loop's clock, it begins no further page.
+        No page is started after the loop time `until_s`.
         """
         unswept = self._journal.state.collection.unswept
         if unswept:
@@ -109,11 +109,11 @@ class Rewriter:
             await self._journal.barrier()
         pages_max = self._settings.collect_pages_max
         swept = await self._sweeping.do(unswept, self._sweep, pages_max, until_s)
-        documents = dict(each for each in swept if each is not None)
+        documents = dict(result for result in swept if result is not None)
         return [ForgetFormerBlobs(documents)] if documents else []
 
     async def _sweep(self, number: int) -> tuple[int, str] | None:
-        """Delete the former blobs of a page; return the page and the blob with its document."""
+        """Delete a page's old blobs; return the page and the blob with its document."""
         before = self._journal.state.collection.rewritten.get(number)
         page = await self._reader.page(number)
         # Otherwise another node has deleted them.

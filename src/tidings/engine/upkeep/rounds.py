@@ -7,7 +7,7 @@ T = TypeVar("T")
 
 
 class Rounds(Generic[T]):
-    """Goes through a list in parts, again and again."""
+    """Cycles through a list, one part at a time."""
 
     def __init__(self, count_max: int) -> None:
         self._count_max = count_max

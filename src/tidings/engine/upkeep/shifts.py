@@ -1,7 +1,7 @@
-"""When it is this node's turn to do a round of upkeep.
+"""Schedules this node's rounds of upkeep.
 
-The preferred publisher does most rounds. If it cannot reach the blob store, other nodes do not know
-that. So they also do rounds, fewer the lower their rank is. Repeated work changes nothing.
+The preferred publisher runs most rounds. Other nodes cannot tell whether it reaches the blob store,
+so they also run rounds, fewer the lower their rank. Repeating the work is harmless.
 """
 
 import asyncio
@@ -9,20 +9,17 @@ import asyncio
 from tidings.engine.write.preference import Preference
 
 STAND_IN_ROUNDS = 6
-"""Rounds of the first node in rank for one of the second; for one of the third, twice as many."""
+"""The second-ranked node runs one round for this many of the first; the third for twice as many."""
 
 FIRST_ROUND_SHARE = 0.1
-"""The first round comes after this share of an interval, because a program may end soon."""
+"""The first round starts after this fraction of an interval, because a program may exit soon."""
 
 
 class Shifts:
     """The rounds of one kind of upkeep."""
 
     def __init__(self, preference: Preference, interval_s: float, *, is_alone: bool) -> None:
-        """Take the time between rounds, and whether this is the only node.
-
-        The only node does its first round at once.
-        """
+        """Rounds are `interval_s` apart. A node that `is_alone` starts its first at once."""
         self._preference = preference
         self._interval_s = interval_s
         self._early_s = 0.0 if is_alone else FIRST_ROUND_SHARE * interval_s

@@ -43,17 +43,18 @@ from tidings.types import Slot
 logger = logging.getLogger(__name__)
 
 SLOTS_AT_ONCE = 128
-"""Slots whose records are copied before other tasks get a turn."""
+"""The number of slots to copy before yielding to other tasks."""
 
 TURNS = 5
-"""Turns of the event loop between two steps of long work: about as many as a request takes. With
-one, a request would wait for a step at each of its turns."""
+"""Event loop iterations between two steps of long work: about as many as a request needs. With only
+one, a request would wait for a step in each of its iterations.
+"""
 
 STAND_IN_LOOKS = 20
 """For this many intervals, a node also writes the pages of a node that failed to write one."""
 
 DROPPED_AT_ONCE = 16
-"""Entries that leave memory with each folded one. All of a page would take ten milliseconds."""
+"""Entries evicted for each folded entry. Evicting a whole page's would take ten milliseconds."""
 
 
 class Upkeep:
@@ -111,12 +112,12 @@ class Upkeep:
         if entry.publisher != self._incarnation and self._loop.time() >= self._stands_in_until_s:
             return
         if state.open_page % self._settings.checkpoint_pages == 0:
-            # Must be taken now: the state will have changed when `_write` runs.
+            # It must be taken now, because the state will have changed when `_write` runs.
             self._checkpoint = (state.next_slot, checkpoint_of(state))
         self._due.set()
 
     def _observe_jump(self) -> None:
-        # The node may have skipped millions of slots, of whose entries few are in memory.
+        # The node may have skipped millions of slots, few of which are in memory.
         self._dropped_slot = self._journal.state.durable_slot
 
     def _drop_moved_entries(self, state: State) -> None:
@@ -217,7 +218,7 @@ class Upkeep:
         await self._blobs.put(page_blob(page.number), encode_page(page))
 
     async def _segment(self, page: Page) -> bytes:
-        """Return the inline record bytes of a page, as its segment has them."""
+        """Return the inline record bytes of a page, in the layout of its segment."""
         places = list(inline_places(page))
         by_slot: dict[Slot, list[int]] = {}
         for number, place in enumerate(places):
@@ -225,7 +226,7 @@ class Upkeep:
         parts = [b""] * len(places)
         for count, (slot, numbers) in enumerate(by_slot.items()):
             if count % SLOTS_AT_ONCE == 0:
-                # Other tasks have waited for some hundred microseconds.
+                # Other tasks have been waiting for several hundred microseconds.
                 await _give_way()
             _, entry = await self._journal.entries.fetch(slot)
             for number in numbers:
@@ -257,7 +258,7 @@ class Upkeep:
             self._checkpoint = None
 
     async def _name(self, slot: Slot) -> int:
-        """Put a checkpoint's slot into the cell unless it has a newer one; return what it has."""
+        """Advance the checkpoint cell to `slot` unless it is already ahead; return its value."""
         while True:
             named = await self._journal.store.read_cell(CHECKPOINT_CELL)
             if checkpoint_slot(named) >= slot:
@@ -280,6 +281,6 @@ class Upkeep:
 
 
 async def _give_way() -> None:
-    """Let a request that has begun finish before the next step."""
+    """Yield long enough for a request in progress to finish."""
     for _ in range(TURNS):
         await asyncio.sleep(0)
