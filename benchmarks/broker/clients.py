@@ -97,7 +97,7 @@ def add_rules(address: str) -> None:
 
 def touch(address: str, topic: str, partitions: int) -> None:
     """Produce a record to each partition: in Kafka, they need a moment until they take some."""
-    producer = _producer(address)
+    producer = new_producer(address)
     for partition in range(partitions):
         producer.produce(topic, b"first", partition=partition)
     if producer.flush(PATIENCE_S):
@@ -108,7 +108,7 @@ def produce(
     address: str, topic: str, count: int, size: int, *, is_idempotent: bool = False
 ) -> float:
     """Produce as fast as possible; return the seconds until all was acknowledged."""
-    producer = _producer(address, is_idempotent=is_idempotent)
+    producer = new_producer(address, is_idempotent=is_idempotent)
     value = random.Random(size).randbytes(size)
     failures: list[str] = []
     started = time.perf_counter()
@@ -126,7 +126,8 @@ def produce(
     return taken
 
 
-def _producer(address: str, *, is_idempotent: bool = False, linger_ms: float = 5) -> Producer:
+def new_producer(address: str, *, is_idempotent: bool = False, linger_ms: float = 5) -> Producer:
+    """Return a producer whose `poll` and `flush` raise `Failed` if a record fails."""
     settings = {
         **reaching(address),
         "acks": "all",
@@ -136,12 +137,18 @@ def _producer(address: str, *, is_idempotent: bool = False, linger_ms: float = 5
         "enable.metrics.push": False,
         # A callback for each of a million records would measure the client.
         "delivery.report.only.error": True,
+        "on_delivery": _raise_failure,
     }
     return Producer(settings)
 
 
+def _raise_failure(error: KafkaError | None, _message: Message) -> None:
+    raise Failed(f"a record failed: {error}")
+
+
 @contextlib.contextmanager
-def _consumer(address: str, topic: str, partitions: int, start: int) -> Iterator[Consumer]:
+def assigned_consumer(address: str, topic: str, partitions: int, start: int) -> Iterator[Consumer]:
+    """Yield a consumer of all partitions of a topic, from an offset on."""
     consumer = Consumer(
         {
             **reaching(address),
@@ -178,7 +185,7 @@ def _is_record(message: Message) -> bool:
 def consume(address: str, topic: str, count: int, partitions: int) -> float:
     """Read a topic from the beginning; return the seconds until so many records came."""
     started = time.perf_counter()
-    with _consumer(address, topic, partitions, OLDEST) as consumer:
+    with assigned_consumer(address, topic, partitions, OLDEST) as consumer:
         _take_all(consumer, count)
     return time.perf_counter() - started
 
@@ -194,7 +201,7 @@ def consume_tail(address: str, topic: str, count: int, size: int, partitions: in
     spawning = multiprocessing.get_context("spawn")
     ready = spawning.Barrier(2)
     other = spawning.Process(target=_produce_when_ready, args=(ready, address, topic, count, size))
-    with _consumer(address, topic, partitions, NEWEST) as consumer:
+    with assigned_consumer(address, topic, partitions, NEWEST) as consumer:
         other.start()
         # The first record proves that the consumer stands at the tail.
         _stand_at_tail(consumer, address, topic)
@@ -213,7 +220,7 @@ def _produce_when_ready(ready: Barrier, address: str, topic: str, count: int, si
 
 def _stand_at_tail(consumer: Consumer, address: str, topic: str) -> None:
     """Produce records until one comes, and take all that were produced."""
-    producer = _producer(address, linger_ms=0)
+    producer = new_producer(address, linger_ms=0)
     deadline = time.perf_counter() + PATIENCE_S
     sent = taken = 0
     while taken == 0:
@@ -228,7 +235,7 @@ def _stand_at_tail(consumer: Consumer, address: str, topic: str) -> None:
 
 def one_by_one(address: str, topic: str, count: int, size: int = 100) -> list[float]:
     """Produce records, each when the one before was acknowledged; return the seconds of each."""
-    producer = _producer(address, linger_ms=0)
+    producer = new_producer(address, linger_ms=0)
     value = random.Random(size).randbytes(size)
     taken = []
     for _ in range(count):
@@ -244,7 +251,7 @@ def end_to_end(
     address: str, topic: str, rate: float, seconds: float, partitions: int
 ) -> list[float]:
     """Produce at a rate, read at the tail; return the seconds from one to the other."""
-    producer = _producer(address, linger_ms=0)
+    producer = new_producer(address, linger_ms=0)
     count = int(rate * seconds)
     producing = partial(_produce_times, producer, topic, rate, count)
     return read_times(address, topic, partitions, count=count, seconds=seconds, producing=producing)
@@ -264,7 +271,7 @@ def read_times(
 
     That are `count` records in so many seconds, which begin with the time by `clock_ns`.
     """
-    with _consumer(address, topic, partitions, NEWEST) as consumer:
+    with assigned_consumer(address, topic, partitions, NEWEST) as consumer:
         _stand_at_tail(consumer, address, topic)
         thread = Thread(target=producing)
         thread.start()
@@ -311,7 +318,7 @@ def laggard(address: str, topic: str, partitions: int) -> Iterator[None]:
 
 def _read_over_and_over(address: str, topic: str, partitions: int) -> None:
     for _ in itertools.count():
-        with _consumer(address, topic, partitions, OLDEST) as consumer:
+        with assigned_consumer(address, topic, partitions, OLDEST) as consumer:
             idle = 0
             while idle < 5:
                 idle = 0 if _take(consumer, float("inf")) else idle + 1

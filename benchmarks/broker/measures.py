@@ -12,6 +12,7 @@ from pathlib import Path
 from random import Random
 from statistics import median, quantiles
 
+import applications
 import brokers
 import fetched
 import processes
@@ -21,6 +22,8 @@ import clients
 
 PARTITIONS = 4
 MANY_PARTITIONS = 1000
+JAVA_PARTITIONS = 100
+TAILING_CONSUMERS = 200
 LOAD_PATIENCE_S = 120.0
 END_TO_END_RATE = 1000.0
 
@@ -310,6 +313,45 @@ def many_partitions(broker: Running, load: Load) -> Figures:
     }
 
 
+def commits(broker: Running, load: Load) -> Figures:
+    """A consumer in a group that commits asynchronously after each record."""
+    topic, count = broker.new_topic(1), 5 * load.singles
+    clients.produce(broker.address, topic, count, 100)
+    taken = applications.commit_each(broker.address, topic, count)
+    return {"a commit after each record, records/s": count / taken}
+
+
+def java_defaults(broker: Running, load: Load) -> Figures:
+    """A Java producer with default settings and a backlog, which fills its requests."""
+    topic = broker.new_topic(JAVA_PARTITIONS)
+    taken = applications.produce_with_java(broker.address, topic, load.medium)
+    return {"Java with defaults, 100 partitions, MB/s": load.medium * 1024 / taken / 1e6}
+
+
+def tailing_consumers(broker: Running, load: Load) -> Figures:
+    """200 consumers that wait at the end of one partition."""
+    topic, count = broker.new_topic(1), load.singles // 10
+    cpu_s = processes.cpu_s(broker.process_id)
+    taken = applications.fan_out(broker.address, topic, TAILING_CONSUMERS, count)
+    cpu_s = processes.cpu_s(broker.process_id) - cpu_s
+    return {
+        "200 tailing consumers, until all have a record, p50 ms": median(taken) * 1e3,
+        "200 tailing consumers, broker CPU us per delivery": cpu_s
+        / count
+        / TAILING_CONSUMERS
+        * 1e6,
+    }
+
+
+def warm_up(broker: Running, load: Load) -> None:
+    """Give a broker the usual requests before it is measured, so that a JVM has compiled."""
+    topic = broker.new_topic()
+    clients.produce(broker.address, topic, load.small, 100, is_idempotent=True)
+    clients.consume(broker.address, topic, load.small, PARTITIONS)
+    generate(broker.address, topic, connections=50, seconds=3 * load.seconds)
+    commits(broker, load)
+
+
 SCENARIOS: dict[str, Scenario] = {
     "produce-small": produce_small,
     "produce-idempotent": produce_small_idempotent,
@@ -326,6 +368,9 @@ SCENARIOS: dict[str, Scenario] = {
     "transactions": transactions,
     "read-process-write": read_process_write,
     "partitions": many_partitions,
+    "commits": commits,
+    "java": java_defaults,
+    "tailing-200": tailing_consumers,
 }
 
 LIMITS: dict[str, Callable[[Load, Path], Figures]] = {

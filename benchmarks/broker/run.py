@@ -7,25 +7,33 @@ fetched first (there must be Java, Maven and Go) is kept, see `tests/servers/fet
 
 import argparse
 import contextlib
+import platform
 import subprocess
+import sys
+import sysconfig
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import earlier
 import fetched
+import instructions
 import lifetime
 import processes
 from confluent_kafka import KafkaException
-from measures import LIMITS, QUICK, SCENARIOS, Figures, Load, Running
+from measures import LIMITS, QUICK, SCENARIOS, Figures, Load, Running, warm_up
 from table import Table
 
 from clients import Failed
-from servers import OURS, PEERS, SECURED, Peer
+from servers import OURS, PEERS, SECURED, Peer, at_commit
 
 LIMIT = "limit"
 """The column of what the disk, or the load generator, would allow."""
 
 LIFETIME = "lifetime"
+
+INSTRUCTIONS = "instructions"
+"""Runs only on request, because it needs valgrind; and only on Tidings."""
 
 FAILURES = (
     Failed,
@@ -59,6 +67,18 @@ class Benchmark:
             with self._noting(peer.name, LIFETIME):
                 self.table.add(peer.name, lifetime.measure(peer, self._folder))
 
+    def count_instructions(self) -> None:
+        """Count the instructions of requests in each version of Tidings, once."""
+        for peer in self._peers:
+            if peer.is_ours:
+                with (
+                    self._noting(peer.name, INSTRUCTIONS),
+                    TemporaryDirectory(dir=self._folder) as own,
+                    earlier.importing_from(peer.package),
+                ):
+                    self.table.add(peer.name, instructions.measure(Path(own)))
+        self.load_averages.append(processes.load_average())
+
     def measure_under_load(self, names: Sequence[str]) -> None:
         """Run scenarios on brokers that stay up."""
         with contextlib.ExitStack() as stack:
@@ -67,6 +87,7 @@ class Benchmark:
                 with self._noting(peer.name, "start"):
                     own = Path(stack.enter_context(TemporaryDirectory(dir=self._folder)))
                     running[peer.name] = Running.of(stack.enter_context(peer.start(own)))
+                    warm_up(running[peer.name], self._load)
             for name in names:
                 self._run(name, running)
             for peer_name, broker in running.items():
@@ -94,7 +115,7 @@ class Benchmark:
     def page(self) -> str:
         """Return what was measured so far, as Markdown."""
         loaded = f"{min(self.load_averages):.1f} to {max(self.load_averages):.1f}"
-        about = f"{self._rounds} rounds, {self._load}, load average {loaded}."
+        about = f"{self._rounds} rounds, {self._load}, load average {loaded}. {_python()}."
         return f"{about}\n\n{self.table.markdown()}"
 
     @contextlib.contextmanager
@@ -104,6 +125,13 @@ class Benchmark:
         except FAILURES as error:
             print(f"{column}, {scenario}: {error}", flush=True)
             self.table.add_failure(column, scenario, str(error))
+
+
+def _python() -> str:
+    """Describe this Python. A build with optimizations needs 15 % fewer instructions."""
+    is_optimized = "--enable-optimizations" in (sysconfig.get_config_var("CONFIG_ARGS") or "")
+    build = "with" if is_optimized else "without"
+    return f"Python {platform.python_version()}, built {build} --enable-optimizations"
 
 
 def memory_figures(process_id: int) -> Figures:
@@ -119,11 +147,18 @@ def main() -> None:
     wanted = _arguments()
     with TemporaryDirectory(dir=wanted.folder) as folder:
         known = SECURED[wanted.secured](Path(folder)) if wanted.secured else PEERS
-        _measure([peer for peer in known if peer.name in wanted.peers], wanted)
+        peers = [peer for peer in known if peer.name in wanted.peers]
+        peers += [at_commit(known[0], commit) for commit in wanted.commits]
+        _measure(peers, wanted)
 
 
 def _measure(peers: Sequence[Peer], wanted: argparse.Namespace) -> None:
     benchmark = Benchmark(peers, QUICK if wanted.quick else Load(), wanted)
+    if INSTRUCTIONS in wanted.scenarios:
+        benchmark.count_instructions()
+    if wanted.scenarios != [INSTRUCTIONS]:
+        # It is built on first use, which must not count as the start of a broker.
+        fetched.load_generator()
     if LIFETIME in wanted.scenarios:
         benchmark.measure_lifetimes()
     names = [name for name in SCENARIOS if name in wanted.scenarios]
@@ -132,6 +167,8 @@ def _measure(peers: Sequence[Peer], wanted: argparse.Namespace) -> None:
     print(f"\n{benchmark.page()}")
     if wanted.markdown:
         wanted.markdown.write_text(benchmark.page())
+    if benchmark.table.has_failed(OURS):
+        sys.exit("A scenario failed on Tidings.")
 
 
 def _arguments() -> argparse.Namespace:
@@ -141,7 +178,10 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--quick", action="store_true", help="little load: to try it out")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--peers", nargs="+", choices=names, default=names)
-    parser.add_argument("--scenarios", nargs="+", choices=scenarios, default=scenarios)
+    parser.add_argument("--commits", nargs="+", default=[], help="earlier commits as more peers")
+    parser.add_argument(
+        "--scenarios", nargs="+", choices=[*scenarios, INSTRUCTIONS], default=scenarios
+    )
     parser.add_argument("--secured", choices=SECURED, help="with TLS, or with ACLs")
     parser.add_argument("--folder", type=Path, help="where the brokers keep what they keep")
     parser.add_argument("--markdown", type=Path, help="where the table is written to")

@@ -2,11 +2,12 @@
 
 import os
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 import brokers
+import earlier
 
 import clients
 from tidings.clock import SystemClock
@@ -26,10 +27,37 @@ class Peer:
     name: str
     start: Callable[[Path], AbstractContextManager[brokers.Broker]]
     """Starts it; what it keeps on disk may go into the folder."""
+    package: Path | None = None
+    """For Tidings at an earlier commit: where it is installed."""
+
+    @property
+    def is_ours(self) -> bool:
+        """Whether it is some version of Tidings."""
+        return self.name == OURS or self.package is not None
+
+
+def tidings_on(folder: Path, *options: str) -> AbstractContextManager[brokers.Broker]:
+    """Start Tidings as in production: with a data folder and with metrics."""
+    metrics = "--metrics-port", str(brokers.free_port())
+    return brokers.tidings("--data", str(folder / "data"), *metrics, *options)
+
+
+def at_commit(ours: Peer, commit: str) -> Peer:
+    """Return Tidings as it was at a commit, started with the same options."""
+    package = earlier.installed(commit)
+
+    @contextmanager
+    def start(folder: Path) -> Iterator[brokers.Broker]:
+        with ExitStack() as stack:
+            with earlier.importing_from(package):
+                broker = stack.enter_context(ours.start(folder))
+            yield broker
+
+    return Peer(commit, start, package)
 
 
 PEERS = (
-    Peer(OURS, lambda folder: brokers.tidings("--data", str(folder / "data"))),
+    Peer(OURS, tidings_on),
     Peer("Kafka", lambda _: brokers.kafka()),
     Peer("Kafka, flush", lambda _: brokers.kafka(settings=[FLUSHED])),
     Peer("kfake", lambda _: brokers.kfake()),
@@ -56,7 +84,7 @@ def with_tls(folder: Path) -> Sequence[Peer]:
     def tidings(data: Path) -> Iterator[brokers.Broker]:
         port = brokers.free_port()
         listening = ["--listen", f"SSL://{HOST}:{port}", "--ssl-keystore-location", str(own)]
-        with brokers.tidings(*listening, "--data", str(data / "data")) as broker:
+        with tidings_on(data, *listening) as broker:
             yield brokers.Broker(f"{HOST}:{port}", broker.process, broker.started_s)
 
     @contextmanager
@@ -97,7 +125,7 @@ def with_acls(_folder: Path) -> Sequence[Peer]:
         "allow.everyone.if.no.acl.found=true",
     ]
     return (
-        Peer(OURS, lambda data: ruled(brokers.tidings(ours, "--data", str(data / "data")))),
+        Peer(OURS, lambda data: ruled(tidings_on(data, ours))),
         Peer("Kafka", lambda _: ruled(brokers.kafka(settings=theirs))),
         Peer("Kafka, flush", lambda _: ruled(brokers.kafka(settings=[*theirs, FLUSHED]))),
     )

@@ -26,6 +26,10 @@ class Table:
         if failure not in self._failures:
             self._failures.append(failure)
 
+    def has_failed(self, column: str) -> bool:
+        """Whether any scenario failed in a column."""
+        return any(failure.startswith(f"{column}, ") for failure in self._failures)
+
     def median(self, name: str, column: str) -> float | None:
         """Return the median of a figure over the rounds; None if there is none."""
         return self.medians(column).get(name)

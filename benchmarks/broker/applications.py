@@ -1,0 +1,89 @@
+"""Workloads of ordinary applications: frequent commits, Java's defaults, many tailing consumers."""
+
+import os
+import subprocess
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+import fetched
+from confluent_kafka import Consumer, KafkaError, TopicPartition
+
+import clients
+from clients import PATIENCE_S, Failed
+
+
+def commit_each(address: str, topic: str, count: int) -> float:
+    """Commit asynchronously after each record; return the seconds until all are acknowledged."""
+    outcomes: list[KafkaError | None] = []
+
+    def note(error: KafkaError | None, partitions: list[TopicPartition]) -> None:
+        outcomes.append(error or partitions[0].error)
+
+    consumer = Consumer(
+        {
+            **clients.reaching(address),
+            "group.id": topic,
+            "auto.offset.reset": "earliest",
+            "enable.auto.commit": False,
+            "enable.metrics.push": False,
+            "on_commit": note,
+        }
+    )
+    consumer.subscribe([topic])
+    deadline = time.perf_counter() + PATIENCE_S
+    started = None
+    try:
+        while len(outcomes) < count and time.perf_counter() < deadline:
+            message = consumer.poll(0.001)
+            if message is not None:
+                if message.error():
+                    raise Failed(str(message.error()))
+                started = started or time.perf_counter()
+                consumer.commit(message, asynchronous=True)
+        ended = time.perf_counter()
+    finally:
+        consumer.close()
+    failures = [error for error in outcomes if error]
+    if started is None or failures or len(outcomes) < count:
+        raise Failed(f"{len(outcomes)} of {count} commits were answered, with {failures[:1]}")
+    return ended - started
+
+
+def produce_with_java(address: str, topic: str, count: int) -> float:
+    """Send records of 1 KiB with a Java producer that has its default settings; return seconds."""
+    if clients.AUTHORITY in os.environ:
+        raise fetched.Missing("the Java producer of this benchmark does not use TLS")
+    jars = fetched.kafka_jars()
+    classes = fetched.java_classes(Path(__file__).with_name("DefaultProducer.java"), jars)
+    command = [fetched.program("java"), "-cp", f"{classes}{os.pathsep}{jars}/*", "DefaultProducer"]
+    command += [address, topic, str(count)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    if done.returncode:
+        raise Failed(done.stderr.partition("Exception in thread")[2] or done.stderr)
+    return float(done.stdout.splitlines()[-1])
+
+
+def fan_out(address: str, topic: str, consumer_count: int, count: int) -> list[float]:
+    """Send records one by one to consumers that wait at the end of one partition.
+
+    Return the seconds until the last consumer had each record.
+    """
+    with ExitStack() as stack:
+        consumers = [
+            stack.enter_context(clients.assigned_consumer(address, topic, 1, clients.OLDEST))
+            for _ in range(consumer_count)
+        ]
+        producer = clients.new_producer(address, linger_ms=0)
+        taken = []
+        for _ in range(count + 1):
+            started = time.perf_counter()
+            producer.produce(topic, bytes(100))
+            producer.flush(PATIENCE_S)
+            for consumer in consumers:
+                message = consumer.poll(PATIENCE_S)
+                if message is None or message.error():
+                    raise Failed(f"a consumer missed a record: {message and message.error()}")
+            taken.append(time.perf_counter() - started)
+    # The first includes the time to connect.
+    return taken[1:]
