@@ -1,4 +1,4 @@
-"""Counts a broker's instructions per request with callgrind. A busy machine does not change them.
+"""Counts a broker's instructions per request with callgrind. A busy machine hardly changes them.
 
 The broker has a data folder and serves metrics. It is stopped while a group of requests is sent, so
 that it finds all of them in one turn of its event loop.
@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
+from uuid import UUID
 
 import brokers
 from measures import Figures
@@ -26,7 +27,7 @@ from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.protocol.wire.decoding import Cursor, reader_of
 from tidings.protocol.wire.encoding import encode
-from tidings.protocol.wire.schema import request_class, response_class
+from tidings.protocol.wire.schema import Entity, request_class, response_class
 
 TOPIC = "counted"
 PARTITIONS = 20
@@ -46,8 +47,8 @@ class Request(NamedTuple):
     values: Mapping[str, Any]
 
 
-Workload = Callable[[int], Sequence[Request]]
-"""Returns the group of requests with this number."""
+Workload = Callable[[int, UUID], Sequence[Request]]
+"""Returns the group of requests with this number, given the id of the topic."""
 
 
 def produces(connections: int, partitions: int, code: Compression = Compression.NONE) -> Workload:
@@ -64,7 +65,7 @@ def produces(connections: int, partitions: int, code: Compression = Compression.
             connection, "produce", 9, {"acks": -1, "timeout": 600_000, "topic_data": topics}
         )
 
-    return lambda number: [request(connection, number) for connection in range(connections)]
+    return lambda number, _: [request(connection, number) for connection in range(connections)]
 
 
 def commits(count: int) -> Workload:
@@ -75,16 +76,44 @@ def commits(count: int) -> Workload:
         topics = [{"name": TOPIC, "partitions": partitions}]
         return Request(0, "offset_commit", 8, {"group_id": "counted", "topics": topics})
 
-    return lambda number: [request(number * count + offset) for offset in range(count)]
+    return lambda number, _: [request(number * count + offset) for offset in range(count)]
+
+
+def fetches(count: int) -> Workload:
+    """So many consumers that wait at the end of a partition, and one record for it."""
+
+    def requests(number: int, topic_id: UUID) -> list[Request]:
+        index = PARTITIONS + (count > 1)
+        partition = {"partition": index, "fetch_offset": number, "partition_max_bytes": 1 << 20}
+        fetch = {"max_wait": 600_000, "min_bytes": 1, "session_epoch": -1}
+        topics = [{"topic_id": topic_id, "partitions": [partition]}]
+        record = RecordFields(SystemClock().now_ms(), None, bytes(100), ())
+        data = [{"index": index, "records": encode_batch([record], Compression.NONE)}]
+        produce = {
+            "acks": -1,
+            "timeout": 600_000,
+            "topic_data": [{"name": TOPIC, "partition_data": data}],
+        }
+        return [
+            *(
+                Request(consumer, "fetch", 16, {**fetch, "topics": topics})
+                for consumer in range(count)
+            ),
+            Request(count, "produce", 9, produce),
+        ]
+
+    return requests
 
 
 WORKLOADS: dict[str, tuple[Workload, int]] = {
-    "one Produce": (produces(1, 1), 100),
-    "Produce, 50 at once": (produces(CONNECTIONS, 1), 20),
-    "Produce with lz4, 50 at once": (produces(CONNECTIONS, 1, Compression.LZ4), 10),
-    "Produce to 20 partitions": (produces(1, PARTITIONS), 30),
-    "one OffsetCommit": (commits(1), 50),
-    "OffsetCommit, 16 at once": (commits(16), 10),
+    "one Produce": (produces(1, 1), 50),
+    "Produce, 50 at once": (produces(CONNECTIONS, 1), 10),
+    "Produce with lz4, 50 at once": (produces(CONNECTIONS, 1, Compression.LZ4), 4),
+    "Produce to 20 partitions": (produces(1, PARTITIONS), 10),
+    "one Fetch and one Produce": (fetches(1), 30),
+    "49 identical Fetches and one Produce": (fetches(CONNECTIONS - 1), 6),
+    "one OffsetCommit": (commits(1), 20),
+    "OffsetCommit, 16 at once": (commits(16), 4),
 }
 """Each with the number of groups that are counted. As many come before, to warm up."""
 
@@ -97,9 +126,9 @@ def measure(folder: Path) -> Figures:
         for _ in range(CONNECTIONS):
             connection = socket.create_connection(("127.0.0.1", port), PATIENCE_S)
             streams.append(stack.enter_context(stack.enter_context(connection).makefile("rwb")))
-        topic = {"name": TOPIC, "num_partitions": PARTITIONS, "replication_factor": 1}
+        topic = {"name": TOPIC, "num_partitions": PARTITIONS + 2, "replication_factor": 1}
         values = {"topics": [{**topic, "assignments": [], "configs": []}], "timeout": 600_000}
-        _exchange(process_id, streams, [Request(0, "create_topics", 7, values)])
+        (created,) = _exchange(process_id, streams, [Request(0, "create_topics", 7, values)])
         _control(process_id, "--instr=on")
         for name, (workload, groups) in WORKLOADS.items():
             count = 0
@@ -107,7 +136,7 @@ def measure(folder: Path) -> Figures:
                 if number == groups:
                     _control(process_id, "--zero")
                     count = 0
-                requests = workload(number)
+                requests = workload(number, created.topics[0].topic_id)
                 _exchange(process_id, streams, requests)
                 count += len(requests)
             figures[f"{name}, thousand instructions"] = _dump(process_id, folder) / count / 1000
@@ -138,8 +167,10 @@ def _broker(folder: Path) -> Iterator[tuple[int, int]]:
             process.kill()
 
 
-def _exchange(process_id: int, streams: Sequence[BinaryIO], requests: Sequence[Request]) -> None:
-    """Send requests at once, and read their responses.
+def _exchange(
+    process_id: int, streams: Sequence[BinaryIO], requests: Sequence[Request]
+) -> list[Entity]:
+    """Send requests at once, and return their responses.
 
     Raises:
         Failed: A response has an error.
@@ -153,11 +184,14 @@ def _exchange(process_id: int, streams: Sequence[BinaryIO], requests: Sequence[R
     for stream in streams:
         stream.flush()
     os.kill(process_id, signal.SIGCONT)
+    responses = []
     for connection, module, version, _ in requests:
         data = streams[connection].read(int.from_bytes(streams[connection].read(4)))
-        response = repr(reader_of(response_class(module, version))(Cursor(data, 5)))
-        if set(re.findall(r"error_code=(-?\d+)", response)) != {"0"}:
-            raise Failed(response)
+        response = reader_of(response_class(module, version))(Cursor(data, 5))
+        if set(re.findall(r"error_code=(-?\d+)", repr(response))) != {"0"}:
+            raise Failed(repr(response))
+        responses.append(response)
+    return responses
 
 
 def _control(process_id: int, option: str) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from broker_in_memory import ANSWER_BYTES_MAX, PEER, request_frame
 from connection_scene import settle
-from guarded_broker import ALICE, allow, guarded_broker
+from guarded_broker import ADMIN, ALICE, allow, guarded_broker
 from lone_broker import lone_broker
 from memory_transport import MemoryTransport
 from test_kafka_transactions import Client
@@ -384,3 +384,69 @@ async def test_fetch_of_a_client_that_leaves_waits_no_longer() -> None:
         await settle()
         assert not broker.log.watchers._open
         assert broker.fetch_turn == 0
+
+
+# Identical requests -----------------------------------------------------------------------------
+
+
+def identical(broker: Broker, client_id: str, *, index: int = 1, offset: int = 0) -> bytes:
+    topic_id = broker.log.state.topics["a"].topic_id
+    return request_frame("fetch", 16, asked(partition(index, offset), topic_id=topic_id), client_id)
+
+
+@on_virtual_time
+async def test_identical_fetches_share_one_read_and_others_do_not() -> None:
+    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+        await broker.log.create_topic("a", 2)
+        frames = [identical(broker, "c" * length) for length in range(1, 6)]
+        frames.append(identical(broker, "c", index=0))
+        fetches = [tasks.create_task(without_task(broker, frame, PEER)) for frame in frames]
+        await asyncio.sleep(0.1)
+        await append(broker)
+        responses = [await fetch for fetch in fetches]
+        assert broker.fetch_turn == 2
+        assert not broker.waiting_fetches
+        assert not broker.log.watchers._open
+        assert responses == [await with_task(broker, frame, PEER) for frame in frames]
+
+
+@on_virtual_time
+async def test_identical_fetches_each_wait_for_their_own_time() -> None:
+    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+        await broker.log.create_topic("a", 2)
+        frame = identical(broker, "c")
+        first = tasks.create_task(without_task(broker, frame, PEER))
+        await asyncio.sleep(0.3)
+        second = tasks.create_task(without_task(broker, frame, PEER))
+        begin(broker, PEER, accept(frame, broker.settings)).cancel()
+        await asyncio.sleep(0.3)
+        assert (first.done(), second.done()) == (True, False)
+        await append(broker)
+        assert await second == await with_task(broker, frame, PEER) != await first
+
+
+@on_virtual_time
+async def test_fetch_that_joins_a_wait_learns_of_a_moved_log_start_offset() -> None:
+    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+        await fill(broker)
+        frame = identical(broker, "c", index=2, offset=3)
+        tasks.create_task(without_task(broker, frame, PEER))
+        await asyncio.sleep(0.1)
+        await delete_records(broker)
+        assert await without_task(broker, frame, PEER) == await with_task(broker, frame, PEER)
+
+
+@on_virtual_time
+async def test_shared_fetch_serves_no_client_without_the_right() -> None:
+    async with guarded_broker() as broker, asyncio.TaskGroup() as tasks:
+        await broker.log.create_topic("a", 2)
+        frame = identical(broker, "c")
+        admin = tasks.create_task(without_task(broker, frame, PEER._replace(client=ADMIN)))
+        await asyncio.sleep(0.1)
+        assert begin(broker, READER, accept(frame, broker.settings)) is None
+        await allow(broker, Operation.READ, ResourceType.TOPIC, "a")
+        alice = tasks.create_task(without_task(broker, frame, READER))
+        await asyncio.sleep(0.1)
+        await revoke(broker)
+        assert await alice is None
+        assert bytes(80) in await admin

@@ -43,6 +43,7 @@ from tidings.topics.workers import NoThreads, Workers
 from tidings.types import TopicPartition
 
 if TYPE_CHECKING:
+    from tidings.kafka.handlers.fetch_few import FetchKey, SharedFetch
     from tidings.kafka.security.passwords import Passwords
     from tidings.kafka.security.users import Users
     from tidings.web.prometheus import Family
@@ -89,6 +90,9 @@ class Broker:
 
     fetch_turn: int = 0
     """Counts Fetch requests. Each starts with another one of its partitions."""
+
+    waiting_fetches: "dict[FetchKey, SharedFetch]" = field(default_factory=dict)
+    """Fetch requests that wait for records, so that identical ones can share the wait."""
 
     fetch_sessions: FetchSessions = field(init=False)
     """What clients with many partitions fetch."""

@@ -2,6 +2,10 @@
 
 `tidings.kafka.handlers.fetch` handles all other requests and every error. It would give the same
 responses to these requests, but slower.
+
+Consumers that wait at the end of the same partitions send the same request, except for its header.
+They share one `SharedFetch`, which watches the partitions and encodes the response once. Each
+request has its own timeout, and each client's rights are checked.
 """
 
 import asyncio
@@ -22,7 +26,11 @@ from tidings.kafka.state.large_responses import ITEM_BYTES
 from tidings.protocol.batches.record_batch import LEADER_EPOCH
 from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.codec import FETCH_KEY, Buffers, Prefix, response_head
-from tidings.protocol.wire.fetch_request import FewPartitions, read_few_partitions
+from tidings.protocol.wire.fetch_request import (
+    REQUEST_BYTES_MAX,
+    FewPartitions,
+    read_few_partitions,
+)
 from tidings.protocol.wire.fetch_response import (
     NO_SESSION,
     FetchedPartition,
@@ -45,6 +53,12 @@ _EMPTY = Partition()
 _Known = dict[TopicPartition, FetchedPartition | None]
 """What there is to say of partitions without new records for a client; None for others."""
 
+_CLIENT_ID_AT = 10
+"""The position of the client id in a request, after its length."""
+
+FetchKey = tuple[int, bytes]
+"""The version of a request, and its bytes after the client id."""
+
 
 class _Wanted(msgspec.Struct, frozen=True, gc=False):
     """One partition of a request."""
@@ -58,7 +72,28 @@ def begin(
     broker: Broker, client: Client, prefix: Prefix, frame: bytes | memoryview
 ) -> "PendingFetch | None":
     """Begin to handle such a request. For any other, do nothing and return None."""
-    asked = read_few_partitions(prefix.api_version, frame)
+    key = _key_of(prefix, frame)
+    shared = broker.waiting_fetches.get(key) if key else None
+    shared = shared or _read_request(broker, prefix.api_version, frame, key)
+    if shared is None or not shared.is_readable_by(client):
+        return None
+    return PendingFetch(broker, client, prefix.correlation_id, shared)
+
+
+def _key_of(prefix: Prefix, frame: bytes | memoryview) -> FetchKey | None:
+    """Return what identical requests have in common; None if the header needs a closer look."""
+    if not _CLIENT_ID_AT < len(frame) <= REQUEST_BYTES_MAX:
+        return None
+    data = bytes(frame)
+    end = _CLIENT_ID_AT + int.from_bytes(data[_CLIENT_ID_AT - 2 : _CLIENT_ID_AT])
+    is_plain = end < len(data) and data[_CLIENT_ID_AT:end].isascii()
+    return (prefix.api_version, data[end:]) if is_plain else None
+
+
+def _read_request(
+    broker: Broker, version: int, frame: bytes | memoryview, key: FetchKey | None
+) -> "SharedFetch | None":
+    asked = read_few_partitions(version, frame)
     if asked is None or asked.min_bytes > _EVERY_RECORD:
         return None
     if asked.session_id != NO_SESSION or asked.session_epoch not in (NO_EPOCH, OPENS_SESSION):
@@ -69,8 +104,6 @@ def begin(
     for topic_id, partitions in asked.topics.items():
         topic = state.topic_ids.get(topic_id)
         if topic is None or not partitions:
-            return None
-        if not broker.authorizer.shows(client, READ_TOPIC, topic):
             return None
         partition_count = state.topics[topic].partition_count
         for partition, leader_epoch, offset, _, _, size_bytes_max, _ in partitions:
@@ -84,50 +117,143 @@ def begin(
         return None
     if count >= PARTITIONS_MIN and asked.session_epoch == OPENS_SESSION:
         return None
-    return PendingFetch(broker, client, prefix, asked, wanted)
+    return SharedFetch(broker, version, asked, wanted, key)
 
 
 class PendingFetch:
     """A request that waits for records without a task."""
 
+    __slots__ = ("_broker", "_client", "_correlation_id", "_shared", "_timer", "results")
+
+    def __init__(
+        self, broker: Broker, client: Client, correlation_id: int, shared: "SharedFetch"
+    ) -> None:
+        """Wait if there is nothing to read."""
+        self._broker = broker
+        self._client = client
+        self._correlation_id = correlation_id
+        self._shared = shared
+        self._timer: asyncio.TimerHandle | None = None
+        loop = broker.deadlines.loop
+        # Done when there is something to read, or after `max_wait_ms`.
+        self.results: asyncio.Future[None] = loop.create_future()
+        if shared.wait_s:
+            shared.add(self.results)
+            self._timer = loop.call_later(shared.wait_s, _wake, self.results)
+        else:
+            self.results.set_result(None)
+
+    def cancel(self) -> None:
+        """Stop waiting."""
+        self.results.cancel()
+
+    def answer(self) -> Buffers | None:
+        """See `Begun`."""
+        shared = self._shared
+        if self._timer is not None:
+            self._timer.cancel()
+            shared.remove(self.results)
+        if self.results.cancelled() or self._broker.quotas.limits.known:
+            return None
+        if not shared.wait_s and not shared.is_readable_by(self._client):
+            return None
+        body = shared.body()
+        if body is None:
+            return None
+        head = response_head(
+            FETCH_KEY,
+            flexible=True,
+            correlation_id=self._correlation_id,
+            body_bytes=shared.body_bytes,
+        )
+        return (head, *body)
+
+
+def _wake(results: asyncio.Future[None]) -> None:
+    if not results.done():
+        results.set_result(None)
+
+
+class SharedFetch:
+    """The partitions and the response of one request, or of several identical ones."""
+
     __slots__ = (
         "_asked",
+        "_body",
         "_broker",
-        "_client",
         "_is_committed",
+        "_key",
         "_known",
-        "_prefix",
-        "_timer",
+        "_slot",
+        "_topics",
+        "_version",
+        "_waiting",
         "_wanted",
-        "results",
+        "body_bytes",
+        "wait_s",
     )
 
     def __init__(
         self,
         broker: Broker,
-        client: Client,
-        prefix: Prefix,
+        version: int,
         asked: FewPartitions,
         wanted: Mapping[TopicPartition, _Wanted],
+        key: FetchKey | None,
     ) -> None:
-        """Look at the partitions, and wait if there is nothing to read."""
+        """Look at the partitions."""
         self._broker = broker
-        self._client = client
-        self._prefix = prefix
+        self._version = version
         self._asked = asked
         self._wanted = wanted
+        self._key = key
+        self._topics = [broker.log.state.topic_ids[topic_id] for topic_id in asked.topics]
         self._is_committed = asked.isolation_level == _READ_COMMITTED
         self._known: _Known = {name: self._look(name) for name in wanted}
-        self._timer: asyncio.TimerHandle | None = None
-        loop = broker.deadlines.loop
-        # Done when there is something to read, or at the end of the client's patience.
-        self.results: asyncio.Future[None] = loop.create_future()
-        if asked.min_bytes <= 0 or asked.max_wait_ms <= 0 or None in self._known.values():
-            self.results.set_result(None)
-        else:
-            broker.large_answers.memory.hold(len(wanted) * ITEM_BYTES)
-            broker.log.watchers.add(self, wanted)
-            self._timer = loop.call_later(asked.max_wait_ms / 1000, self._wake)
+        self._waiting: dict[asyncio.Future[None], None] = {}
+        self._body: Buffers | None = None
+        # The state's next slot when all of `_known` was last renewed.
+        self._slot = broker.log.state.next_slot
+        self.body_bytes = 0
+        """The size of what `body` returned."""
+        is_due = asked.min_bytes <= 0 or asked.max_wait_ms <= 0 or None in self._known.values()
+        self.wait_s = 0.0 if is_due else asked.max_wait_ms / 1000
+        """How long a request waits; 0 once there is something to return."""
+
+    def is_readable_by(self, client: Client) -> bool:
+        """Whether a client has the right to read all the topics."""
+        authorizer = self._broker.authorizer
+        return not authorizer.is_on or all(
+            authorizer.shows(client, READ_TOPIC, topic) for topic in self._topics
+        )
+
+    def add(self, results: asyncio.Future[None]) -> None:
+        """Complete a future when there is something to return."""
+        broker = self._broker
+        if not self._waiting:
+            broker.large_answers.memory.hold(len(self._wanted) * ITEM_BYTES)
+            broker.log.watchers.add(self, self._wanted)
+            if self._key is not None:
+                broker.waiting_fetches[self._key] = self
+        elif self._slot != broker.log.state.next_slot:
+            # Nothing stirs a partition whose log start offset moves.
+            self._slot, self._body = broker.log.state.next_slot, None
+            self._known = {name: self._look(name) for name in self._wanted}
+        self._waiting[results] = None
+
+    def remove(self, results: asyncio.Future[None]) -> None:
+        """Undo `add`."""
+        del self._waiting[results]
+        if not self._waiting:
+            self._close()
+            self._broker.log.watchers.remove(self, self._wanted)
+            self._broker.large_answers.memory.release(len(self._wanted) * ITEM_BYTES)
+
+    def _close(self) -> None:
+        """Let no more requests share this."""
+        if self._key is not None:
+            del self._broker.waiting_fetches[self._key]
+            self._key = None
 
     def _look(self, name: TopicPartition) -> FetchedPartition | None:
         """Return the result for a partition whose end the client has reached; None for others."""
@@ -142,54 +268,33 @@ class PendingFetch:
         start = partition.log_start_offset
         return FetchedPartition(name.partition, ErrorCode.none, end, stable, start)
 
-    def _may_read(self, name: TopicPartition) -> bool:
-        """Whether the topic is the one that was asked for, and the client has a right to it."""
-        broker, topic_id = self._broker, self._wanted[name].topic_id
-        return broker.log.state.topic_ids.get(topic_id) == name.topic and (
-            broker.authorizer.shows(self._client, READ_TOPIC, name.topic)
-        )
-
     def stir(self, name: TopicPartition, /) -> None:
         """See `Waiter`."""
         self._known[name] = known = self._look(name)
-        if known is None:
-            self._wake()
+        self._body = None
+        if known is None and self.wait_s:
+            self.wait_s = 0.0
+            self._close()
+            for results in self._waiting:
+                _wake(results)
 
-    def _wake(self) -> None:
-        if not self.results.done():
-            self.results.set_result(None)
-
-    def cancel(self) -> None:
-        """Stop waiting."""
-        self.results.cancel()
-
-    def answer(self) -> Buffers | None:
-        """See `Begun`."""
+    def body(self) -> Buffers | None:
+        """Return the body of the response; None if something is missing or not in memory."""
         broker = self._broker
-        if self._timer is not None:
-            self._timer.cancel()
-            broker.log.watchers.remove(self, self._wanted)
-            broker.large_answers.memory.release(len(self._wanted) * ITEM_BYTES)
-        if self.results.cancelled() or broker.quotas.limits.known:
-            return None
-        found = self._read()
-        if found is None:
-            return None
-        broker.next_fetch_turn()
-        # In the order of the request.
-        left = map(found.__getitem__, self._known)
-        topics = [
-            FetchedTopic("", topic_id, list(islice(left, len(partitions))))
-            for topic_id, partitions in self._asked.topics.items()
-        ]
-        body = encode(self._prefix.api_version, topics, lists_aborted=self._is_committed)
-        head = response_head(
-            FETCH_KEY,
-            flexible=True,
-            correlation_id=self._prefix.correlation_id,
-            body_bytes=sum(map(len, body)),
-        )
-        return (head, *body)
+        if self._body is None or self.body_bytes > broker.large_answers.memory.answer_bytes_max:
+            found = self._read()
+            if found is None:
+                return None
+            broker.next_fetch_turn()
+            # In the order of the request.
+            left = map(found.__getitem__, self._known)
+            topics = [
+                FetchedTopic("", topic_id, list(islice(left, len(partitions))))
+                for topic_id, partitions in self._asked.topics.items()
+            ]
+            self._body = encode(self._version, topics, lists_aborted=self._is_committed)
+            self.body_bytes = sum(map(len, self._body))
+        return self._body
 
     def _read(self) -> dict[TopicPartition, FetchedPartition] | None:
         """Return the results for all partitions; None if something is missing or not in memory."""
@@ -206,7 +311,7 @@ class PendingFetch:
             known = self._known[name]
             if known is None:
                 wanted = self._wanted[name]
-                if not self._may_read(name):
+                if state.topic_ids.get(wanted.topic_id) != name.topic:
                     return None
                 size_bytes_max = min(wanted.size_bytes_max, left_bytes)
                 batches: Sequence[RecordBatch] | None = ()
