@@ -1,6 +1,5 @@
 """Settings to authenticate the client and the broker: TLS, passwords and tokens."""
 
-import re
 import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -11,6 +10,7 @@ from tidings.inputs.paths import read_path
 from tidings.inputs.properties import read_properties
 from tidings.inputs.text import decode_text
 from tidings.protocol.security.certificates import load_authorities, load_certificate
+from tidings.protocol.security.jaas import read_options
 from tidings.protocol.security.protocols import SecurityProtocol
 from tidings.protocol.security.settings import PemSource, PemText
 
@@ -20,13 +20,6 @@ STORE_TYPES = ("PEM", "PKCS12", "JKS")
 """Files with certificates that can be read; which one a file is, it says itself."""
 
 SCRAMS = ("SCRAM-SHA-256", "SCRAM-SHA-512")
-
-_JAAS = re.compile(
-    r"""([\w.$-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^\s;"']+))""", re.DOTALL
-)
-"""An option of a login module; Java takes words without quotes as well."""
-
-_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,11 +162,9 @@ def _login(told: Mapping[str, str]) -> ClientLogin:
         raise InvalidRequest(
             f"sasl.mechanism={mechanism} is not one of {', '.join((PLAIN, *SCRAMS))}"
         )
-    jaas = {
-        name: "".join(values) for name, *values in _JAAS.findall(told.get("sasl.jaas.config", ""))
-    }
-    user = told.get("sasl.username") or _ESCAPE.sub(r"\1", jaas.get("username", ""))
-    password = told.get("sasl.password") or _ESCAPE.sub(r"\1", jaas.get("password", ""))
+    jaas = read_options(told.get("sasl.jaas.config", ""))
+    user = told.get("sasl.username") or jaas.get("username", "")
+    password = told.get("sasl.password") or jaas.get("password", "")
     if not user or not password:
         raise InvalidRequest("there is no user with a password: write sasl.jaas.config")
     return ClientLogin(user, password, mechanism)
