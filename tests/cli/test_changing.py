@@ -102,7 +102,7 @@ def test_exported_offsets_can_be_restored(run: Run, kafka: RunningBroker, tmp_pa
         ("news,0,5\nnews,0,6\n", "Line 2 names partition 0 of news again"),
         ("other,news,0,5\n", "no offsets for readers"),
         ("news,7,5\n", "news has no partition 7"),
-        ("gone,0,5\n", "there is no topic gone"),
+        ("gone,0,5\n", "Topic gone does not exist"),
     ],
 )
 def test_file_with_a_mistake_moves_nothing(
@@ -114,6 +114,37 @@ def test_file_with_a_mistake_moves_nothing(
     assert committed(run) == [5, 2]
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "news;0;7\rnews;1;3\r",
+        "news\t0\t7\t\r\n\t\t\t\r\nnews\t1\t3\t\r\n",
+        "sep=;\nTopic;Partition;Offset\nnews;0;7\nnews;1;3",
+    ],
+)
+def test_offset_file_is_read_as_spreadsheets_save_it(run: Run, kafka: RunningBroker, text) -> None:
+    commit(kafka, 5, 2)
+    run("groups", "reset", "readers", "--from-file", "-", "--yes", given=text)
+    assert committed(run) == [7, 3]
+
+
+def test_group_is_created_only_on_request(run: Run, kafka: RunningBroker) -> None:
+    commit(kafka, 5, 2)
+    command = ["groups", "reset", "raeders", "--topic", "news", "--to", "earliest", "--yes"]
+    assert "Did you mean readers?" in run(*command, status=1).stderr
+    assert "raeders" not in run("groups", "list").stdout
+    run(*command, "--create")
+    assert committed(run, "raeders") == [0, 0]
+
+
+def test_epoch_seconds_are_not_taken_for_an_offset(run: Run, kafka: RunningBroker) -> None:
+    commit(kafka, 5, 2)
+    command = ["groups", "reset", "readers", "--topic", "news", "--yes", "--to"]
+    assert "2023-11-14T22:13:20Z" in run(*command, "1700000000", status=1).stderr
+    assert committed(run) == [5, 2]
+    assert "offset 7 is out of range for partition 1" in run(*command, "7").stderr
+
+
 def test_group_at_work_is_not_moved(run: Run, kafka: RunningBroker) -> None:
     settings = {"bootstrap.servers": kafka.bootstrap_servers, "group.id": "readers"}
     consumer = Consumer({**settings, "auto.offset.reset": "earliest", "client.id": "worker"})
@@ -121,7 +152,7 @@ def test_group_at_work_is_not_moved(run: Run, kafka: RunningBroker) -> None:
     assert consumer.poll(60)
     command = ["groups", "reset", "readers", "--topic", "news", "--to", "latest", "--yes"]
     refused = run(*command, status=1).stderr
-    assert "at work" in refused
+    assert "while it is active" in refused
     assert "worker@127.0.0.1" in refused
     consumer.close()
 

@@ -13,7 +13,13 @@ from typing import Any
 import msgspec
 import pytest
 from click.testing import CliRunner, Result
-from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
+from confluent_kafka import (
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    Producer,
+    ShareConsumer,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient
 
 from tidings.cli import consume, main, output
@@ -102,7 +108,7 @@ def test_topic_in_json_says_what_the_table_says(run: Run, kafka: RunningBroker) 
         (["topics", "create", "new", "--config", "colour=blue"], "INVALID_CONFIG"),
         (["topics", "create", "new", "--replicas", "3"], "INVALID_REPLICATION_FACTOR"),
         (["consume", "gone"], "UNKNOWN_TOPIC_OR_PARTITION"),
-        (["consume", "news", "--from", "7"], "from 0 to below 0"),
+        (["consume", "news", "--from", "7"], "starts at 0 and ends at 0"),
         (["consume", "wide", "--from", "0"], "--partition"),
         (["consume", "news", "--partition", "7"], "no partition 7"),
         (["groups", "delete", "gone"], "GROUP_ID_NOT_FOUND"),
@@ -302,6 +308,17 @@ def test_consume_follows_until_it_has_enough(run: Run, kafka: RunningBroker) -> 
 
 
 # Groups -----------------------------------------------------------------------------------------
+
+
+def test_group_beyond_the_end_has_a_negative_lag(run: Run, kafka: RunningBroker) -> None:
+    kafka.create_topic("news")
+    kafka.append("news", [b"0", b"1", b"2"])
+    admin = AdminClient({"bootstrap.servers": kafka.bootstrap_servers})
+    offsets = ConsumerGroupTopicPartitions("g", [TopicPartition("news", 0, 10)])
+    admin.alter_consumer_group_offsets([offsets])["g"].result()
+    result = run("groups", "describe", "g")
+    assert lines(result)[-1] == ["news", "0", "10", "3", "-7"]
+    assert "offset of news 0 is beyond the end" in result.stderr
 
 
 def test_group_goes_on_where_it_stopped_and_is_shown(run: Run, kafka: RunningBroker) -> None:

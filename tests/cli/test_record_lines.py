@@ -1,6 +1,7 @@
 """Which records `consume` prints, and how `produce` takes them back."""
 
 from collections.abc import Callable
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -45,10 +46,48 @@ def test_topic_is_piped_into_another_with_everything(run: Run, kafka: RunningBro
     run("produce", "copy", "--json", given=lines)
     assert without_offsets(run("consume", "copy", "--json").stdout) == without_offsets(lines)
     kafka.create_topic("narrow")
-    refused = run("produce", "narrow", "--json", given=lines, status=1)
-    assert "narrow has no partition" in refused.stderr
     run("produce", "narrow", "--json", "--any-partition", given=lines)
     assert len(run("consume", "narrow", "--json").stdout.splitlines()) == 4
+
+
+def test_copy_into_fewer_partitions_never_stops_midway(
+    run: Run, kafka: RunningBroker, tmp_path: Path
+) -> None:
+    lines = run("consume", "orders", "--json").stdout
+    kafka.create_topic("narrow", partitions=2)
+    (tmp_path / "dump").write_text(lines)
+    refused = run("produce", "narrow", "--json", "--file", str(tmp_path / "dump"), status=1)
+    assert "Nothing was sent: narrow has no partition 2" in refused.stderr
+    assert "--any-partition" in refused.stderr
+    assert "modulo 2" in run("produce", "narrow", "--json", given=lines).stderr
+    assert sorted(record.partition for record in kafka.records("narrow")) == [0, 0, 0, 1]
+
+
+def test_last_records_are_the_newest_matches_of_all_partitions(run: Run, kafka) -> None:
+    kafka.create_topic("news", partitions=3)
+    for number in range(30):
+        record = NewRecord(b'{"n": %d}' % number, timestamp_ms=1000 + number)
+        kafka.append("news", [record], partition=number * number % 3)
+
+    def last(*options: str) -> list[int]:
+        lines = run("consume", "news", "--last", *options).stdout.splitlines()
+        return [msgspec.json.decode(line)["n"] for line in lines]
+
+    assert last("4") == [26, 27, 28, 29]
+    assert last("2", "--where", "value.n < 10") == [8, 9]
+    assert last("2", "--partition", "0") == [24, 27]
+    assert last("100") == list(range(30))
+
+
+@pytest.mark.parametrize("options", [[], ["--follow", "--count", "5"]])
+def test_several_topics_are_read_together(run: Run, kafka: RunningBroker, options) -> None:
+    kafka.create_topic("news")
+    kafka.append("news", [b"hello"])
+    lines = run("consume", "orders", "news", "--json", "--group", "g", *options).stdout
+    topics = [msgspec.json.decode(line)["topic"] for line in lines.splitlines()]
+    assert sorted(topics) == ["news", *["orders"] * 4]
+    assert kafka.committed("g", "news") == {0: 1}
+    assert kafka.committed("g", "orders") == {0: 2, 1: 1, 2: 1}
 
 
 @pytest.mark.parametrize(
@@ -56,6 +95,7 @@ def test_topic_is_piped_into_another_with_everything(run: Run, kafka: RunningBro
     [
         (["--key", "b"], ["", '{"total": 80, "city": "Bonn"}']),
         (["--grep", "köln"], ['{"total": 120, "city": "K\\u00f6ln"}']),
+        (["--grep", 'bonn "total":80'], ['{"total": 80, "city": "Bonn"}']),
         (["--grep", "SOURCE: web"], ['{"total": 120, "city": "K\\u00f6ln"}']),
         (["--where", "value.total < 100"], ['{"total": 80, "city": "Bonn"}']),
         (["--where", "headers.source = web", "--where", "value.total < 100"], []),
@@ -70,7 +110,7 @@ def test_format_names_fields_as_kcat_does(run: Run) -> None:
     shown = run("consume", "orders", "--key", "b", "--format", r"%t/%p@%o %k=%s (%S) %% %T\n")
     assert "orders/1@0 b={" in shown.stdout
     assert "(29) % 1700000000000\n" in shown.stdout
-    assert "%x is no field" in run("consume", "orders", "--format", "%x", status=2).stderr
+    assert "%x is not a field" in run("consume", "orders", "--format", "%x", status=2).stderr
 
 
 @pytest.mark.parametrize(
@@ -94,6 +134,7 @@ def test_records_of_transactions_are_printed_once_committed(run: Run, kafka: Run
             outcome()
     shown = run("consume", "ledger")
     assert shown.stdout == "commit_transaction\n"
+    assert run("consume", "ledger", "--last", "2").stdout == shown.stdout
     assert "a transaction is open since offset 4" in shown.stderr
     everything = run("consume", "ledger", "--uncommitted").stdout
     assert everything.split() == ["abort_transaction", "commit_transaction", "open"]

@@ -1,8 +1,16 @@
+"""The grammar and the shorthands of conditions. tests/cli compares the SQL subset with DuckDB."""
+
+from datetime import UTC, date, datetime, timedelta, timezone
+from decimal import Decimal
+
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
 from tidings.errors import InvalidRequest
-from tidings.inputs.conditions import read_conditions
+from tidings.inputs.conditions.parser import read_condition
 
+NOW_MS = 1_700_003_600_000
 RECORD = {
     "key": "42",
     "value": {
@@ -12,76 +20,191 @@ RECORD = {
         "lines": [{"sku": "a-1"}],
         "odd name": True,
         "id": 9007199254740993,
+        "created": "2023-11-14T23:00:00+01:00",
+        # Avro's logical types.
+        "shipped": datetime(2023, 11, 14, 22, tzinfo=UTC),
+        "due": date(2023, 11, 30),
+        "price": Decimal("19.90"),
     },
-    "headers": {"source": "web", "trace-id": "007"},
+    "headers": {"source": "web", "trace-id": "007", "app.name": "shop"},
     "partition": 0,
     "offset": 17,
-    "timestamp": 1700000000000,
+    "time": datetime(2023, 11, 14, 22, 13, 20, tzinfo=UTC),
 }
+
+
+def matches(text: str, zone=UTC) -> bool:
+    return read_condition(text, NOW_MS, zone).matches(RECORD)
 
 
 @pytest.mark.parametrize(
     "text",
     [
-        "value.total > 100",
         "value.total<=120.50",
         "value.total = 120.5 and value.status = paid",
+        "value.status = new OR value.status = 'paid'",
         'key = "42"',
-        "key = 42",
         "key == 42",
+        "100 < value.total",
         "headers.source = web",
         'headers.trace-id = "007"',
-        "value.status != open",
+        "headers.app.name = shop",
+        "value.status <> open",
         "value.city ~ KÖLN",
         'value.city = "Köln and Bonn"',
         "value.lines.0.sku = a-1",
         'value."odd name" = true',
-        "value.missing = null",
-        "value.missing != 1",
-        "value.total != null",
+        "value.missing is null",
         "value ~ a-1",
         "value.id = 9007199254740993",
-        "offset >= 17 AND partition = 0",
         "timestamp > 1699999999999",
-        "value.status > open",
+        "timestamp > 2023-11-14T22:13 and time < '2023-11-14 22:14'",
+        "time between -61m and -59m",
+        "time > now() - interval 2 hours and time < now() - interval '30 minutes'",
+        "value.created = 2023-11-14T22:00Z",
+        "value.shipped > '2023-11-14 21:59' and value.shipped < time",
+        "value.due = '2023-11-30'",
+        "value.price = 19.9",
+        "value.status != 5",
     ],
 )
-def test_condition_holds(text: str) -> None:
-    assert all(each.holds(RECORD) for each in read_conditions(text))
+def test_condition_is_true(text: str) -> None:
+    assert matches(text)
+    assert not matches(f"not ({text})")
 
 
 @pytest.mark.parametrize(
     "text",
     [
-        "value.total > 120.5",
-        "key = 43",
+        "key = '042'",
         "headers.source = WEB",
-        "value.missing > 1",
-        "value.missing = 1",
         "value.id = 9007199254740992",
-        "value.lines.7.sku = a-1",
-        "value.status.deeper = paid",
-        'value."odd name" = false',
-        "value.total > 100 and value.status = open",
         "value = paid",
+        "value.status = value.city",
+        "value.city like 'köln%'",
+        "value.city like '" + "%n" * 500 + "'",
     ],
+    ids=lambda text: text[:40],
 )
-def test_condition_does_not_hold(text: str) -> None:
-    assert not all(each.holds(RECORD) for each in read_conditions(text))
+def test_condition_is_false(text: str) -> None:
+    assert not matches(text)
+    assert matches(f"not {text}")
 
 
 @pytest.mark.parametrize(
-    ("text", "error"),
+    "text",
     [
-        ("", "not a condition"),
-        ("value.total", "not a condition"),
-        ("value.total >", "not a condition"),
-        ("= 4", "not a condition"),
-        ("total > 100", "'total' is not a field of a record. Begin with key, value"),
-        ("value.a = 1 and", "not a condition"),
-        (" and ".join(["offset > 1"] * 21), "not a condition"),
+        "value.missing != 1",
+        "value.lines.7.sku = a-1",
+        "value.status.deeper = paid",
+        "value.status > 5",
+        "value.missing in (1, 2) or offset = 0",
     ],
 )
-def test_text_that_is_not_a_condition_is_refused(text: str, error: str) -> None:
-    with pytest.raises(InvalidRequest, match=error):
-        read_conditions(text)
+def test_condition_is_unknown(text: str) -> None:
+    assert not matches(text)
+    assert not matches(f"not ({text})")
+
+
+def test_time_without_an_offset_is_in_the_given_zone() -> None:
+    assert matches("time = '2023-11-14 23:13:20'", timezone(timedelta(hours=1)))
+
+
+@pytest.mark.parametrize(
+    ("text", "position", "reason"),
+    [
+        ("", 1, "expected a field or a value, but found the end"),
+        ("value.total", 12, "expected an operator"),
+        ("value.total >", 14, "expected a field or a value"),
+        ("total > 100", 1, "as in value.total"),
+        ("value.a = 1 and", 16, "found the end"),
+        ("value.a = 1 && value.b = 2", 13, "Use AND"),
+        ("value.a = 1 || value.b = 2", 13, "Use OR"),
+        ("value.a => 1", 9, "expected an operator"),
+        ("value.a === 1", 9, "expected an operator"),
+        ("value.a = New York", 15, "single quotes"),
+        ("value.a = 'paid", 11, "no closing quote"),
+        ("value.a = \u2018paid\u2019", 11, "expected a field or a value"),
+        ("(value.a = 1", 13, r'expected "\)"'),
+        ("value.a > 1,000", 12, "expected AND, OR or the end"),
+        ("value.a > 2 * 50", 13, "arithmetic"),
+        ("value.a > 100-1", 11, "not a number or a time"),
+        ("value.a-1 > 0", 7, "ambiguous"),
+        ("value.a = null", 11, "IS NULL"),
+        ('value.a = "key"', 11, "ambiguous"),
+        ("value.a[0] = 1", 9, "start at 1"),
+        ("lower(key) = 'a'", 1, r"lower\(\) is not supported"),
+        ("1 < value.a < 5", 13, "expected AND, OR or the end"),
+        ("time > yesterday", 8, "not a time"),
+        ("time > 1700000000", 8, "looks like a time in seconds"),
+        ("time > 20260131", 8, "ambiguous"),
+        ("offset > last", 10, "is a number"),
+        ("(" * 60 + "offset > 1" + ")" * 60, 52, "too deep"),
+    ],
+)
+def test_invalid_condition_is_rejected_with_its_position(text, position, reason) -> None:
+    with pytest.raises(InvalidRequest, match=f"position {position}: .*{reason}"):
+        read_condition(text, NOW_MS)
+
+
+def test_misspelled_fields_and_incompatible_types_cause_warnings() -> None:
+    condition = read_condition("value.stauts = paid or value.total > 10k or offset < 0", NOW_MS)
+    assert not condition.matches(RECORD)
+    missing, mismatch = condition.warnings()
+    assert "value.stauts is missing" in missing
+    assert "value.total cannot be compared with 10k" in mismatch
+
+
+TOKENS = [
+    "value.total",
+    "value.due",
+    "value.lines[1]",
+    "value",
+    "key",
+    "time",
+    "offset",
+    "headers.a",
+    "header(",
+    "headers",
+    "=",
+    "<",
+    "~",
+    "(",
+    ")",
+    "not",
+    "and",
+    "or",
+    "in",
+    "is",
+    "null",
+    "like",
+    "between",
+    "now()",
+    "-",
+    "interval",
+    "day",
+    "9999999",
+    "1e9999",
+    "'%'",
+    "'a'",
+    "'0001-01-01'",
+    "timestamp",
+    "date",
+    '"',
+    "'",
+    ".",
+    ",",
+    "-2h",
+    "-99999999w",
+    "true",
+]
+
+
+@given(st.lists(st.sampled_from(TOKENS), max_size=7).map(" ".join) | st.text(max_size=20))
+@settings(max_examples=200, deadline=None)
+def test_any_text_is_evaluated_or_rejected(text: str) -> None:
+    try:
+        condition = read_condition(text, NOW_MS)
+    except InvalidRequest:
+        return
+    assert condition.matches(RECORD) in (True, False)

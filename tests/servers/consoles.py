@@ -1,13 +1,16 @@
 """Consoles to test, and requests to them."""
 
+import http.client
 import json
 import re
 import subprocess
 import sys
+import threading
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -61,6 +64,38 @@ class Console:
         status, body = answer
         assert status < 300, body
         return json.loads(body)
+
+
+@contextmanager
+def reverse_proxy(url: str, prefix: str, *, strips: bool) -> Iterator[str]:
+    """Serve GET requests for a URL under a prefix, which is removed or else named in a header."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            if not self.path.startswith(f"{prefix}/"):
+                self.send_error(404)
+                return
+            upstream = http.client.HTTPConnection(url.removeprefix("http://"), timeout=PATIENCE_S)
+            with closing(upstream), suppress(ConnectionError):
+                if strips:
+                    upstream.request("GET", self.path.removeprefix(prefix))
+                else:
+                    upstream.request("GET", self.path, headers={"X-Forwarded-Prefix": prefix})
+                response = upstream.getresponse()
+                self.send_response(response.status)
+                self.send_header("Content-Type", response.headers["Content-Type"])
+                self.end_headers()
+                self.wfile.write(response.read())
+
+        def log_message(self, *_arguments: object) -> None:
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.05,)).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}{prefix}"
+        finally:
+            server.shutdown()
 
 
 @contextmanager

@@ -1,21 +1,21 @@
-"""The command line: turns options into settings, and creates the parts of the program.
+"""The command line: turns options into settings, and assembles the parts of the program.
 
-`tidings serve` is in `serve`, with its `settings`; `logs` configures logging. Several commands use
-`options`.
+A command is imported only when it is used, so that a challenge node starts quickly.
 
-Each other command has a module with its name: `acls`, `challenge` (also `tidings check`),
-`cluster`, `console`, `consume`, `copy`, `cost`, `export`, `groups`, `health`, `maelstrom`,
-`produce`, `sim`,
-`sql`, `top`, `topics`, `transactions`, `trouble`, `users` and `verify`. Commands that talk to a
-broker share `asking`, `positions` in a topic, and `connecting` for TLS and logins; `lines` reads
-the input of `produce`, and `choosing` selects the records that `consume` prints. `sql` has
-`sql_answers`, which prints them, and `sql_prompt`. `trouble` and `check` share the options of
-`promising`.
-`changing_topics` and `resetting` have subcommands of `topics` and `groups`, which ask with
-`confirming`. `completing` helps shells to complete names.
-`challenge` takes options of Maelstrom from `copied_options`, and saves runs in `run_folders`.
-`output` prints, and `startup` prepares the process. A command is imported only when it is used, so
-that a node of the challenge starts quickly.
+- `serve` runs a broker with its `settings`; `serve_output` reports its addresses, and `logs`
+  configures logging.
+- `acls`, `cluster`, `console`, `consume`, `export`, `groups`, `health`, `produce`, `schemas`,
+  `top`, `topics`, `transactions` and `users` are clients. They share `asking` (`--broker` and
+  error handling), `connecting` (TLS and logins), `positions`, `confirming` and `completing`.
+- `produce_input` reads the input formats of `produce`, and `record_format` has the format strings
+  of `consume`. `topic_changes` and `group_reset` have subcommands of `topics` and `groups`.
+- `sql` prints results with `sql_answers`, and has the shell in `sql_prompt`.
+- `copy`, `verify` and `cost` are for operators.
+- `challenge` (also `tidings check`), `maelstrom` and `sim` share `options`. `copied_options` has
+  Maelstrom's options, and `run_folders` saves runs.
+- `trouble` prints its runs with `trouble_session`, reads `lines`, and shares the options in
+  `promising` with `check`.
+- `output` prints, and `startup` prepares the process.
 """
 
 import errno
@@ -47,6 +47,7 @@ _COMMANDS = {
     "health": "health",
     "maelstrom": "maelstrom",
     "produce": "produce",
+    "schemas": "schemas",
     "serve": "serve",
     "sql": "sql",
     "sim": "sim",

@@ -24,7 +24,7 @@ Brokers = Sequence[Address]
 """Addresses of brokers of one cluster, of which one must answer."""
 
 
-def _or_of_group(context: click.Context, parameter: click.Parameter, value: object) -> object:
+def or_of_group(context: click.Context, parameter: click.Parameter, value: object) -> object:
     """Return the value of an option: the command's own, or else that of its group.
 
     So `tidings topics -b HOST:PORT list` is the same as `tidings topics list -b HOST:PORT`.
@@ -50,7 +50,7 @@ def broker_option(command: _Command) -> _Command:
         show_envvar=True,
         metavar="HOST:PORT,…",
         type=BROKERS,
-        callback=_or_of_group,
+        callback=or_of_group,
         help="A broker of the cluster, or several. Any Kafka broker will do.",
     )
     return option(connection_options(command))
@@ -59,7 +59,7 @@ def broker_option(command: _Command) -> _Command:
 def json_option(command: _Command) -> _Command:
     """Give a command, or a group of commands, `--json`."""
     option = click.option(
-        "--json", "as_json", is_flag=True, callback=_or_of_group, help="Print JSON, for scripts."
+        "--json", "as_json", is_flag=True, callback=or_of_group, help="Print JSON, for scripts."
     )
     return option(command)
 
@@ -94,12 +94,18 @@ def carry_out(work: Coroutine[object, object, None]) -> None:
 def pairs(
     context: click.Context, parameter: click.Parameter, texts: tuple[str, ...]
 ) -> Mapping[str, str]:
-    """Return NAME=VALUE options as a mapping."""
+    """Parse repeated NAME=VALUE options; a callback for click."""
     del context, parameter
-    found = {}
-    for text in texts:
-        name, sign, value = text.partition("=")
-        if not sign or not name:
-            raise click.BadParameter(f"{text!r} is not a pair. Write NAME=VALUE.")
-        found[name] = value
-    return found
+    values: dict[str, str] = {}
+    for name, value in map(split_pair, texts):
+        if values.setdefault(name, value) != value:
+            raise click.BadParameter(f"{name} is given twice, with different values.")
+    return values
+
+
+def split_pair(text: str) -> tuple[str, str]:
+    """Parse NAME=VALUE, or raise BadParameter."""
+    name, equals, value = text.partition("=")
+    if not equals or not name:
+        raise click.BadParameter(f"Expected NAME=VALUE, not {text!r}.")
+    return name, value

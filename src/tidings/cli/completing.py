@@ -28,6 +28,15 @@ def topic_argument(command: _Command) -> _Command:
     return click.argument("topic", shell_complete=_complete_with(admin.topics))(command)
 
 
+def topics_argument(command: _Command) -> _Command:
+    """Give a command the argument TOPIC, which can be repeated."""
+    complete = _complete_with(admin.topics)
+    argument = click.argument(
+        "topics", metavar="TOPIC...", nargs=-1, required=True, shell_complete=complete
+    )
+    return argument(command)
+
+
 def group_argument(command: _Command) -> _Command:
     """Give a command the argument GROUP."""
     return click.argument("group", shell_complete=_complete_with(admin.groups))(command)

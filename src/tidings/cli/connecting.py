@@ -173,7 +173,12 @@ def _login(told: dict[str, object]) -> ClientLogin | None:
     if isinstance(token, Path):
         if user is not None:
             raise click.UsageError("A token says who you are. Remove --user or --token-file.")
-        return ClientLogin(secret=decode_text(token.read_bytes()).strip(), mechanism=OAUTHBEARER)
+        try:
+            return ClientLogin(
+                secret=decode_text(token.read_bytes()).strip(), mechanism=OAUTHBEARER
+            )
+        except UnicodeDecodeError as error:
+            raise click.UsageError(f"{token} is not a text file: {error}") from error
     if user is None:
         if mechanism is not None:
             raise click.UsageError("--mechanism is for users who log in. Add --user NAME.")

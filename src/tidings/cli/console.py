@@ -5,7 +5,6 @@ import socket
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
-from urllib.parse import urlsplit
 
 import click
 
@@ -14,28 +13,18 @@ from tidings.cli.connecting import told_brokers, told_security
 from tidings.cli.logs import logs
 from tidings.cli.output import say
 from tidings.cli.settings.console import NAMES_METAVAR, PORT, names_of
-from tidings.cli.settings.values import HOST, Integer
+from tidings.cli.settings.values import HOST, Integer, Value
 from tidings.client.cluster import Cluster, reach
 from tidings.client.errors import BrokerRefused
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.inputs.addresses import write_address
-from tidings.inputs.urls import without_password
+from tidings.inputs.urls import read_http_url
 from tidings.kafka.server.listening import listen_or_advise
+from tidings.web.limits import UPLOAD_BYTES_MAX
 from tidings.web.serving import MakeApplication, serving
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp
-
-
-def _web_address(context: click.Context, parameter: click.Parameter, url: str | None) -> str | None:
-    del context, parameter
-    if url is not None and not (
-        urlsplit(url).scheme in ("http", "https") and urlsplit(url).hostname
-    ):
-        raise click.BadParameter(
-            f"{without_password(url)!r} is not an address like http://127.0.0.1:8081"
-        )
-    return url
 
 
 @click.command()
@@ -55,18 +44,18 @@ def _web_address(context: click.Context, parameter: click.Parameter, url: str | 
     "names",
     metavar=NAMES_METAVAR,
     callback=names_of,
-    help="Host names under which people open the page, beside localhost and addresses.",
+    help="Host names that browsers may use, in addition to localhost and IP addresses.",
 )
 @click.option(
     "--metrics",
     metavar="URL",
-    help="The metrics of a Tidings broker, for its stores and requests.",
+    help="The metrics URL of a Tidings broker, for the Brokers page.",
 )
 @click.option(
     "--schema-registry",
     metavar="URL",
-    callback=_web_address,
-    help="Change schemas there. Without it they are only shown, from the topic of the registry.",
+    type=Value("url", read_http_url),
+    help="The registry in which to change schemas. Without it, schemas are read-only.",
 )
 def console(
     *,
@@ -77,9 +66,9 @@ def console(
     metrics: str | None,
     schema_registry: str | None,
 ) -> None:
-    """Serve a web page that shows and changes a Kafka cluster, until Ctrl-C.
+    """Serve the web console for any Kafka cluster, until Ctrl-C.
 
-    `tidings serve` has the same page for itself.
+    `tidings serve` includes the same console.
     """
     security = told_security()
     broker = told_brokers(broker)
@@ -90,13 +79,13 @@ def console(
 
     def make() -> "ASGIApp":
         from tidings.services.console.application import console_application  # noqa: PLC0415 -- see `serving`
-        from tidings.services.registry.elsewhere import registry_elsewhere  # noqa: PLC0415
+        from tidings.services.registry.remote import remote_registry  # noqa: PLC0415
 
         return console_application(
             reach_brokers,
             address,
             metrics_url=metrics,
-            registry=registry_elsewhere(reach_brokers, schema_registry),
+            registry=remote_registry(reach_brokers, schema_registry),
         )
 
     try:
@@ -117,9 +106,9 @@ async def _serve(
     make: MakeApplication,
     reach_brokers: Callable[[], Awaitable[Cluster]],
 ) -> None:
-    async with serving(listening, make, names=names):
+    async with serving(listening, make, body_bytes_max=UPLOAD_BYTES_MAX, names=names):
         try:
             (await reach_brokers()).close()
         except (Unavailable, InvalidRequest, BrokerRefused) as error:
-            say(f"For now, {error}", err=True)
+            say(f"Not connected yet: {error}", err=True)
         await asyncio.Event().wait()

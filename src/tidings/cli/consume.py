@@ -1,190 +1,361 @@
 """`tidings consume`: prints records."""
 
-from collections.abc import Callable, Mapping
-from datetime import datetime
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 
 import click
 import msgspec
+from click.core import ParameterSource
 
 from tidings import extras
 from tidings.cli.asking import Brokers, ask, broker_option, json_option
-from tidings.cli.choosing import FORMAT_HELP, Choice, conditions, line_format
-from tidings.cli.completing import topic_argument
-from tidings.cli.output import say, say_bytes, say_json
-from tidings.cli.positions import offsets_of_position, position
+from tidings.cli.completing import topics_argument
+from tidings.cli.output import say, say_bytes, say_json, warn
+from tidings.cli.positions import Position, offsets_of_position, position
+from tidings.cli.record_format import FORMAT_HELP, Formatter, read_format
+from tidings.cli.settings.values import Value
 from tidings.client import admin
+from tidings.client.browsing import Browsing
 from tidings.client.cluster import Cluster
-from tidings.client.consuming import Consumed
-from tidings.client.consuming import consume as records_of
+from tidings.client.consuming import MAX_WAIT_MS, Consumed, fetch, records_of
+from tidings.client.record_filter import RecordFilter
 from tidings.client.record_lines import json_of
 from tidings.client.schemas import RegisteredSchemas
-from tidings.inputs.conditions import Condition
+from tidings.clock import SystemClock
+from tidings.data.schemas.decoding import schema_header
+from tidings.errors import InvalidRequest
+from tidings.inputs.conditions.parser import read_condition
+from tidings.inputs.conditions.tree import Condition
+from tidings.protocol.batches.fetched import end_of
 from tidings.types import Json
 
 COMMIT_EVERY = 1000
-"""How many records are read between two commits."""
+"""The number of records that are read between two commits."""
+
+LAST_MAX = 1_000_000
+"""The limit of `--last`, whose records are held in memory."""
 
 
 @click.command()
-@topic_argument
-@click.option("--partition", type=click.IntRange(min=0), help="Read this partition only.")
+@topics_argument
+@click.option("--partition", type=click.IntRange(min=0), help="Read only this partition.")
 @click.option(
     "--from",
     "start",
     default="earliest",
     show_default=True,
     callback=position,
-    help="Where to start: earliest, latest, an offset, a time (ISO 8601), or a timestamp in "
-    "milliseconds as --json prints it.",
+    help="Where to start: earliest, latest, an offset, an ISO 8601 time, a relative time such as "
+    "-2h, or milliseconds since the epoch.",
 )
-@click.option("--count", type=click.IntRange(min=1), help="Stop after this number of records.")
-@click.option("-f", "--follow", is_flag=True, help="Wait for new records, until Ctrl-C.")
+@click.option(
+    "--last",
+    type=click.IntRange(1, LAST_MAX),
+    metavar="N",
+    help="Print the newest N matching records of each topic, oldest first.",
+)
+@click.option("--count", type=click.IntRange(min=1), help="Stop after this many records.")
+@click.option("-f", "--follow", is_flag=True, help="Wait for new records until Ctrl-C.")
 @click.option(
     "--group",
-    help="Start at the committed offsets of this consumer group, and commit what was printed. "
-    "The command does not join the group; the broker refuses the commit while the group has "
-    "members.",
+    help="Start at the committed offsets of this consumer group, and commit the progress. The "
+    "command does not join the group, so the group must have no members.",
 )
-@click.option("--key", "wanted_keys", multiple=True, help="Only records with this key. Repeatable.")
-@click.option("--grep", "text", help="Only records with this text in key, value or headers.")
+@click.option(
+    "--key", "wanted_keys", multiple=True, help="Select records with this key. Can be repeated."
+)
+@click.option(
+    "--grep",
+    "search",
+    default="",
+    help="Select records that have all these words in the key, value or headers. Case is ignored. "
+    "Put a phrase in double quotes.",
+)
 @click.option(
     "--where",
-    "found_by",
+    "conditions",
     multiple=True,
-    metavar="CONDITION",
-    callback=conditions,
-    help="Only records for which this is true, such as 'value.total > 100'. Repeatable.",
+    type=Value("condition", lambda text: read_condition(text, SystemClock().now_ms())),
+    help="Select records with an SQL condition, such as 'value.total > 100'. Can be repeated.",
 )
-@click.option(
-    "--uncommitted", is_flag=True, help="Also records of transactions that are open or aborted."
-)
-@click.option("--format", "form", metavar="TEXT", callback=line_format, help=FORMAT_HELP)
+@click.option("--uncommitted", is_flag=True, help="Include open and aborted transactions.")
+@click.option("--format", "formatter", type=Value("text", read_format), help=FORMAT_HELP)
 @click.option("--keys", is_flag=True, help="Print the key and a tab before each value.")
 @click.option(
     "--decode",
     is_flag=True,
-    help="Print what was written with a schema of the cluster's schema registry as JSON. "
-    "Requires the 'registry' extra.",
+    help="Print records that have a registered schema as JSON. Requires the 'registry' extra.",
 )
 @broker_option
 @json_option
 def consume(
     *,
-    topic: str,
+    topics: tuple[str, ...],
     partition: int | None,
-    start: int | datetime | str,
+    start: Position,
+    last: int | None,
     count: int | None,
     follow: bool,
     group: str | None,
     wanted_keys: tuple[str, ...],
-    text: str | None,
-    found_by: list[Condition],
+    search: str,
+    conditions: tuple[Condition, ...],
     uncommitted: bool,
-    form: Callable[[str, Consumed, bytes, bytes], bytes] | None,
+    formatter: Formatter | None,
     keys: bool,
     decode: bool,
     broker: Brokers,
     as_json: bool,
 ) -> None:
-    """Print the records of TOPIC.
+    """Print the records of one or more topics.
 
-    Each line is the value of a record. Records are in order within their partition. With --json
-    each line is an object: partition, offset, timestamp in milliseconds, key, value and headers.
-    Bytes that are not UTF-8 are printed as {"base64": …}. `tidings produce --json` reads these
-    lines.
+    Each line is the value of a record, in order within its partition. With --json, each line is an
+    object with the partition, offset, timestamp in milliseconds, key, value and headers, and with
+    the topic if there are several. Bytes that are not UTF-8 are printed as {"base64": …}.
+    `tidings produce --json` reads these lines.
     """
-    if form is not None and (as_json or keys):
-        raise click.UsageError("--format says what to print, so leave out --json and --keys.")
-    choice = Choice(wanted_keys, text, found_by)
-    if decode and not extras.REGISTRY.is_installed():
-        raise click.UsageError(extras.REGISTRY.missing_message("--decode"))
-    schemas = RegisteredSchemas() if decode else None
-
-    def show(record: Consumed, key: Json, value: Json) -> None:
-        if as_json:
-            say_json(json_of(record, key, value))
-        elif form is not None:
-            say_bytes(form(topic, record, _plain(key), _plain(value)), ends_line=False)
-        else:
-            say_bytes((_plain(key) + b"\t" if keys else b"") + _plain(value))
+    if formatter is not None and (as_json or keys):
+        raise click.UsageError("--format cannot be combined with --json or --keys.")
+    has_start = click.get_current_context().get_parameter_source("start") != ParameterSource.DEFAULT
+    if last is not None and (group is not None or has_start):
+        raise click.UsageError("--last cannot be combined with --from or --group.")
+    schemas = RegisteredSchemas()
+    try:
+        if decode:
+            extras.REGISTRY.require("--decode")
+        record_filter = RecordFilter(
+            schemas,
+            keys=wanted_keys,
+            search=search,
+            conditions=conditions,
+            only_committed=not uncommitted,
+        )
+    except InvalidRequest as error:
+        raise click.UsageError(str(error)) from error
+    names = list(dict.fromkeys(topics))
+    printer = _Printer(schemas if decode else None, formatter, as_json, keys, len(names) > 1)
 
     async def act(cluster: Cluster) -> None:
-        leaders = await cluster.leaders(topic, partition=partition)
-        ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
-        positions = await offsets_of_position(cluster, topic, leaders, start, ends)
-        if group is not None:
-            found = await admin.committed(cluster, group, {topic: list(leaders)})
-            positions |= {number: offset for (_, number), offset in found.items()}
-        stops = ends
-        if not uncommitted:
-            stops = await admin.offsets(cluster, topic, leaders, admin.LATEST, committed=True)
-        begun = dict(positions)
-        read = printed = 0
+        reader = _Reader(cluster, schemas, record_filter, printer, group, uncommitted, count)
+        cursors = [await reader.open(topic, partition, start) for topic in names]
         try:
-            async for record in records_of(
-                cluster,
-                topic,
-                leaders,
-                positions,
-                None if follow else stops,
-                committed=not uncommitted,
-            ):
-                key, value = record.fields.key, record.fields.value
-                if schemas is not None:
-                    key = await _decoded(schemas, cluster, record, "key")
-                    value = await _decoded(schemas, cluster, record, "value")
-                if choice.takes(record, key, value):
-                    show(record, key, value)
-                    printed += 1
-                # Not before: if the output was closed, the group gets the record again.
-                positions[record.partition] = record.offset + 1
-                if printed == count:
-                    break
-                read += 1
-                if group is not None and read % COMMIT_EVERY == 0:
-                    await admin.commit(cluster, group, topic, positions)
+            for cursor in cursors:
+                if group is not None:
+                    await reader.resume(cursor, group, warns=has_start)
+                if last is not None:
+                    await reader.print_last(cursor, last)
+            await (reader.follow(cursors) if follow else reader.read_to_end(cursors))
         finally:
-            if group is not None and positions != begun:
-                await admin.commit(cluster, group, topic, positions)
-        if not follow and printed != count:
-            _tell_of_open(topic, ends, stops)
+            for cursor in cursors:
+                await reader.commit(cursor)
+            for warning in record_filter.warnings():
+                warn(warning)
 
     ask(broker, act)
 
 
-async def _decoded(
-    schemas: RegisteredSchemas, cluster: Cluster, record: Consumed, part: str
-) -> Json:
-    """Return the key or value that a registered schema wrote, as JSON has it, or other bytes.
+@dataclass(frozen=True, slots=True)
+class _Printer:
+    """Prints records in the form that the options select."""
 
-    One that does not fit its schema is told, and printed as it is.
-    """
-    from tidings.data.schemas.decoding import schema_header  # noqa: PLC0415 -- for who decodes
+    schemas: RegisteredSchemas | None
+    formatter: Formatter | None
+    as_json: bool
+    shows_keys: bool
+    shows_topic: bool
 
-    data = record.fields.key if part == "key" else record.fields.value
-    found = await schemas.tell(cluster, data, schema_header(record.fields.headers, part))
-    if found is None:
-        return data
-    if found.reason:
-        place = f"partition {record.partition}, offset {record.offset}"
-        say(f"{place}: the {part} does not fit its schema: {found.reason}", err=True)
-        return data
-    return msgspec.json.decode(found.text)
+    def print(self, topic: str, record: Consumed) -> None:
+        key, value = self._decoded(record, "key"), self._decoded(record, "value")
+        if self.as_json:
+            line = json_of(record, key, value)
+            say_json({"topic": topic, **line} if self.shows_topic else line)
+        elif self.formatter is not None:
+            say_bytes(self.formatter(topic, record, _plain(key), _plain(value)), ends_line=False)
+        else:
+            say_bytes((_plain(key) + b"\t" if self.shows_keys else b"") + _plain(value))
+
+    def _decoded(self, record: Consumed, part: str) -> Json:
+        """Return a key or value as JSON if it has a registered schema, or else its bytes."""
+        data = record.fields.key if part == "key" else record.fields.value
+        if self.schemas is None:
+            return data
+        decoded = self.schemas.to_json(data, schema_header(record.fields.headers, part))
+        if decoded is None:
+            return data
+        if decoded.reason:
+            where = f"partition {record.partition}, offset {record.offset}"
+            say(f"{where}: the {part} does not fit its schema: {decoded.reason}", err=True)
+            return data
+        return msgspec.Raw(decoded.text)
 
 
 def _plain(content: Json) -> bytes:
-    """Return a key or value as a line has it."""
-    if isinstance(content, bytes):
-        return content
-    return b"" if content is None else msgspec.json.encode(content)
+    return b"" if content is None else bytes(content)
 
 
-def _tell_of_open(topic: str, ends: Mapping[int, int], stops: Mapping[int, int]) -> None:
-    """Say which records were not printed because their transactions are open."""
-    for number, stop in stops.items():
-        if stop < ends[number]:
+@dataclass(slots=True)
+class _Cursor:
+    """The progress in one topic. All mappings are by partition."""
+
+    topic: str
+    leaders: Mapping[int, int]
+    positions: dict[int, int]
+    committed: dict[int, int]
+    """The positions at the start, or at the last commit."""
+    ends: Mapping[int, int]
+    stops: Mapping[int, int]
+    """The ends, or the first offsets of open transactions."""
+
+
+class _Reader:
+    """Reads topics, and passes the matching records to a printer."""
+
+    def __init__(  # noqa: PLR0917 -- private, with one caller
+        self,
+        cluster: Cluster,
+        schemas: RegisteredSchemas,
+        record_filter: RecordFilter,
+        printer: _Printer,
+        group: str | None,
+        uncommitted: bool,  # noqa: FBT001
+        count: int | None,
+    ) -> None:
+        self._cluster = cluster
+        self._schemas = schemas
+        self._filter = record_filter
+        self._printer = printer
+        self._group = group
+        self._only_committed = not uncommitted
+        self._remaining = count
+        self._needs_schemas = printer.schemas is not None or record_filter.reads_content
+        self._read_count = 0
+
+    async def open(self, topic: str, partition: int | None, start: Position) -> _Cursor:
+        cluster = self._cluster
+        leaders = await cluster.leaders(topic, partition=partition)
+        stops = await admin.offsets(
+            cluster, topic, leaders, admin.LATEST, committed=self._only_committed
+        )
+        ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
+        if not self._only_committed:
+            stops = ends
+        positions = await offsets_of_position(cluster, topic, leaders, start, ends)
+        return _Cursor(topic, leaders, positions, dict(positions), ends, stops)
+
+    async def resume(self, cursor: _Cursor, group: str, *, warns: bool) -> None:
+        """Move to the committed offsets of a group, where it has any."""
+        offsets = await admin.committed(self._cluster, group, {cursor.topic: list(cursor.leaders)})
+        cursor.positions |= {number: offset for (_, number), offset in offsets.items()}
+        cursor.committed = dict(cursor.positions)
+        if offsets and warns:
+            warn(
+                f"--from is ignored where {group} has committed offsets for {cursor.topic}. Use "
+                "`tidings groups reset` to move them."
+            )
+
+    async def print_last(self, cursor: _Cursor, count: int) -> None:
+        """Search backwards from the end, and print the matches in order."""
+        if self._needs_schemas:
+            await self._schemas.refresh(self._cluster)
+        spans = {n: range(first, cursor.stops[n]) for n, first in cursor.positions.items()}
+        search = Browsing(
+            self._cluster, cursor.topic, cursor.leaders, spans, self._filter, newest_first=True
+        )
+        records: list[Consumed] = []
+        while len(records) < count and not search.is_over:
+            records += [match.kept for match in await search.step(count - len(records))]
+        for record in reversed(records):
+            if self._remaining != 0:
+                self._print(cursor, record)
+        cursor.positions = dict(cursor.stops)
+
+    async def read_to_end(self, cursors: Sequence[_Cursor]) -> None:
+        """Read one topic after another, up to the records that existed at the start."""
+        for cursor in cursors:
+            while self._remaining != 0 and (
+                wanted := {n: at for n, at in cursor.positions.items() if at < cursor.stops[n]}
+            ):
+                await self._poll(cursor, wanted, cursor.stops, MAX_WAIT_MS)
+            if self._remaining != 0:
+                _report_open_transactions(cursor)
+
+    async def follow(self, cursors: Sequence[_Cursor]) -> None:
+        """Poll the topics in turn. Only a round without any records waits."""
+        wait_ms = 0
+        while self._remaining != 0:
+            count_before = self._read_count
+            for cursor in cursors:
+                if self._remaining != 0:
+                    await self._poll(cursor, dict(cursor.positions), None, wait_ms)
+            is_idle = self._read_count == count_before
+            wait_ms = max(MAX_WAIT_MS // len(cursors), 1) if is_idle else 0
+
+    async def commit(self, cursor: _Cursor) -> None:
+        """Commit the progress in a topic, if there is a group."""
+        if self._group is not None and cursor.positions != cursor.committed:
+            await admin.commit(self._cluster, self._group, cursor.topic, cursor.positions)
+            cursor.committed = dict(cursor.positions)
+
+    async def _poll(
+        self,
+        cursor: _Cursor,
+        wanted: Mapping[int, int],
+        stops: Mapping[int, int] | None,
+        wait_ms: int,
+    ) -> None:
+        for fetched in await fetch(
+            self._cluster,
+            cursor.topic,
+            cursor.leaders,
+            wanted,
+            committed=self._only_committed,
+            max_wait_ms=wait_ms,
+        ):
+            number = fetched.partition
+            end = (
+                end_of(fetched.data) if stops is None else min(end_of(fetched.data), stops[number])
+            )
+            for record in records_of(*fetched):
+                if wanted[number] <= record.offset < end:
+                    await self._process(cursor, record)
+                    if self._remaining == 0:
+                        return
+            # Move past transaction markers and aborted records.
+            cursor.positions[number] = max(cursor.positions[number], end)
+
+    async def _process(self, cursor: _Cursor, record: Consumed) -> None:
+        if self._needs_schemas:
+            await self._load_schemas(record)
+        if self._filter.keep(record) is not None:
+            self._print(cursor, record)
+        # Only after printing: if the output was closed, the group must get the record again.
+        cursor.positions[record.partition] = record.offset + 1
+        self._read_count += 1
+        if self._read_count % COMMIT_EVERY == 0:
+            await self.commit(cursor)
+
+    async def _load_schemas(self, record: Consumed) -> None:
+        fields = record.fields
+        try:
+            for part, data in ("key", fields.key), ("value", fields.value):
+                await self._schemas.prepare(
+                    self._cluster, data, schema_header(fields.headers, part)
+                )
+        except ImportError as error:
+            feature = "Filtering records that have a schema"
+            raise InvalidRequest(extras.REGISTRY.missing_message(feature)) from error
+
+    def _print(self, cursor: _Cursor, record: Consumed) -> None:
+        self._printer.print(cursor.topic, record)
+        if self._remaining is not None:
+            self._remaining -= 1
+
+
+def _report_open_transactions(cursor: _Cursor) -> None:
+    for number, stop in cursor.stops.items():
+        if stop < cursor.ends[number]:
             say(
-                f"{topic} {number}: a transaction is open since offset {stop}. Add --uncommitted "
-                "to print what follows.",
+                f"{cursor.topic} {number}: a transaction is open since offset {stop}. Add "
+                "--uncommitted to print the records after it.",
                 err=True,
             )

@@ -4,8 +4,8 @@ import click
 
 from tidings.cli.asking import Brokers, ask, broker_option, json_option
 from tidings.cli.completing import group_argument
+from tidings.cli.group_reset import reset
 from tidings.cli.output import say, say_json, say_table
-from tidings.cli.resetting import reset
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.group_details import group_offsets
@@ -45,7 +45,10 @@ def list_groups(*, broker: Brokers, as_json: bool) -> None:
 @broker_option
 @json_option
 def describe(*, group: str, broker: Brokers, as_json: bool) -> None:
-    """Show the members of GROUP and its lag in each partition."""
+    """Show the members of GROUP and its lag in each partition.
+
+    A negative lag means that the committed offset is beyond the end of the partition.
+    """
 
     async def act(cluster: Cluster) -> None:
         found = await admin.describe_group(cluster, group)
@@ -57,6 +60,14 @@ def describe(*, group: str, broker: Brokers, as_json: bool) -> None:
             return
         say(f"{group}: {found.state}, members: {', '.join(found.members) or 'none'}")
         say_table(("TOPIC", "PARTITION", "COMMITTED", "END", "LAG"), lags)
+        for lag in lags:
+            if lag.committed_offset > lag.end_offset:
+                say(
+                    f"Warning: the committed offset of {lag.topic} {lag.partition} is beyond the "
+                    "end, so the group may skip new records. Stop its members and run `tidings "
+                    "groups reset`.",
+                    err=True,
+                )
 
     ask(broker, act)
 
@@ -66,7 +77,7 @@ async def _lags(cluster: Cluster, group: admin.GroupInfo) -> list[admin.Lag]:
     if group.type == admin.SHARE:
         return await admin.share_lags(cluster, group.group)
     return [
-        admin.Lag(each.topic, each.partition, each.committed, each.end, each.lag)
+        admin.Lag(each.topic, each.partition, each.committed, each.end, each.lag - each.beyond_end)
         for each in await group_offsets(cluster, group.group)
         if each.committed is not None
     ]

@@ -9,6 +9,8 @@ import msgspec
 from tidings.inputs.visible import visible, visible_json
 from tidings.types import Json
 
+_BAR_WIDTH = 30
+
 _echo = click.echo  # noqa: TID251 -- everything passes here
 
 
@@ -22,9 +24,14 @@ def say(line: str, *, err: bool = False) -> None:
     _echo(visible(line), err=err)
 
 
-def say_text(text: str) -> None:
-    """Print one line or several."""
-    _echo(visible(text, keep="\n"))
+def warn(message: str) -> None:
+    """Print a warning to standard error."""
+    say(f"Warning: {message}", err=True)
+
+
+def say_text(text: str, *, keep: str = "\n") -> None:
+    """Print several lines. The control characters in `keep` are not escaped."""
+    _echo(visible(text, keep=keep))
 
 
 def say_bytes(data: bytes, *, ends_line: bool = True) -> None:
@@ -38,6 +45,12 @@ def say_bytes(data: bytes, *, ends_line: bool = True) -> None:
 def counted(count: int, noun: str) -> str:
     """Return `1 record`, `2 records`, `1,000 records`."""
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def progress_bar(done: int, total: int) -> str:
+    """Return a bar and a percentage for `show_progress`."""
+    share = min(done / total, 1) if total else 1
+    return f"[{'#' * int(share * _BAR_WIDTH):-<{_BAR_WIDTH}}] {int(share * 100):3}%"
 
 
 def show_progress(text: str) -> None:

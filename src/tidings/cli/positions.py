@@ -10,6 +10,7 @@ from tidings.client.cluster import Cluster
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import read_duration
+from tidings.inputs.times import EPOCH_MS_MIN, epoch_ms, epoch_seconds_hint, read_time
 
 Position = int | datetime | str
 """`beginning`, `end`, an offset, a time, or a timestamp in milliseconds."""
@@ -17,10 +18,6 @@ Position = int | datetime | str
 _NAMES = {"beginning": "beginning", "earliest": "beginning", "end": "end", "latest": "end"}
 
 _NUMBER = re.compile(r"-?[0-9]{1,18}")
-
-TIME_MS_MIN = 10**11
-"""A number from here on that is not an offset of the topic is a time, after March 1973."""
-
 
 _AMBIGUOUS_MS = 1000
 """-1 and -2 stand for the end and the beginning in some tools, -10 for the last ten records in
@@ -37,15 +34,18 @@ def position(context: click.Context, parameter: click.Parameter, text: str) -> P
         return _NAMES[text.lower()]
     if _NUMBER.fullmatch(text):
         if -_AMBIGUOUS_MS < int(text) < 0:
-            raise click.BadParameter(f"{text} is ambiguous. Write earliest, latest or an offset.")
+            raise click.BadParameter(
+                f"{text} is ambiguous. Use earliest, latest or an offset. For the newest records, "
+                "`tidings consume` has --last."
+            )
         return int(text)
-    try:
-        return datetime.fromisoformat(text).astimezone(UTC)
-    except (ValueError, OverflowError) as error:
+    time = read_time(text)
+    if time is None:
         raise click.BadParameter(
             f"{text!r} is not a position. Write earliest, latest, an offset, a time such as "
             "2026-01-31T12:00 or -2h, or a timestamp in milliseconds."
-        ) from error
+        )
+    return time
 
 
 def _before_now(text: str) -> Position | None:
@@ -79,13 +79,12 @@ async def offsets_of_position(
     match start:
         case "end":
             return dict(ends)
-        case int() if start < 0 or (start >= TIME_MS_MIN and start > max(ends.values())):
+        case int() if start < 0 or (start >= EPOCH_MS_MIN and start > max(ends.values())):
             return await _at_time(cluster, topic, leaders, start, ends)
         case int():
             return await _at(cluster, topic, leaders, start, ends)
         case datetime():
-            time_ms = int(start.timestamp() * 1000)
-            return await _at_time(cluster, topic, leaders, time_ms, ends)
+            return await _at_time(cluster, topic, leaders, epoch_ms(start), ends)
         case _:
             return await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
 
@@ -105,15 +104,17 @@ async def _at(
     cluster: Cluster, topic: str, leaders: dict[int, int], offset: int, ends: dict[int, int]
 ) -> dict[int, int]:
     """Return an offset of the single partition to read."""
+    if offset > max(ends.values()) and (hint := epoch_seconds_hint(offset)):
+        raise click.ClickException(hint)
     if len(leaders) > 1:
         raise click.ClickException(
-            f"{topic} has {len(leaders)} partitions: add --partition to an offset"
+            f"{topic} has {len(leaders)} partitions, so an offset requires --partition."
         )
     starts = await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
     for number, first in starts.items():
         if not first <= offset <= ends[number]:
             raise click.ClickException(
-                f"partition {number} of {topic} has the offsets from {first} to below "
-                f"{ends[number]}, not {offset}"
+                f"Offset {offset} is out of range: partition {number} of {topic} starts at {first} "
+                f"and ends at {ends[number]}."
             )
     return dict.fromkeys(leaders, offset)

@@ -1,22 +1,98 @@
-"""`tidings produce`: sends lines as records."""
+"""`tidings produce`: sends lines, rows or a whole file as records."""
 
-from collections.abc import Mapping
-from typing import BinaryIO
+import os
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from itertools import chain
+from typing import BinaryIO, NamedTuple, TypeVar
 
 import click
 
-from tidings.cli.asking import Brokers, ask, broker_option, pairs
+from tidings import extras
+from tidings.cli.asking import Brokers, ask, broker_option, pairs, split_pair
 from tidings.cli.completing import topic_argument
-from tidings.cli.lines import LineReader, read_separator, split_at
-from tidings.cli.output import counted, say, show_progress
-from tidings.cli.settings.values import InputFile, Word
+from tidings.cli.output import counted, progress_bar, say, show_progress, warn
+from tidings.cli.produce_input import (
+    FORMATS,
+    LINES,
+    RECORDS,
+    WHOLE,
+    Input,
+    InputSettings,
+    format_of,
+)
+from tidings.cli.settings.values import InputFile, Value, Word
 from tidings.client.cluster import Cluster
-from tidings.client.producing import Producer
-from tidings.client.record_lines import NOW_MS, Addressed, read_record
+from tidings.client.loading import Encoder, Encoders, Loader, Outgoing, Survey
+from tidings.client.schemas import RegisteredSchemas
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
+from tidings.inputs.rows.model import RowOptions, read_delimiter, read_types
+from tidings.inputs.text import read_encoding, read_separator
 from tidings.protocol.batches.record_batch import Compression
-from tidings.protocol.batches.records import RecordFields
+from tidings.protocol.batches.records import Headers
+
+_Command = TypeVar("_Command", bound=Callable[..., object])
+
+
+def _headers(context: click.Context, parameter: click.Parameter, texts: Sequence[str]) -> Headers:
+    """Parse `--header`. A name may repeat."""
+    del context, parameter
+    return [(name, os.fsencode(value)) for name, value in map(split_pair, texts)]
+
+
+def _csv_options(command: _Command) -> _Command:
+    options = [
+        click.option(
+            "--delimiter",
+            type=Value("character", read_delimiter),
+            help=r"CSV: the delimiter, such as ';' or '\t'. Default: detected.",
+        ),
+        click.option(
+            "--decimal",
+            type=click.Choice([".", ","]),
+            help="CSV: the decimal mark. Default: detected.",
+        ),
+        click.option(
+            "--skip-lines",
+            type=click.IntRange(min=0),
+            help="CSV: the number of lines above the header. Default: detected.",
+        ),
+        click.option(
+            "--skip-footer",
+            type=click.IntRange(min=0),
+            help="CSV: the number of rows to drop at the end.",
+        ),
+        click.option(
+            "--columns", metavar="NAME,…", help="CSV: column names for a file without a header."
+        ),
+        click.option(
+            "--type",
+            "types",
+            multiple=True,
+            metavar="COLUMN=TYPE",
+            callback=pairs,
+            help="CSV: set the type of a column to string, number or boolean. Can be repeated.",
+        ),
+    ]
+    for option in reversed(options):
+        command = option(command)
+    return command
+
+
+class _SchemaChoice(NamedTuple):
+    """The value of `--schema` or `--key-schema`, with the Protobuf message."""
+
+    reference: str | None
+    message: str | None
+
+    def encoder(self, schemas: RegisteredSchemas) -> Encoder | None:
+        if self.reference is None:
+            return None
+        subject, _, version = self.reference.rpartition("@")
+        if subject and version.isdecimal():
+            return schemas.encoder(subject, int(version), self.message)
+        return schemas.encoder(self.reference.removesuffix("@latest"), None, self.message)
 
 
 @click.command()
@@ -27,97 +103,237 @@ from tidings.protocol.batches.records import RecordFields
     type=InputFile(),
     default="-",
     show_default="standard input",
-    help="The file to read. A bad line is reported before anything is sent.",
+    help="The file to read. It is validated before anything is sent.",
+)
+@click.option(
+    "--format",
+    "input_format",
+    type=Word(FORMATS, {"tsv": "csv", "ndjson": "jsonl"}),
+    help="The input format. csv, json, jsonl and parquet give one JSON record for each row; whole "
+    "gives a single record. Default: from the file name, or else lines.",
 )
 @click.option(
     "--json",
     "as_json",
     is_flag=True,
-    help="Each line is a record as `tidings consume --json` prints it, with its key, headers, "
-    "partition and time.",
+    help="Read complete records, as printed by `tidings consume --json` or `kcat -J`.",
 )
 @click.option(
-    "--any-partition", is_flag=True, help="With --json: ignore the partitions of the lines."
+    "--key",
+    metavar="FIELD|KEY",
+    help="For rows: the field that holds the key. For other input: the key of all records.",
 )
-@click.option("--key", help="The key of all records.")
 @click.option(
     "--key-separator",
-    metavar="TEXT",
-    help=r"What separates the key from the value in each line: ':' or '\t', for example.",
+    type=Value("text", read_separator),
+    help=r"Split each line into key and value at this separator, such as ':' or '\t'.",
 )
 @click.option(
     "--header",
     "headers",
     multiple=True,
     metavar="NAME=VALUE",
-    callback=pairs,
-    help="A header of all records. Can be repeated.",
+    callback=_headers,
+    help="Add a header to all records. Can be repeated.",
+)
+@click.option("--partition", type=click.IntRange(min=0), help="Send all records to this partition.")
+@click.option(
+    "--any-partition", is_flag=True, help="With --json: ignore the partitions in the input."
 )
 @click.option(
+    "--schema",
+    metavar="SUBJECT[@VERSION]",
+    help="Serialize JSON values with this registered Avro, Protobuf or JSON schema.",
+)
+@click.option("--message", metavar="NAME", help="The Protobuf message of --schema.")
+@click.option("--key-schema", metavar="SUBJECT[@VERSION]", help="Like --schema, for keys.")
+@click.option("--key-message", metavar="NAME", help="The Protobuf message of --key-schema.")
+@click.option(
+    "--encoding",
+    type=Value("name", read_encoding),
+    help="The text encoding, such as windows-1252. Default: from the byte-order mark, or UTF-8.",
+)
+@_csv_options
+@click.option(
     "--compression",
-    type=Word([one.name.lower() for one in Compression]),
+    type=Word([codec.name.lower() for codec in Compression]),
     default="none",
     show_default=True,
+    help="The compression of record batches.",
 )
 @broker_option
 def produce(
     *,
     topic: str,
     source: BinaryIO,
+    input_format: str | None,
     as_json: bool,
-    any_partition: bool,
     key: str | None,
-    key_separator: str | None,
-    headers: Mapping[str, str],
+    key_separator: bytes | None,
+    headers: Headers,
+    partition: int | None,
+    any_partition: bool,
+    schema: str | None,
+    message: str | None,
+    key_schema: str | None,
+    key_message: str | None,
+    encoding: str | None,
+    delimiter: str | None,
+    decimal: str | None,
+    skip_lines: int | None,
+    skip_footer: int | None,
+    columns: str | None,
+    types: dict[str, str],
     compression: str,
     broker: Brokers,
 ) -> None:
-    """Send lines to TOPIC as records.
+    """Send records to TOPIC from standard input or a file.
 
-    They come from standard input or a file. Blank lines are skipped. The broker may create a topic
-    that does not exist. No record is sent twice: after a failure, the output says how many records
-    the broker acknowledged.
+    Each line is a record, and blank lines are skipped. In CSV, JSON, JSON Lines and Parquet files,
+    each row is a JSON record. The broker may create the topic if it does not exist.
+
+    No record is sent twice. After a failure, the output says how many records were acknowledged.
     """
-    if as_json and key_separator:
-        raise click.UsageError("A line of JSON has its key, so leave out --key-separator.")
-    constant = [(name, value.encode()) for name, value in headers.items()]
-    split = split_at(read_separator(key_separator) if key_separator else None)
-    clock = SystemClock()
-
-    def parse(number: int, line: bytes) -> Addressed | None:
-        if as_json:
-            return read_record(number, line)
-        found = split(number, line)
-        return found and Addressed(RecordFields(NOW_MS, found.key, found.value, []), None)
-
-    def complete(fields: RecordFields) -> RecordFields:
-        return RecordFields(
-            clock.now_ms() if fields.timestamp_ms == NOW_MS else fields.timestamp_ms,
-            key.encode() if fields.key is None and key is not None else fields.key,
-            fields.value,
-            [*fields.headers, *constant],
+    conflicts = {
+        "--json and --format cannot be combined.": as_json and input_format,
+        "--json and --key-separator cannot be combined.": as_json and key_separator,
+        "--key and --key-separator cannot be combined.": key is not None and key_separator,
+        "--key-separator requires --format lines.": key_separator
+        and input_format not in (None, LINES),
+        "--any-partition requires --json.": any_partition and not as_json,
+        "--partition and --any-partition cannot be combined.": any_partition
+        and partition is not None,
+        "--encoding does not apply to --format whole.": encoding and input_format == WHOLE,
+        "--message requires --schema.": message and not schema,
+        "--key-message requires --key-schema.": key_message and not key_schema,
+        "--key-schema requires --key, --key-separator or --json.": key_schema
+        and not (key is not None or key_separator or as_json),
+    }
+    for conflict, applies in conflicts.items():
+        if applies:
+            raise click.UsageError(conflict)
+    try:
+        if schema or key_schema:
+            extras.REGISTRY.require("Producing with a schema")
+        names = columns.split(",") if columns else ()
+        rows = RowOptions(
+            encoding, delimiter, decimal, skip_lines, skip_footer, names, read_types(types)
         )
-
-    reader = LineReader(source, parse)
+    except InvalidRequest as error:
+        raise click.UsageError(str(error)) from error
+    chosen_format = RECORDS if as_json else LINES if key_separator else input_format
+    destination = _Destination(topic, headers, partition, any_partition)
 
     async def act(cluster: Cluster) -> None:
-        leaders = await cluster.leaders(topic, creates=True)
-        producer = Producer(cluster, topic, leaders, Compression[compression.upper()])
-        count = 0
-        try:
-            for lines in reader.read():
-                partitions = [] if any_partition else [line.partition for line in lines]
-                await producer.send([complete(line.fields) for line in lines], partitions)
-                count += len(lines)
-                show_progress(counted(count, "record"))
-        finally:
-            show_progress("")
-            say(f"{counted(count, 'record')} acknowledged", err=True)
-            if reader.blank_lines:
-                say(f"{counted(reader.blank_lines, 'blank line')} skipped", err=True)
+        encoders = Encoders()
+        if schema or key_schema:
+            schemas = RegisteredSchemas()
+            await schemas.refresh(cluster)
+            choices = _SchemaChoice(key_schema, key_message), _SchemaChoice(schema, message)
+            encoders = Encoders(*(choice.encoder(schemas) for choice in choices))
+        with ExitStack() as cleanup:
+            try:
+                settings = InputSettings(
+                    chosen_format or format_of(source), key, key_separator, rows, encoders
+                )
+                records = Input(source, settings, cleanup)
+                survey = _survey(records)
+                loader = await destination.open(cluster, records, survey, compression)
+            except InvalidRequest as error:
+                raise InvalidRequest(f"Nothing was sent: {error}") from error
+            await _send(records, survey, destination, loader)
 
-    try:
-        reader.check()
-    except InvalidRequest as error:
-        raise click.ClickException(f"Nothing was sent: {error}") from error
     ask(broker, act)
+
+
+def _survey(records: Input) -> Survey | None:
+    """Validate all records, unless the input can be read only once."""
+    for note in records.notes:
+        say(note, err=True)
+    if not records.is_repeatable:
+        return None
+    show_progress("Checking the file…")
+    try:
+        return Survey(chain.from_iterable(records.chunks()))
+    finally:
+        show_progress("")
+
+
+class _Destination:
+    """Decides the partition of each record, and adds the constant headers."""
+
+    def __init__(
+        self,
+        topic: str,
+        headers: Headers,
+        partition: int | None,
+        any_partition: bool,  # noqa: FBT001 -- private, with one caller
+    ) -> None:
+        self._topic = topic
+        self._headers = headers
+        self._partition = partition
+        self._keeps_partitions = partition is None and not any_partition
+        self._count = 0
+        self._has_warned = False
+
+    async def open(
+        self, cluster: Cluster, records: Input, survey: Survey | None, compression: str
+    ) -> Loader:
+        """Return a loader for the topic, or raise InvalidRequest if the records do not fit it."""
+        leaders = await cluster.leaders(self._topic, creates=True)
+        self._count = len(leaders)
+        if self._partition is not None and self._partition not in leaders:
+            raise InvalidRequest(f"{self._topic} has no partition {self._partition}.")
+        codec = Compression[compression.upper()]
+        loader = Loader(
+            cluster,
+            self._topic,
+            leaders,
+            SystemClock().now_ms,
+            compression=codec,
+            unit=records.unit,
+        )
+        if survey is not None:
+            highest, line = survey.last_partition
+            if self._keeps_partitions and highest >= self._count:
+                raise InvalidRequest(
+                    f"{self._topic} has no partition {highest}, which line {line} names. Add "
+                    "partitions to the topic, or use --any-partition."
+                )
+            await loader.check(survey)
+        return loader
+
+    def address(self, record: Outgoing) -> Outgoing:
+        """Return a record with its final partition and headers."""
+        partition = record.partition if self._keeps_partitions else self._partition
+        if partition is not None and partition >= self._count:
+            # A pipe cannot be checked in advance, and stopping would leave half a copy. The
+            # remainder keeps the records of each source partition together and in order.
+            if not self._has_warned:
+                self._has_warned = True
+                warn(
+                    f"{self._topic} has only {counted(self._count, 'partition')}, so records of "
+                    f"partition P go to P modulo {self._count}. Use --any-partition to partition "
+                    "by key instead."
+                )
+            partition %= self._count
+        if partition == record.partition and not self._headers:
+            return record
+        return record._replace(headers=[*record.headers, *self._headers], partition=partition)
+
+
+async def _send(
+    records: Input, survey: Survey | None, destination: _Destination, loader: Loader
+) -> None:
+    try:
+        for chunk in records.chunks():
+            await loader.send([destination.address(record) for record in chunk])
+            sent = counted(loader.acknowledged, "record")
+            show_progress(
+                f"{progress_bar(loader.acknowledged, survey.count)} {sent}" if survey else sent
+            )
+    finally:
+        show_progress("")
+        say(f"{counted(loader.acknowledged, 'record')} acknowledged", err=True)
+        if records.blank_lines:
+            say(f"{counted(records.blank_lines, 'blank line')} skipped", err=True)

@@ -6,9 +6,9 @@ import click
 from kio.schema.errors import ErrorCode
 
 from tidings.cli.asking import Brokers, ask, broker_option, json_option
-from tidings.cli.changing_topics import alter, configs_with_units, purge
 from tidings.cli.completing import topic_argument
-from tidings.cli.output import counted, say, say_json, say_table
+from tidings.cli.output import counted, say, say_json, say_table, warn
+from tidings.cli.topic_changes import alter, configs_with_units, purge
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.counting import RecordCounts
@@ -125,10 +125,7 @@ def create(
                 raise
             say(f"{topic} already exists")
             if partitions and (count := len(await cluster.leaders(topic))) != partitions:
-                say(
-                    f"Warning: {topic} has {counted(count, 'partition')}, not {partitions}.",
-                    err=True,
-                )
+                warn(f"{topic} has {counted(count, 'partition')}, not {partitions}.")
         else:
             say(f"created {topic}")
 

@@ -50,6 +50,8 @@ def _password(file: Path | None, name: str) -> str:
         password = decode_text(file.read_bytes()).rstrip("\r\n")
     except (OSError, UnicodeDecodeError) as error:
         raise click.UsageError(f"{file} cannot be read: {error}.") from error
+    if "\n" in password or "\r" in password:
+        raise click.UsageError(f"{file} has several lines. It must contain only the password.")
     if not password:
         raise click.UsageError(f"{file} has no password.")
     return password

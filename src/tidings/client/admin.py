@@ -231,25 +231,35 @@ async def committed(
     cluster: Cluster, group: str, topics: Mapping[str, Sequence[int]] | None = None
 ) -> dict[tuple[str, int], int]:
     """Return the committed offsets of a group, by topic and partition, for some topics or all."""
+    return {place: offset for place, (offset, _) in (await commits(cluster, group, topics)).items()}
+
+
+async def commits(
+    cluster: Cluster, group: str, topics: Mapping[str, Sequence[int]] | None = None
+) -> dict[tuple[str, int], tuple[int, str]]:
+    """Like `committed`, with the metadata of each offset."""
     wanted = (
         None
         if topics is None
         else [{"name": name, "partition_indexes": list(found)} for name, found in topics.items()]
     )
 
-    async def find() -> dict[tuple[str, int], int]:
+    async def find() -> dict[tuple[str, int], tuple[int, str]]:
         coordinator = await cluster.coordinator(group)
         answer = await coordinator.ask("offset_fetch", group_id=group, topics=wanted)
         check(f"group {group}", getattr(answer, "error_code", 0))
-        found: dict[tuple[str, int], int] = {}
+        found: dict[tuple[str, int], tuple[int, str]] = {}
         for topic in answer.topics:
             for partition in topic.partitions:
                 check(f"group {group}", partition.error_code)
-                found[topic.name, partition.partition_index] = partition.committed_offset
+                found[topic.name, partition.partition_index] = (
+                    partition.committed_offset,
+                    partition.metadata or "",
+                )
         return found
 
     found = await patiently(find, _PASSING)
-    return {place: offset for place, offset in sorted(found.items()) if offset >= 0}
+    return {place: commit for place, commit in sorted(found.items()) if commit[0] >= 0}
 
 
 async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int, int]) -> None:

@@ -67,6 +67,11 @@ class GroupOffset(NamedTuple):
         begin = self.end if self.committed is None else max(self.committed, self.start)
         return max(self.end - begin, 0)
 
+    @property
+    def beyond_end(self) -> int:
+        """How far the committed offset lies past the end, as it can after a restore; usually 0."""
+        return 0 if self.committed is None else max(self.committed - self.end, 0)
+
 
 async def listed_groups(cluster: Cluster) -> list[ListedGroup]:
     """Return the groups of all brokers, by name.

@@ -1,11 +1,14 @@
-"""A member of a consumer group, in which the broker assigns the partitions (KIP-848).
+"""A consumer that joins a group with the KIP-848 protocol, or reads assigned partitions.
 
-The caller sends heartbeats with `beat`, also while nothing is read. Positions move when records are
-returned, and `commit` stores them.
+The caller drives it: it calls `heartbeat` regularly, `read` for records, and `seek` to move past
+the records that it has handled. Reading alone never moves a position, so an error or a lost
+response cannot skip records.
 """
 
+import asyncio
 import uuid
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
@@ -15,82 +18,151 @@ from tidings.client.cluster import Cluster
 from tidings.client.consuming import Consumed, Fetched, fetch, records_of
 from tidings.client.errors import BrokerRefused, check
 from tidings.client.topics import Place, offsets_of, summaries
-from tidings.errors import InvalidRequest
-from tidings.protocol.batches.fetched import end_of as end_of_batches
+from tidings.errors import UnknownTopicOrPartition
+from tidings.protocol.batches.fetched import end_of
 
 REBALANCE_TIMEOUT_MS = 300_000
 
-_JOINS = 0
-_LEAVES = -1
+POLL_RECORDS_MAX = 20_000
+"""The most records in one poll, however small they are."""
 
-_EXPELLED = (
+EXPELLED = (
     ErrorCode.unknown_member_id,
     ErrorCode.fenced_member_epoch,
     ErrorCode.stale_member_epoch,
 )
 """Errors after which the member joins again."""
 
+_JOINS = 0
+_LEAVES = -1
+_RECORDS_PER_TURN = 1000
+
 
 class Read(NamedTuple):
-    """A record, and its topic."""
+    """A record and its topic."""
 
     topic: str
     record: Consumed
 
 
+@dataclass(slots=True)
+class Poll:
+    """Records that were read, and the positions after them."""
+
+    records: list[Read] = field(default_factory=list)
+    positions: dict[Place, int] = field(default_factory=dict)
+    size: int = 0
+    """The bytes of all keys and values."""
+    is_full: bool = False
+
+    async def add(self, topic: str, fetched: Fetched, start: int, bytes_max: int) -> None:
+        """Add the records from offset `start` on that fit. The first record always fits."""
+        place = topic, fetched.partition
+        for record in records_of(*fetched):
+            if record.offset < start:
+                continue
+            size = self.size + len(record.fields.key or b"") + len(record.fields.value or b"")
+            if self.records and (size > bytes_max or len(self.records) == POLL_RECORDS_MAX):
+                self.is_full = True
+                return
+            self.records.append(Read(topic, record))
+            self.size, self.positions[place] = size, record.offset + 1
+            if len(self.records) % _RECORDS_PER_TURN == 0:
+                await asyncio.sleep(0)
+        if end_of(fetched.data) > start:
+            # This includes transaction markers and aborted records.
+            self.positions[place] = end_of(fetched.data)
+
+    def positions_after(self, count: int) -> dict[Place, int]:
+        """Return the positions after the first `count` records."""
+        if count == len(self.records):
+            return self.positions
+        return {(topic, at.partition): at.offset + 1 for topic, at in self.records[:count]}
+
+
 class GroupReader:
-    """One member, or a reader that chooses its partitions itself."""
+    """A member of a group, or a consumer whose partitions are assigned manually."""
 
     def __init__(
         self, cluster: Cluster, group: str, member_id: uuid.UUID, *, starts_at_end: bool
     ) -> None:
-        """Begin in partitions without a committed offset at their end, or at their start."""
+        """`starts_at_end` applies to partitions without a valid committed offset."""
         self._cluster = cluster
         self._group = group
         self._member_id = str(member_id)
         self._fallback = admin.LATEST if starts_at_end else admin.EARLIEST
-        self.topics: list[str] = []
-        """What it subscribed to."""
+        self._topics: list[str] = []
+        self._pattern = ""
         self.positions: dict[Place, int] = {}
-        """The offset that is read next, of each partition that it reads."""
+        """The next offset to read in each assigned partition."""
         self._epoch = _JOINS
         self._is_member = False
-        # Whether the next heartbeat has all fields, and whether it names the partitions.
+        # Whether the next heartbeat has all fields, and whether it lists the owned partitions.
         self._says_all = True
         self._says_owned = True
 
-    async def subscribe(self, topics: Sequence[str]) -> None:
-        """Read topics together with the other members of the group.
+    @property
+    def is_subscribed(self) -> bool:
+        """Whether the group assigns the partitions."""
+        return self._is_member
+
+    @property
+    def subscription(self) -> list[str]:
+        """The subscribed topics. For a pattern, these are the topics with assigned partitions."""
+        return sorted({topic for topic, _ in self.positions}) if self._pattern else self._topics
+
+    async def subscribe(self, topics: Sequence[str], pattern: str = "") -> None:
+        """Subscribe to topics or to a regular expression. With neither, leave the group.
 
         Raises:
-            BrokerRefused: This client lacks the right.
+            BrokerRefused: The client is not authorized, or the pattern is invalid.
         """
-        self.topics = list(topics)
+        if not topics and not pattern:
+            await self.leave()
+            return
+        previous = self._topics, self._pattern, self._is_member
+        self._topics, self._pattern = list(topics), pattern
         self._is_member = self._says_all = True
-        await self.beat()
+        try:
+            await self.heartbeat()
+        except BrokerRefused as error:
+            if error.code in (ErrorCode.invalid_regular_expression, ErrorCode.invalid_request):
+                self._topics, self._pattern, self._is_member = previous
+            raise
 
-    async def assign(self, places: Iterable[Place]) -> None:
-        """Read these partitions, whatever others do.
+    async def assign(self, places: Sequence[Place]) -> None:
+        """Read these partitions, independently of the group. Those already assigned keep going.
 
         Raises:
-            BrokerRefused: This client lacks the right.
+            BrokerRefused: The client is not authorized, or a topic does not exist.
+            UnknownTopicOrPartition: A partition does not exist.
         """
-        await self.leave()
-        self.positions = await self._begins(list(places))
+        assert not self._is_member, "a consumer either subscribes or assigns"
+        await self.check_exist(places)
+        kept = {place: self.positions[place] for place in places if place in self.positions}
+        self.positions = kept | await self._begins([p for p in places if p not in kept])
 
-    async def beat(self) -> None:
-        """Tell the coordinator that this member is alive, and take what it assigns.
+    async def check_exist(self, places: Iterable[Place]) -> None:
+        """Raise the errors of `assign` unless all partitions exist."""
+        for topic, numbers in _by_topic(places).items():
+            leaders = await self._cluster.leaders(topic)
+            for number in numbers:
+                if number not in leaders:
+                    raise UnknownTopicOrPartition(f"{topic} has no partition {number}")
+
+    async def heartbeat(self) -> None:
+        """Send a heartbeat if subscribed, and apply the assignment in its response.
 
         Raises:
-            BrokerRefused: This client lacks the right.
-            Unavailable: No answer.
+            BrokerRefused: The client is not authorized.
+            Unavailable: The cluster did not respond.
         """
         if not self._is_member:
             return
         try:
             await self._beat()
         except BrokerRefused as refused:
-            if refused.code not in _EXPELLED:
+            if refused.code not in EXPELLED:
                 raise
             self._epoch, self.positions = _JOINS, {}
             self._says_all = self._says_owned = True
@@ -105,7 +177,8 @@ class GroupReader:
             member_id=self._member_id,
             member_epoch=self._epoch,
             rebalance_timeout=REBALANCE_TIMEOUT_MS if self._says_all else -1,
-            subscribed_topic_names=self.topics if self._says_all else None,
+            subscribed_topic_names=self._topics if self._says_all else None,
+            subscribed_topic_regex=self._pattern if self._says_all else None,
             topic_partitions=await self._owned() if says_owned else None,
         )
         check(f"group {self._group}", answer.error_code, answer.error_message)
@@ -118,9 +191,7 @@ class GroupReader:
 
     async def _owned(self) -> list[dict[str, object]]:
         """Return the partitions that it reads, as a heartbeat names them."""
-        by_topic: dict[str, list[int]] = {}
-        for topic, number in self.positions:
-            by_topic.setdefault(topic, []).append(number)
+        by_topic = _by_topic(self.positions)
         ids = await self._topic_ids() if by_topic else {}
         names = {name: topic_id for topic_id, name in ids.items()}
         return [
@@ -130,7 +201,7 @@ class GroupReader:
         ]
 
     async def _topic_ids(self) -> dict[uuid.UUID, str]:
-        found = await self._cluster.metadata(self.topics)
+        found = await self._cluster.metadata(None if self._pattern else self._topics)
         return {each.topic_id: each.name for each in found.topics if each.error_code == 0}
 
     async def _take(self, assigned: Mapping[uuid.UUID, Sequence[int]]) -> None:
@@ -153,10 +224,7 @@ class GroupReader:
         """Return where to begin: at the committed offset, or else where the caller chose."""
         if not places:
             return {}
-        wanted: dict[str, list[int]] = {}
-        for topic, number in places:
-            wanted.setdefault(topic, []).append(number)
-        begins = await admin.committed(self._cluster, self._group, wanted)
+        begins = await admin.committed(self._cluster, self._group, _by_topic(places))
         rest = [place for place in places if place not in begins]
         return {**begins, **await self._offsets(rest, self._fallback)}
 
@@ -167,56 +235,55 @@ class GroupReader:
         found = await offsets_of(self._cluster, topics.values(), timestamp_ms)
         return {place: found[place] for place in places if place in found}
 
-    async def seek(self, offsets: Mapping[Place, int]) -> None:
-        """Read partitions from these offsets on.
+    async def offsets_at(self, times: Mapping[Place, int]) -> dict[Place, int]:
+        """Return the first offsets at or after these times, or `admin.EARLIEST` or `admin.LATEST`.
+
+        If a partition has no such record, the result is its end.
+        """
+        by_time: dict[int, list[Place]] = {}
+        for place, time_ms in times.items():
+            by_time.setdefault(time_ms, []).append(place)
+        offsets = await self._offsets(list(times), admin.LATEST)
+        for time_ms, places in by_time.items():
+            matches = await self._offsets(places, time_ms)
+            offsets |= {place: offset for place, offset in matches.items() if offset >= 0}
+        for topic, number in times:
+            if (topic, number) not in offsets:
+                raise UnknownTopicOrPartition(f"{topic} has no partition {number}")
+        return offsets
+
+    def seek(self, offsets: Mapping[Place, int]) -> None:
+        """Set the positions of assigned partitions."""
+        assert offsets.keys() <= self.positions.keys(), "only assigned partitions have positions"
+        # Partitions that were just read go last, so that a busy one cannot starve the others.
+        rest = {place: offset for place, offset in self.positions.items() if place not in offsets}
+        self.positions = rest | dict(offsets)
+
+    async def read(self, bytes_max: int, wait_ms: int) -> Poll:
+        """Return committed records from the current positions, waiting if there are none.
 
         Raises:
-            InvalidRequest: It does not read one of them.
+            BrokerRefused: The client is not authorized.
+            Unavailable: The cluster did not respond.
         """
-        for topic, number in offsets:
-            if (topic, number) not in self.positions:
-                raise InvalidRequest(f"Partition {number} of {topic} is not assigned.")
-        self.positions.update(offsets)
+        poll = Poll()
+        by_topic = _by_topic(self.positions)
+        for topic, numbers in by_topic.items():
+            wanted = {number: self.positions[topic, number] for number in numbers}
+            topic_wait_ms = 0 if poll.records else wait_ms // len(by_topic)
+            for fetched in await self._fetched(topic, wanted, topic_wait_ms):
+                await poll.add(topic, fetched, wanted[fetched.partition], bytes_max)
+                if poll.is_full:
+                    return poll
+        return poll
 
-    async def seek_to(self, places: Sequence[Place], timestamp_ms: int) -> None:
-        """Read partitions from their beginning (`EARLIEST`) or end (`LATEST`) on.
-
-        Raises:
-            InvalidRequest: It does not read one of them.
-        """
-        await self.seek(await self._offsets(places, timestamp_ms))
-
-    async def read(self, bytes_max: int) -> list[Read]:
-        """Return committed records, waiting up to half a second for the first one of each topic.
-
-        Raises:
-            BrokerRefused: This client lacks the right.
-            Unavailable: No answer.
-        """
-        found: list[Read] = []
-        size = 0
-        by_topic: dict[str, dict[int, int]] = {}
-        for (topic, number), offset in self.positions.items():
-            by_topic.setdefault(topic, {})[number] = offset
-        for topic, wanted in by_topic.items():
-            for fetched in await self._fetched(topic, wanted):
-                place = topic, fetched.partition
-                for record in records_of(*fetched):
-                    if record.offset < self.positions.get(place, 0):
-                        continue
-                    size += _size(record)
-                    if found and size > bytes_max:
-                        return found
-                    found.append(Read(topic, record))
-                    self._advance(place, record.offset + 1)
-                # Skip control records, such as markers of transactions.
-                self._advance(place, end_of_batches(fetched.data))
-        return found
-
-    async def _fetched(self, topic: str, wanted: Mapping[int, int]) -> list[Fetched]:
+    async def _fetched(self, topic: str, wanted: Mapping[int, int], wait_ms: int) -> list[Fetched]:
+        """Fetch from a topic, or reset the positions that are out of range."""
         leaders = await self._cluster.leaders(topic)
         try:
-            return await fetch(self._cluster, topic, leaders, wanted, committed=True)
+            return await fetch(
+                self._cluster, topic, leaders, wanted, committed=True, max_wait_ms=wait_ms
+            )
         except* BrokerRefused as refused:
             if any(
                 isinstance(each, BrokerRefused) and each.code != ErrorCode.offset_out_of_range
@@ -232,20 +299,19 @@ class GroupReader:
                 self.positions[place] = offset
         return []
 
-    def _advance(self, place: Place, offset: int) -> None:
-        if place in self.positions:  # it may have been taken away meanwhile
-            self.positions[place] = max(self.positions[place], offset)
-
-    async def commit(self, offsets: Mapping[Place, int]) -> None:
+    async def commit(
+        self, offsets: Mapping[Place, int], metadata: Mapping[Place, str] | None = None
+    ) -> None:
         """Commit offsets for the group.
 
         Raises:
-            BrokerRefused: The partitions belong to other members now, or the right is missing.
+            BrokerRefused: The client is not authorized, or the group has rebalanced.
         """
         by_topic: dict[str, list[dict[str, object]]] = {}
         for (topic, number), offset in offsets.items():
+            text = (metadata or {}).get((topic, number), "")
             by_topic.setdefault(topic, []).append(
-                {"partition_index": number, "committed_offset": offset, "committed_metadata": ""}
+                {"partition_index": number, "committed_offset": offset, "committed_metadata": text}
             )
         if not by_topic:
             return
@@ -263,13 +329,13 @@ class GroupReader:
                     f"partition {partition.partition_index} of {topic.name}", partition.error_code
                 )
 
-    async def committed(self, topics: Mapping[str, Sequence[int]]) -> dict[Place, int]:
-        """Return the committed offsets of the group in some partitions."""
-        return await admin.committed(self._cluster, self._group, topics)
+    async def committed(self, places: Iterable[Place]) -> dict[Place, tuple[int, str]]:
+        """Return the committed offsets of the group in some partitions, with their metadata."""
+        return await admin.commits(self._cluster, self._group, _by_topic(places))
 
     async def leave(self) -> None:
         """Leave the group, so that others get the partitions at once."""
-        self.topics, self.positions = [], {}
+        self._topics, self._pattern, self.positions = [], "", {}
         if not self._is_member:
             return
         self._is_member = False
@@ -291,5 +357,8 @@ class GroupReader:
         self._cluster.close()
 
 
-def _size(record: Consumed) -> int:
-    return len(record.fields.key or b"") + len(record.fields.value or b"")
+def _by_topic(places: Iterable[Place]) -> dict[str, list[int]]:
+    by_topic: dict[str, list[int]] = {}
+    for topic, number in places:
+        by_topic.setdefault(topic, []).append(number)
+    return by_topic

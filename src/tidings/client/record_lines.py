@@ -1,44 +1,56 @@
-"""Records as JSON: what `consume --json` prints and `produce --json` reads.
+"""Records as lines of JSON: the output of `consume --json` and the input of `produce --json`.
 
-Conditions such as `value.total > 100` compare the same fields, here and in the console.
+The lines of `kcat -J` and `rpk topic consume` are accepted as input too.
 """
 
 import base64
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import msgspec
 
 from tidings.client.consuming import Consumed
 from tidings.errors import InvalidRequest
-from tidings.protocol.batches.records import RecordFields
+from tidings.inputs.text import decode_line
+from tidings.protocol.batches.records import Headers
 from tidings.types import Json
 
-NOW_MS = -1
-"""The time of a record whose line has none."""
+NULL = b"null"
 
-_BASE64 = "base64"
+_ABSENT = msgspec.Raw()
+_NO_TIMESTAMP = -1
 _SHOWN_CHARACTERS = 80
 
-
-class _Line(msgspec.Struct):
-    """The fields of a line; others, such as the offset, are ignored."""
-
-    value: Json = None
-    key: Json = None
-    headers: list[tuple[str, Json]] = []
-    timestamp: int = NOW_MS
-    partition: int | None = None
+_Timestamp = Annotated[int, msgspec.Meta(ge=_NO_TIMESTAMP, le=2**63 - 1)]
 
 
-class Addressed(NamedTuple):
-    """A record, and the partition that its line names."""
+class _Line(msgspec.Struct, forbid_unknown_fields=True):
+    value: msgspec.Raw = _ABSENT
+    key: msgspec.Raw = msgspec.Raw(NULL)
+    headers: list[Json] | dict[str, Json] | None = None
+    timestamp: _Timestamp | None = None
+    partition: Annotated[int, msgspec.Meta(ge=0)] | None = None
+    # kcat's names for the value and the timestamp.
+    payload: msgspec.Raw = _ABSENT
+    ts: _Timestamp | None = None
+    # These describe where the record came from, and have no effect.
+    topic: str | None = None
+    offset: int | None = None
+    tstype: str | None = None
+    broker: int | None = None
 
-    fields: RecordFields
+
+class RecordLine(NamedTuple):
+    """A parsed line. The key and the value are still JSON; see `bytes_of`."""
+
+    key: bytes
+    value: bytes
+    headers: Headers
+    timestamp_ms: int | None
     partition: int | None
 
 
 def json_of(record: Consumed, key: Json, value: Json) -> dict[str, Json]:
-    """Return a record with its decoded key and value, as a line has it."""
+    """Return the line for a record. `key` and `value` are its bytes, or their decoded form."""
     fields = record.fields
     return {
         "partition": record.partition,
@@ -46,65 +58,95 @@ def json_of(record: Consumed, key: Json, value: Json) -> dict[str, Json]:
         "timestamp": fields.timestamp_ms,
         "key": content(key),
         "value": content(value),
-        "headers": [[name, content(each)] for name, each in fields.headers],
+        "headers": [[name, content(header)] for name, header in fields.headers],
     }
 
 
 def content(data: Json) -> Json:
-    """Return bytes as text if they are, else in base64; leave other values unchanged."""
+    """Return bytes as a string, or in base64 if they are not UTF-8. Other values pass unchanged."""
     if not isinstance(data, bytes):
         return data
     try:
         return data.decode()
     except UnicodeDecodeError:
-        return {_BASE64: base64.b64encode(data).decode()}
+        return {"base64": base64.b64encode(data).decode()}
 
 
-def parsed(data: Json) -> Json:
-    """Return the value of bytes that are a JSON object or array; leave others unchanged."""
-    if isinstance(data, bytes) and data.lstrip()[:1] in {b"{", b"["}:
-        try:
-            return msgspec.json.decode(data)
-        except (ValueError, RecursionError):
-            pass
-    return data
-
-
-def compared(record: Consumed, key: Json, value: Json) -> dict[str, Json]:
-    """Return the fields of a record by name, for `tidings.inputs.conditions`.
-
-    `key` and `value` are its bytes, or what a schema made of them.
-    """
-    fields = json_of(record, parsed(key), parsed(value))
-    return {**fields, "headers": dict(fields["headers"])}
-
-
-def read_record(number: int, line: bytes) -> Addressed | None:
-    """Return the record of a numbered line; None if it is blank.
+def bytes_of(document: bytes) -> bytes | None:
+    """Reverse `content`. Any other JSON value stands for its own text.
 
     Raises:
-        InvalidRequest: The line is something else.
+        InvalidRequest: The base64 is invalid.
     """
-    if not line.strip():
+    if document == NULL:
         return None
     try:
-        told = msgspec.json.decode(line, type=_Line)
-        headers = [(name, _bytes(each)) for name, each in told.headers]
-        fields = RecordFields(told.timestamp, _bytes(told.key), _bytes(told.value), headers)
-    except (ValueError, RecursionError) as error:
+        if document.startswith(b'"'):
+            return msgspec.json.decode(document, type=str).encode()
+        if document.startswith(b"{"):
+            members = msgspec.json.decode(document, type=dict[str, msgspec.Raw])
+            if list(members) == ["base64"]:
+                return base64.b64decode(
+                    msgspec.json.decode(members["base64"], type=str), validate=True
+                )
+    except ValueError as error:
+        raise InvalidRequest(f"invalid base64 or string: {error}") from error
+    return msgspec.json.format(document, indent=-1)
+
+
+def read_record(number: int, line: bytes) -> RecordLine:
+    """Parse a line. `number` is for error messages.
+
+    Raises:
+        InvalidRequest: The line is not a record, has an unknown field, or has no value.
+    """
+    decode_line(number, line)
+    try:
+        return _record_of(msgspec.json.decode(line, type=_Line))
+    except (ValueError, RecursionError, InvalidRequest) as error:
         shown = line[:_SHOWN_CHARACTERS].decode(errors="replace")
-        raise InvalidRequest(f"line {number} is not a record: {error}: {shown!r}") from error
-    return Addressed(fields, told.partition)
+        raise InvalidRequest(
+            f"line {number} is not a record: {error}: {shown!r}. --json expects the output of "
+            "`tidings consume --json` or `kcat -J`. To send each line of JSON as a value, use "
+            "--format jsonl instead."
+        ) from error
 
 
-def _bytes(told: Json) -> bytes | None:
-    """Return what `content` made of bytes; values that a schema decoded become JSON."""
-    match told:
-        case None:
-            return None
-        case str():
-            return told.encode()
-        case {"base64": str(digits)} if len(told) == 1:
-            return base64.b64decode(digits, validate=True)
+def _record_of(line: _Line) -> RecordLine:
+    value, payload = bytes(line.value), bytes(line.payload)
+    if not value and not payload:
+        raise InvalidRequest('it has no value (for a tombstone, write "value": null)')
+    if (value and payload) or None not in (line.timestamp, line.ts):
+        raise InvalidRequest("it has both value and payload, or both timestamp and ts")
+    timestamp_ms = line.ts if line.timestamp is None else line.timestamp
+    return RecordLine(
+        bytes(line.key),
+        value or payload,
+        [(name, bytes_of(msgspec.json.encode(header))) for name, header in _pairs(line.headers)],
+        None if timestamp_ms == _NO_TIMESTAMP else timestamp_ms,
+        line.partition,
+    )
+
+
+def _pairs(headers: list[Json] | dict[str, Json] | None) -> list[tuple[str, Json]]:
+    """Return the names and values of headers in any of the forms that tools print."""
+    if isinstance(headers, dict):
+        return [
+            (name, value)
+            for name, values in headers.items()
+            for value in (values if isinstance(values, list) else [values])
+        ]
+    items = headers or []
+    if items and isinstance(items[0], str) and len(items) % 2 == 0:
+        items = [items[index : index + 2] for index in range(0, len(items), 2)]  # kcat
+    return [_pair(item) for item in items]
+
+
+def _pair(header: Json) -> tuple[str, Json]:
+    match header:
+        case [str(name), value]:
+            return name, value
+        case {"key": str(name), "value": value} if len(header) == 2:  # rpk
+            return name, value
         case _:
-            return msgspec.json.encode(told)
+            raise InvalidRequest("each header must be a pair of a name and a value")

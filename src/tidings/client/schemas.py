@@ -1,129 +1,149 @@
-"""Decodes records by the schema registry of a cluster, whose topic any client can read."""
+"""Encodes and decodes records with the schemas in a cluster's registry topic."""
 
 import asyncio
+import re
+from difflib import get_close_matches
 from functools import partial
 from typing import TYPE_CHECKING
 
-import msgspec
-
 from tidings.client.cluster import Cluster
+from tidings.errors import InvalidRequest
 
 if TYPE_CHECKING:
     from tidings.data.schemas.decoding import Decoded, Told
+    from tidings.data.schemas.encoding import SchemaEncoder
+    from tidings.data.schemas.parsed import ParsedSchema
     from tidings.data.schemas.topic_records import SchemaVersion
 
-PAUSE_S = 1.0
-"""Least time between two searches for new schemas: records may look as if they had one."""
+REFRESH_INTERVAL_S = 1.0
+"""The minimum time between lookups of unknown ids. Any binary record can look as if it had one."""
+
+CANDIDATES_MAX = 1000
+"""The most zero bytes in a batch that are checked for a schema id after them."""
+
+_PREFIX = re.compile(rb"\x00(?=(\x00...))", re.DOTALL)
+"""The magic byte and an id below 2²⁴; registries count from 1."""
 
 
 class RegisteredSchemas:
-    """The schemas of a cluster. They are read when the first record needs one.
+    """The schemas of a cluster. Parsing one requires the `registry` extra.
 
-    The extra `registry` has to be installed.
+    Synchronous methods use the schemas that `refresh` or `prepare` has loaded. They can take half a
+    second for the first record of a schema, so servers must call them in a thread.
     """
 
     def __init__(self) -> None:
-        from tidings.client.schema_topic import SchemaTopic  # noqa: PLC0415 -- for who decodes
+        from tidings.client.schema_topic import SchemaTopic  # noqa: PLC0415 -- slow to import
         from tidings.data.schemas.decoding import Decoder  # noqa: PLC0415
 
         self._topic = SchemaTopic()
         self._decoder = Decoder(self._topic.catalog)
-        self._looked_at_s = -PAUSE_S
-        # Schemas that were parsed, or found to be missing.
-        self._prepared: dict[int, None] = {}
-        self._preparing = asyncio.Lock()
-
-    async def decode(self, cluster: Cluster, data: bytes | None) -> "Decoded | None":
-        """Return a key or value in JSON for msgspec; None also if it does not fit its schema.
-
-        Raises:
-            Unavailable: No answer.
-        """
-        return _encoded(await self.tell(cluster, data))
-
-    async def tell(
-        self, cluster: Cluster, data: bytes | None, header: bytes | None = None
-    ) -> "Told | None":
-        """Return a record's key or value in JSON; None if no registered schema wrote it.
-
-        `header` is what `tidings.data.schemas.decoding.schema_header` returns.
-
-        Raises:
-            Unavailable: No answer.
-        """
-        from tidings.data.schemas.decoding import schema_id_of  # noqa: PLC0415 -- see above
-
-        if data is None or (header is None and schema_id_of(data) is None):
-            return None
-        schema = self._decoder.schema_of(data, header)
-        if schema is None or schema.id not in self._prepared:
-            async with self._preparing:
-                schema = await self._prepare(cluster, data, header)
-        return None if schema is None else self._decoder.tell(data, header)
+        self._refreshed_s = -REFRESH_INTERVAL_S
+        self._prepared: set[int] = set()
+        self._lock = asyncio.Lock()
 
     async def refresh(self, cluster: Cluster) -> None:
-        """Read all registered schemas, for `decode_known`.
+        """Load the schemas that were registered since the last call.
 
         Raises:
-            Unavailable: No answer.
+            Unavailable: The cluster did not respond.
         """
-        async with self._preparing:
+        async with self._lock:
             await self._topic.read_new(cluster)
 
-    def decode_known(self, data: bytes | None) -> "Decoded | None":
-        """Return a key or value as `decode` does, if `refresh` has found its schema."""
-        return _encoded(self.tell_known(data, for_change=True))
+    async def prepare(
+        self, cluster: Cluster, data: bytes | None, header: bytes | None = None
+    ) -> "SchemaVersion | None":
+        """Load and parse the schema of a key or value. Returns None if it has no registered schema.
 
-    def tell_known(
-        self, data: bytes | None, header: bytes | None = None, *, for_change: bool = False
-    ) -> "Told | None":
-        """Return a key or value in JSON, if `refresh` has found its schema; see `Decoder.tell`.
+        `header` is the result of `tidings.data.schemas.decoding.schema_header`.
 
-        It may take half a second for the first record of a schema, so call it in a thread.
+        Raises:
+            Unavailable: The cluster did not respond.
+            ImportError: The record has a schema, but the extra is not installed.
         """
-        return self._decoder.tell(data, header, for_change=for_change)
+        if data is None or (header is None and not data.startswith(b"\0")):
+            return None
+        loop = asyncio.get_running_loop()
+        async with self._lock:
+            schema = self._decoder.schema_of(data, header)
+            if schema is None and loop.time() >= self._refreshed_s + REFRESH_INTERVAL_S:
+                await self._topic.read_new(cluster)
+                self._refreshed_s = loop.time()
+                schema = self._decoder.schema_of(data, header)
+            if schema is not None and schema.id not in self._prepared:
+                await loop.run_in_executor(None, partial(self._decoder.prepare, schema))
+                self._prepared.add(schema.id)
+        return schema
 
-    def latest(self, subject: str) -> "SchemaVersion | None":
-        """Return the latest version of a subject, if `refresh` has found one."""
+    def to_json(
+        self, data: bytes | None, header: bytes | None = None, *, is_exact: bool = False
+    ) -> "Told | None":
+        """Return a key or value as JSON, or None if it has no known schema.
+
+        With `is_exact`, `encode` turns the JSON back into the same value.
+        """
+        return self._decoder.tell(data, header, for_change=is_exact)
+
+    def to_value(self, data: bytes | None, header: bytes | None = None) -> "Decoded | None":
+        """Return a key or value with Python's types, or None if it has no known schema."""
+        return self._decoder.read(data, header)
+
+    def schema_of(self, data: bytes | None, header: bytes | None = None) -> "SchemaVersion | None":
+        """Return the schema of a key or value, or None if it has no known schema."""
+        return self._decoder.schema_of(data, header)
+
+    def parsed(self, schema: "SchemaVersion") -> "ParsedSchema":
+        """Return a parsed schema, or raise InvalidRequest if it is invalid."""
+        parsed = self._decoder.parsed(schema)
+        if parsed is None:
+            raise InvalidRequest(f"version {schema.version} of {schema.subject} cannot be parsed")
+        return parsed
+
+    def version(self, subject: str, version: int | None = None) -> "SchemaVersion | None":
+        """Return a version of a subject, by default the latest."""
+        if version is not None:
+            return self._topic.catalog.version(subject, version)
         versions = self._topic.catalog.live(subject)
         return versions[-1] if versions else None
 
-    def encode(self, subject: str, version: int, text: str, like: bytes | None) -> bytes:
-        """Return a value in JSON as a serializer writes it; see `Decoder.encode`.
+    def encoder(
+        self, subject: str, version: int | None = None, message: str | None = None
+    ) -> "SchemaEncoder":
+        """Return an encoder for a version of a subject, by default the latest.
 
         Raises:
-            ValueError: It does not fit the schema, or there is none.
+            InvalidRequest: There is no such schema, or `message` does not select a message.
+        """
+        from tidings.data.schemas.encoding import SchemaEncoder  # noqa: PLC0415 -- slow to import
+
+        schema = self.version(subject, version)
+        if schema is None and self.version(subject) is not None:
+            raise InvalidRequest(f"{subject} has no version {version}.")
+        if schema is None:
+            similar = get_close_matches(subject, self._topic.catalog.subjects, 1)
+            hint = f"Did you mean {similar[0]}?" if similar else "See `tidings schemas list`."
+            raise InvalidRequest(f"Subject {subject} does not exist. {hint}")
+        try:
+            return SchemaEncoder(schema, self.parsed(schema), message)
+        except ValueError as error:
+            raise InvalidRequest(f"{subject}: {error}") from error
+
+    def encode(self, subject: str, version: int, text: str, like: bytes | None) -> bytes:
+        """Serialize JSON. `like` is a record of the same Protobuf message type, if there is one.
+
+        Raises:
+            ValueError: The schema does not exist, or the value does not fit it.
         """
         return self._decoder.encode(subject, version, text, like)
 
-    def id_of(self, subject: str, version: int) -> int | None:
-        """Return the id of a subject's version, if `refresh` has found it."""
-        found = self._topic.catalog.version(subject, version)
-        return None if found is None else found.id
+    def may_occur_in(self, records: bytes) -> bool:
+        """Return whether some records of a batch may have a known schema, given their bytes."""
+        from tidings.data.schemas.decoding import header_name  # noqa: PLC0415 -- slow to import
 
-    def knows(self, schema_id: int) -> bool:
-        """Whether `refresh` has found a schema."""
-        return self._decoder.knows(schema_id)
-
-    async def _prepare(
-        self, cluster: Cluster, data: bytes, header: bytes | None
-    ) -> "SchemaVersion | None":
-        """Parse the schema of a record beside the event loop; None if there is none."""
-        loop = asyncio.get_running_loop()
-        schema = self._decoder.schema_of(data, header)
-        if schema is None and loop.time() >= self._looked_at_s + PAUSE_S:
-            await self._topic.read_new(cluster)
-            self._looked_at_s = loop.time()
-            schema = self._decoder.schema_of(data, header)
-        if schema is not None and schema.id not in self._prepared:
-            await loop.run_in_executor(None, partial(self._decoder.prepare, schema))
-            self._prepared[schema.id] = None
-        return schema
-
-
-def _encoded(told: "Told | None") -> "Decoded | None":
-    from tidings.data.schemas.decoding import Decoded  # noqa: PLC0415 -- see above
-
-    if told is None or told.reason:
-        return None
-    return Decoded(msgspec.Raw(told.text.encode()), told.schema)
+        if any(header_name(part).encode() in records for part in ("key", "value")):
+            return True
+        return any(
+            count == CANDIDATES_MAX or self._decoder.knows(int.from_bytes(match[1]))
+            for count, match in enumerate(_PREFIX.finditer(records))
+        )

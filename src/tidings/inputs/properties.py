@@ -13,7 +13,7 @@ def read_properties(text: str) -> dict[str, str]:
     """Return the properties in a file; of several with one name the last.
 
     Raises:
-        InvalidRequest: A line begins with no name.
+        InvalidRequest: A line has no name, or an invalid escape.
     """
     found = {}
     for line in _logical_lines(text):
@@ -21,7 +21,7 @@ def read_properties(text: str) -> dict[str, str]:
         assert match is not None, "the pattern takes any line"
         name, value = (_ESCAPE.sub(_unescaped, part) for part in match.groups())
         if not name:
-            raise InvalidRequest("a line of the properties begins with no name")
+            raise InvalidRequest("a line of the properties file has no name")
         found[name] = value
     return found
 
@@ -30,7 +30,7 @@ def _logical_lines(text: str) -> list[str]:
     """Return the lines without comments; a backslash at the end joins a line with the next."""
     lines = []
     unfinished = ""
-    for line in text.splitlines():
+    for line in re.split(r"\r\n?|\n", text):
         stripped = line.lstrip()
         if not unfinished and (not stripped or stripped[0] in "#!"):
             continue
@@ -44,6 +44,8 @@ def _logical_lines(text: str) -> list[str]:
 
 def _unescaped(match: re.Match[str]) -> str:
     escaped = match[1]
+    if escaped == "u":
+        raise InvalidRequest(r"a property has an invalid \u escape. Write \\ for a backslash.")
     if len(escaped) > 1:
         return chr(int(escaped[1:], 16))
     return _CONTROL.get(escaped, escaped)

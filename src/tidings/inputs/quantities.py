@@ -89,6 +89,8 @@ def plain_config(name: str, value: str) -> str:
     """
     try:
         if name.endswith(".ms") and (seconds := read_duration(value)) is not None:
+            if seconds % MILLISECOND:
+                raise InvalidRequest(f"{value!r} is not a whole number of milliseconds.")  # noqa: TRY301
             return str(int(seconds / MILLISECOND))
         if name.endswith(".bytes") and (size := read_size(value)) is not None:
             return str(size)

@@ -1,7 +1,9 @@
-"""Text files as editors, Windows and shells save them, read as UTF-8."""
+"""Reads text as UTF-8, whatever encoding an editor, a spreadsheet or a shell saved it in."""
 
 import codecs
 import io
+import os
+import re
 from typing import BinaryIO, cast
 
 from tidings.errors import InvalidRequest
@@ -18,6 +20,51 @@ _MARKS = (
 """Byte-order marks and their encodings."""
 
 
+_ESCAPE = re.compile(rb"\\(x[0-9a-fA-F]{2}|[\\t0])")
+_ESCAPES = {b"t": b"\t", b"0": b"\0", b"\\": b"\\"}
+
+
+def read_separator(text: str) -> bytes:
+    r"""Parse a separator in which `\t`, `\0`, `\x1f` and `\\` are escapes.
+
+    Raises:
+        InvalidRequest: It is empty.
+    """
+    if not text:
+        raise InvalidRequest("The separator is empty.")
+    return _ESCAPE.sub(
+        lambda escape: _ESCAPES.get(escape[1]) or chr(int(escape[1][1:], 16)).encode(),
+        os.fsencode(text),
+    )
+
+
+def read_encoding(name: str) -> str:
+    """Return the canonical name of a text encoding, or raise InvalidRequest if it is unknown."""
+    try:
+        "a".encode(name)
+        return codecs.lookup(name).name
+    except (LookupError, ValueError) as error:
+        raise InvalidRequest(
+            f"{name!r} is not a text encoding. Examples: utf-8, windows-1252, shift-jis."
+        ) from error
+
+
+def decode_line(number: int, line: bytes) -> str:
+    """Decode a line as UTF-8, or raise InvalidRequest with its number."""
+    try:
+        return line.decode()
+    except UnicodeDecodeError as error:
+        raise not_utf8(number, error) from error
+
+
+def not_utf8(line: int, error: UnicodeDecodeError) -> InvalidRequest:
+    """Return the error for a line that is in another encoding."""
+    return InvalidRequest(
+        f"line {line} is not UTF-8 (byte 0x{error.object[error.start]:02x}). Give the encoding "
+        "with --encoding, such as windows-1252 for Excel in Western Europe and the Americas."
+    )
+
+
 def decode_text(data: bytes) -> str:
     """Return the text of a file, in UTF-8 unless a byte-order mark names another encoding.
 
@@ -30,26 +77,26 @@ def decode_text(data: bytes) -> str:
     return data.decode()
 
 
-def as_utf8(file: BinaryIO) -> BinaryIO:
-    """Return a stream with the bytes of `file`, in UTF-8 if a byte-order mark says UTF-16 or 32.
+def as_utf8(file: BinaryIO, encoding: str | None = None) -> BinaryIO:
+    """Return a stream that converts `file` to UTF-8, and removes a byte-order mark.
 
-    Bytes of a file without a mark pass unchanged, whatever they are. Reading waits for no more
-    input than the first characters need.
+    The mark takes precedence over `encoding`. Without either, bytes pass unchanged. Reading waits
+    for no more input than the first characters need.
 
     Raises:
-        InvalidRequest: While reading: the bytes are not in the encoding of the mark.
+        InvalidRequest: While reading: the bytes are not in that encoding.
     """
-    return cast("BinaryIO", io.BufferedReader(_Utf8(file), CHUNK_BYTES))
+    return cast("BinaryIO", io.BufferedReader(_Utf8(file, encoding), CHUNK_BYTES))
 
 
 class _Utf8(io.RawIOBase):
     """Reads a file and recodes it."""
 
-    def __init__(self, file: BinaryIO) -> None:
+    def __init__(self, file: BinaryIO, encoding: str | None) -> None:
         super().__init__()
         self._file = file
-        self._encoding = ""
-        self._decoder: codecs.IncrementalDecoder | None = None
+        self._source_of_encoding = f"the encoding is set to {encoding}"
+        self._decoder = None if encoding is None else codecs.getincrementaldecoder(encoding)()
         self._rest = b""
         self._has_begun = False
 
@@ -87,9 +134,9 @@ class _Utf8(io.RawIOBase):
             data += more
         for mark, encoding in _MARKS:
             if data.startswith(mark):
-                if encoding != "utf-8":
-                    self._encoding = encoding
-                    self._decoder = codecs.getincrementaldecoder(encoding)()
+                self._source_of_encoding = f"the file starts with the byte-order mark of {encoding}"
+                is_utf8 = encoding == "utf-8"
+                self._decoder = None if is_utf8 else codecs.getincrementaldecoder(encoding)()
                 return data[len(mark) :] or self._read()
         return data
 
@@ -99,5 +146,5 @@ class _Utf8(io.RawIOBase):
             return self._decoder.decode(chunk, final=not chunk).encode()
         except UnicodeError as error:
             raise InvalidRequest(
-                f"the file begins with the mark of {self._encoding}, but is not: {error}"
+                f"{self._source_of_encoding}, but the content is not in that encoding: {error}"
             ) from error

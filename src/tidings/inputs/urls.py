@@ -1,6 +1,7 @@
 """URLs with a name and a password, which no message may show."""
 
 import re
+from urllib.parse import urlsplit
 
 from tidings.errors import InvalidRequest
 
@@ -15,6 +16,24 @@ _ANOTHER_HOST = re.compile(r"@[^/?#@]+(:\d+|/)")
 def without_password(text: str) -> str:
     """Return a text in which URLs have no name and password."""
     return _CREDENTIALS.sub("…@", text)
+
+
+def read_http_url(text: str) -> str:
+    """Return an HTTP or HTTPS URL. `HOST:PORT` stands for `http://HOST:PORT`.
+
+    Raises:
+        InvalidRequest: It is not such a URL.
+    """
+    url = text.strip() if "://" in text else f"http://{text.strip()}"
+    check_password(url, "The URL")
+    try:
+        parts = urlsplit(url)
+        has_port = parts.port is not None
+        if parts.scheme in ("http", "https") and parts.hostname and (has_port or "://" in text):
+            return url
+    except ValueError:
+        pass
+    raise InvalidRequest(f"{without_password(url)!r} is not a URL like http://127.0.0.1:8081.")
 
 
 def check_password(url: str, name: str) -> None:

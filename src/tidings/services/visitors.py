@@ -4,6 +4,9 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Generic, NamedTuple, TypeVar
 
+from starlette.types import Scope
+
+from tidings.web.guard import user_of
 from tidings.web.users import User
 
 VISITORS_MAX = 50
@@ -25,6 +28,11 @@ _ANYBODY = Visitor()
 
 visitor: ContextVar[Visitor] = ContextVar("visitor", default=_ANYBODY)
 """The sender of the current request."""
+
+
+def visitor_of(scope: Scope) -> Visitor:
+    """Return the sender of an HTTP request."""
+    return Visitor(scope["client"][0] if scope["client"] else "", user_of(scope))
 
 
 class ForEach(Generic[T]):

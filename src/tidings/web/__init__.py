@@ -4,8 +4,8 @@
 uvicorn, and the application itself, usually one of Starlette. Until then HTTP costs one socket.
 
 - `server` limits the time and memory of each client.
-- `guard` refuses requests that come from another site, and those without a login if users have
-  one. `users` has the types for that.
+- `guard` rejects cross-site requests, and requests without a required login. `users` has its types.
+- `forwarding` reads the headers of reverse proxies.
 - `limits` has the limits that other packages depend on.
 - `prometheus` writes metrics in Prometheus' text format.
 - `markup` builds and escapes HTML and SVG, and `document` wraps it in a self-contained page.

@@ -1,10 +1,13 @@
-"""Refuses requests that a browser sends for another site, and those without a login.
+"""Rejects cross-site requests, unknown host names, and requests without a required login.
 
-A web site can let its own name resolve to an address that only its visitor reaches (DNS rebinding).
-Its page then counts as the same site as whatever listens there, and could read it. So a request
-needs a name that no such site has. Programs may use any name, except on loopback: there a browser
-need not reveal itself. With a login every name will do, because browsers send a password only to
-the site for which it was typed.
+Any web page can make a browser send a request here, although it cannot read the response. So
+methods that change something are rejected if they come from another site (CSRF).
+
+A web site can also make its own name resolve to a private address (DNS rebinding). Its page then
+has the same origin as the service there, and can read responses. So a browser must use a host name
+that no such site can have. Programs may use any name, except on loopback, where a browser's
+request can look like a program's. With a login any name is accepted, because browsers send a
+password only to the site for which it was entered.
 """
 
 import binascii
@@ -38,8 +41,28 @@ _OF_BROWSERS = ("accept-language", "origin", "referer", "sec-fetch-mode", "sec-f
 """Browsers send at least one of these headers."""
 
 
+_SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
+
+OWN_PAGE_HEADER = "x-tidings-console"
+"""The console sends this header. Browsers do not let pages of other sites add one."""
+
+CROSS_SITE = "Requests from the pages of other sites are not allowed."
+
+
+def is_cross_site(headers: Headers) -> bool:
+    """Return whether a browser sent a request for a page of another origin.
+
+    Browsers send Sec-Fetch-Site only over HTTPS and to loopback. Elsewhere, Origin shows that the
+    sender is a page, but it cannot be compared with Host, which reverse proxies rewrite.
+    """
+    site = headers.get("sec-fetch-site")
+    if site is not None:
+        return site not in ("same-origin", "none")
+    return "origin" in headers and OWN_PAGE_HEADER not in headers
+
+
 class Guard:
-    """An application that answers only the requests that it should."""
+    """ASGI middleware in front of every HTTP service of a broker."""
 
     def __init__(
         self,
@@ -71,6 +94,8 @@ class Guard:
         headers = HTTPConnection(scope).headers
         if _LONG_NUMBER.search(scope["raw_path"] + scope["query_string"]):
             return _error(400, f"A number has more than {DIGITS_MAX} digits.")
+        if scope["method"] not in _SAFE_METHODS and is_cross_site(headers):
+            return _error(403, CROSS_SITE)
         if self._is_user is None:
             host = host_name(headers.get("host", ""))
             return None if self._may_be_asked_as(host, headers, scope) else _unknown_name(host)
@@ -120,8 +145,8 @@ def host_name(host: str) -> str:
 
 def _unknown_name(host: str) -> Response:
     text = (
-        f"Nothing here has the name {host[:100]}. Use localhost or an IP address. The console and "
-        f"the schema registry also answer to the names of --console-name."
+        f"Unknown host name {host[:100]}. Use localhost or an IP address, or allow the name with "
+        "--console-name."
     )
     return _error(403, text)
 

@@ -93,6 +93,8 @@ def test_search_finds_text_in_any_case_and_looks_at_everything(
     [
         ('key = "key 6"', set(range(6, NEWS_COUNT, 7))),
         ("value.number >= 898", {898, 899}),
+        ("key = 'key 9' or value.number = '7'", {7}),
+        ("time < '2023-11-14 22:13:20.015'", {0, 1}),
         ("headers.Trace = 4 and value.number < 10", {4, 9}),
     ],
 )
@@ -102,6 +104,17 @@ def test_records_are_filtered_by_the_conditions_of_the_command_line(
     found, end = console.lines("news", count=500, filter=condition)
     assert set(numbers(found)) == expected
     assert end["looked_at"] == NEWS_COUNT
+
+
+def test_filter_reads_times_in_the_zone_of_the_browser(console: Console) -> None:
+    condition = "time = '2023-11-14 23:13:20'"
+    for zone in {"time_zone": "Europe/Berlin"}, {"time_zone": "Unknown", "utc_offset": 60}:
+        assert numbers(console.lines("news", filter=condition, **zone)[0]) == [0]
+
+
+@pytest.mark.parametrize("query", [{"order": "old"}, {"where": "keys"}, {"committed": "yes"}])
+def test_invalid_parameter_does_not_fall_back_to_a_default(console: Console, query) -> None:
+    assert "must be one of" in console.lines("news", **query)[1]["error"]
 
 
 def test_search_begins_at_a_time_or_an_offset(console: Console) -> None:
@@ -130,7 +143,7 @@ def test_failure_during_a_search_is_reported(console: Console) -> None:
     assert "UNKNOWN_TOPIC_OR_PARTITION" in end["error"]
     for rest in ("a-b", "7:0-5"):
         _, end = console.lines("news", rest=rest)
-        assert "not where a search stopped" in end["error"]
+        assert "not a valid search position" in end["error"]
     _, end = console.lines("news", time=10**20)
     assert "a number is too large" in end["error"]
 
@@ -331,8 +344,8 @@ def test_brokers_are_shown(console: Console, kafka: RunningBroker) -> None:
 @pytest.mark.parametrize(
     ("headers", "reason"),
     [
-        ({}, "x-tidings-console"),
-        ({"X-Tidings-Console": "1", "Sec-Fetch-Site": "cross-site"}, "x-tidings-console"),
+        ({"Origin": "http://elsewhere.example"}, "other sites"),
+        ({"X-Tidings-Console": "1", "Sec-Fetch-Site": "cross-site"}, "other sites"),
         ({"X-Tidings-Console": "1", "Host": "elsewhere.example"}, "--console-name"),
     ],
 )
@@ -348,7 +361,7 @@ def test_other_sites_cannot_change_anything(
 def test_browsers_keep_the_files_of_the_page_until_one_changes(console: Console) -> None:
     with urllib.request.urlopen(f"{console.url}/topics") as page:
         assert page.headers["Cache-Control"] == "no-cache"
-        (path,) = re.findall(r'src="(/page/\w+/main.js)"', page.read().decode())
+        (path,) = re.findall(r'src="\.(/page/\w+/main.js)"', page.read().decode())
     for version, is_kept in [(path.split("/")[2], True), ("another", False)]:
         with urllib.request.urlopen(f"{console.url}/page/{version}/main.js") as file:
             assert ("immutable" in file.headers["Cache-Control"]) == is_kept

@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from confluent_kafka import Producer
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 from console_pages import Page
-from consoles import Console, running_console
+from consoles import Console, reverse_proxy, running_console
 
 from tidings.cli import main
 from tidings.embedded import NewRecord
@@ -110,6 +110,49 @@ def test_produced_record_appears_in_the_list(
     page.sees("((document.querySelector('dialog textarea').value = 'apples'), true)")
     page.sees("(document.querySelector('dialog .primary').click(), true)")
     page.sees("document.querySelector('.records .row').innerText.includes('apples')")
+
+
+def test_file_is_previewed_and_uploaded(
+    browser: Browser, console: Console, kafka: RunningBroker
+) -> None:
+    kafka.create_topic("uploads")
+    page = Page(browser, f"{console.url}/topics/uploads")
+    page.click("⋯")
+    page.click("Upload a file…")
+    latin = list("Orders\n\nid;city;total\n007;Köln;1,5\n".encode("cp1252"))
+    page.sees(f"""(() => {{
+      const input = document.querySelector("input[type=file]");
+      const transfer = new DataTransfer();
+      transfer.items.add(new File([new Uint8Array({latin})], "orders.csv"));
+      input.files = transfer.files;
+      return input.dispatchEvent(new Event("change"));
+    }})()""")
+    page.sees_text("line 4 is not UTF-8")
+    page.type("input[name=encoding]", "windows-1252")
+    page.type("input[name=key]", "id")
+    page.sees_text("The header is on line 3")
+    assert kafka.records("uploads") == []
+    page.click("Upload")
+    page.sees_text("1 record stored")
+    (record,) = kafka.records("uploads")
+    assert (record.key, record.value.decode()) == (b"007", '{"id":"007","city":"Köln","total":1.5}')
+
+
+@pytest.mark.parametrize("strips", [True, False], ids=["stripped prefix", "forwarded prefix"])
+def test_console_works_under_a_sub_path(browser: Browser, console: Console, strips: bool) -> None:
+    with reverse_proxy(console.url, "/tools/kafka", strips=strips) as url:
+        page = Page(browser, f"{url}/topics/news/groups")
+        page.click("ann")
+        page.sees("location.pathname === '/tools/kafka/groups/ann'")
+        page.click("Tidings")
+        page.click("news")
+        page.sees_text("line 79")
+        assert page.sees("document.querySelector('header [aria-current]').innerText") == "Topics"
+
+
+def test_time_zone_is_named(browser: Browser, console: Console) -> None:
+    page = Page(browser, f"{console.url}/topics/news")
+    page.sees_text("Times in " + page.sees("Intl.DateTimeFormat().resolvedOptions().timeZone"))
 
 
 def test_aborted_records_are_marked_and_can_be_hidden(

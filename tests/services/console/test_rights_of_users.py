@@ -108,6 +108,7 @@ PAGES: list[tuple[str, str, object]] = [
     ("DELETE", "/api/topics/{topic}", None),
     ("DELETE", "/api/topics/{topic}/records", None),
     ("GET", "/api/topics/{topic}/schemas", None),
+    ("POST", "/api/topics/{topic}/upload?name=rows.json", [{"id": 1}]),
     ("GET", "/api/topics/{topic}/table", None),
     ("GET", "/api/topics/{topic}/records", None),
     ("GET", "/api/topics/{topic}/records.jsonl", None),

@@ -2,13 +2,19 @@
 
 import asyncio
 import uuid
+from contextlib import suppress
+from random import Random
 
 import pytest
 
 from tidings.client.cluster import reach
 from tidings.client.errors import BrokerRefused
 from tidings.client.group_reader import GroupReader
+from tidings.services.rest_proxy import consumers
+from tidings.services.rest_proxy.messages import Failure
+from tidings.services.visitors import Visitor, visitor
 from tidings.testing import broker
+from tidings.web.users import User
 
 pytestmark = pytest.mark.real
 
@@ -23,8 +29,8 @@ def test_assignment_is_asked_for_again_if_its_offsets_could_not_be_read() -> Non
             await reader.subscribe(["news"])
         async with asyncio.timeout(PATIENCE_S):
             while not reader.positions:
-                await reader.beat()
-        records = await reader.read(1000)
+                await reader.heartbeat()
+        records = (await reader.read(1000, 500)).records
         await reader.leave()
         reader.close()
         return [record.fields.value for _, record in records]
@@ -36,3 +42,28 @@ def test_assignment_is_asked_for_again_if_its_offsets_could_not_be_read() -> Non
         host, _, port = kafka.bootstrap_servers.partition(":")
         read = asyncio.run(main(host, int(port)))
         assert read == [b"1"]
+
+
+def test_one_user_cannot_take_all_instances(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(consumers, "SHARED_INSTANCES", 4)
+    monkeypatch.setattr(consumers, "RESERVED_INSTANCES", 3)
+    monkeypatch.setattr(consumers, "RESERVED_PER_OWNER", 2)
+    settings = consumers.Settings("json", False, True, 1, 0)
+
+    async def main(address: tuple[str, int]) -> list[int]:
+        instances = consumers.Consumers(lambda _visitor: reach(address), Random(1))
+        counts = []
+        for name in "greedy", "second", "third":
+            counts.append(0)
+            with suppress(Failure):
+                while True:
+                    # Connecting from other addresses does not make a user someone else.
+                    visitor.set(Visitor(f"host-{counts[-1]}", User(name, "")))
+                    await instances.create("g", None, settings)
+                    counts[-1] += 1
+        await instances.close()
+        return counts
+
+    with broker() as kafka:
+        host, _, port = kafka.bootstrap_servers.partition(":")
+        assert asyncio.run(main((host, int(port)))) == [4, 2, 1]

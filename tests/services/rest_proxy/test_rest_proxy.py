@@ -1,17 +1,21 @@
 """The REST proxy of a broker, asked as with curl."""
 
+import http.client
+import io
 import json
 import os
 import subprocess
 import sys
 import urllib.error
 import urllib.request
-from base64 import b64encode
+from base64 import b64decode, b64encode
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import avro.io
+import avro.schema
 import pytest
 
 pytestmark = pytest.mark.real
@@ -124,7 +128,10 @@ def test_values_are_written_with_a_new_schema_and_then_by_its_id(proxy: Proxy) -
     again = {"value_schema_id": written["value_schema_id"]}
     assert proxy.produce("users", {"name": "b", "age": None}, form="avro", **again).status == 200
     read = proxy.read(proxy.consumer("readers", "three", "users", format="avro"))
-    assert [each["value"] for each in read] == [{"name": "a", "age": 5}, {"name": "b", "age": None}]
+    assert [each["value"] for each in read] == [
+        {"name": "a", "age": {"int": 5}},
+        {"name": "b", "age": None},
+    ]
     assert proxy.produce("users", {"age": 5}, form="avro", **again).body["error_code"] == 42203
     assert proxy.produce("users", {"age": 5}, form="avro").body["error_code"] == 42202
     # The same schema has the same id in another subject, and may have another version there.
@@ -138,7 +145,7 @@ def test_instances_of_a_group_share_the_partitions(proxy: Proxy) -> None:
         proxy.ask("POST", "/topics/shared/partitions/0", {"records": records}, "json")
     one = proxy.consumer("team", "one", "shared", **{"auto.commit.enable": "false"})
     assert len(proxy.read(one)) == 40
-    assert proxy.ask("POST", f"{one}/offsets", {"offsets": []}).status == 200
+    assert proxy.ask("POST", f"{one}/offsets").status == 200
     assert proxy.ask("DELETE", one).status == 204
     proxy.produce("shared", "new")
     other = proxy.consumer("team", "other", "shared")
@@ -188,6 +195,141 @@ def test_instance_reads_assigned_partitions_from_any_offset(proxy: Proxy) -> Non
     assert proxy.ask("POST", f"{instance}/positions", misspelled).status == 422
 
 
+def committed(proxy: Proxy, instance: str) -> list[tuple[int, str]]:
+    offsets = proxy.ask("GET", f"{instance}/offsets").body["offsets"]
+    return [(item["offset"], item["metadata"]) for item in offsets]
+
+
+def test_commit_covers_exactly_what_it_names(proxy: Proxy) -> None:
+    proxy.produce("exact", *range(5))
+    instance = proxy.consumer("exact", "one", "exact")
+    proxy.read(instance)
+    place = {"topic": "exact", "partition": 0}
+    for body in {"offsets": []}, {"partitions": []}:
+        assert proxy.ask("POST", f"{instance}/offsets", body).status in (200, 204)
+    partly_wrong = [{**place, "offset": 4}, {**place, "partition": 9, "offset": 4}]
+    assert proxy.ask("POST", f"{instance}/offsets", {"offsets": partly_wrong}).status == 404
+    assert committed(proxy, instance) == []
+    redpanda = {"partitions": [{**place, "offset": 2, "metadata": "note"}]}
+    assert proxy.ask("POST", f"{instance}/offsets", redpanda).status == 204
+    assert committed(proxy, instance) == [(2, "note")]
+    proxy.ask("DELETE", instance)
+    assert [r["value"] for r in proxy.read(proxy.consumer("exact", "two", "exact"))] == [2, 3, 4]
+
+
+@pytest.mark.parametrize("stays_connected", [False, True], ids=["closed", "held by a proxy"])
+def test_abandoned_poll_consumes_nothing(proxy: Proxy, stays_connected: bool) -> None:
+    topic = f"jobs-{stays_connected}"
+    proxy.produce(topic, "first")
+    instance = proxy.consumer(topic, "one", topic)
+    proxy.read(instance)
+    with closing(http.client.HTTPConnection(proxy.url.removeprefix("http://"))) as abandoned:
+        abandoned.request("GET", f"{instance}/records?timeout=60000")
+        while not committed(proxy, instance):  # The poll commits before it waits.
+            pass
+        if stays_connected:
+            assert proxy.ask("GET", f"{instance}/records?timeout=0").body == []
+        else:
+            abandoned.close()
+        proxy.produce(topic, "second")
+        for _ in range(3):  # These take turns with a poll that is still running.
+            assert committed(proxy, instance) == [(1, "")]
+        assert [record["value"] for record in proxy.read(instance)] == ["second"]
+
+
+def test_avro_uses_the_json_encoding_of_the_specification(proxy: Proxy) -> None:
+    types = {
+        "data": "bytes",
+        "at": {"type": "long", "logicalType": "timestamp-millis"},
+        "price": {"type": "bytes", "logicalType": "decimal", "precision": 4, "scale": 2},
+        "code": ["null", {"type": "fixed", "name": "Code", "size": 2}],
+        "tags": {"type": "map", "values": ["null", "string", "bytes"]},
+    }
+    fields = [{"name": name, "type": kind} for name, kind in types.items()]
+    schema = json.dumps({"type": "record", "name": "Event", "namespace": "a", "fields": fields})
+    value = {
+        "data": "test",
+        "at": 1_700_000_000_000,
+        "price": "\x04\xd2",
+        "code": {"a.Code": "\xff\x00"},
+        "tags": {"x": {"bytes": "é"}, "y": None},
+    }
+    assert proxy.produce("events", value, form="avro", value_schema=schema).status == 200
+    assert proxy.read(proxy.consumer("events", "one", "events", format="avro"))[0]["value"] == value
+    (raw,) = proxy.ask("GET", "/topics/events/partitions/0/records?offset=0").body
+    decoder = avro.io.BinaryDecoder(io.BytesIO(b64decode(raw["value"])[5:]))
+    stored = avro.io.DatumReader(avro.schema.parse(schema)).read(decoder)
+    assert (stored["data"], str(stored["price"])) == (b"test", "12.34")
+    assert (stored["code"], stored["tags"]["x"]) == (b"\xff\x00", b"\xe9")
+    for wrong in {"price": "12.34"}, {"data": "€"}:
+        refused = proxy.produce("events", value | wrong, form="avro", value_schema=schema)
+        assert refused.body["error_code"] == 42203
+
+
+def test_large_request_is_split_and_the_response_says_what_was_stored(proxy: Proxy) -> None:
+    small = ["x" * 1000] * 1500
+    status, body = proxy.produce("large", *small, "x" * 2_000_000, "last")
+    assert status == 200
+    assert [item["offset"] for item in body["offsets"]] == [*range(1500), None, 1500]
+    assert body["offsets"][1500]["error_code"] == 50002
+    assert proxy.ask("GET", "/topics/large/partitions/0/offsets").body["end_offset"] == 1501
+
+
+def test_partition_is_read_without_a_group(proxy: Proxy) -> None:
+    proxy.produce("direct", *range(5))
+
+    def values(query: str) -> list[int]:
+        path = f"/topics/direct/partitions/0/records?timeout=0&{query}"
+        body = proxy.ask("GET", path, Accept="application/vnd.kafka.json.v2+json").body
+        return [record["value"] for record in body]
+
+    assert values("offset=3") == [3, 4]
+    assert values("offset=1&max_bytes=2") == [1, 2]
+    assert values("timestamp=0") == [0, 1, 2, 3, 4]
+    assert values("offset=5") == values("timestamp=4102444800000") == []
+
+
+def test_instance_seeks_by_time(proxy: Proxy) -> None:
+    proxy.produce("timed", 0, 1)
+    instance = proxy.consumer("timed", "one")
+    place = {"topic": "timed", "partition": 0}
+    proxy.ask("POST", f"{instance}/assignments", {"partitions": [place]})
+    for time, count in ("2100-01-01T00:00:00Z", 0), ("2020-12-28T17:23:00Z", 2), (0, 2):
+        seek = {"timestamps": [{**place, "timestamp": time}]}
+        assert proxy.ask("POST", f"{instance}/positions", seek).status == 204
+        assert len(proxy.ask("GET", f"{instance}/records?timeout=0").body) == count
+
+
+def test_instance_subscribes_to_a_pattern(proxy: Proxy) -> None:
+    proxy.produce("logs.a", 1)
+    proxy.produce("more.logs.b", 2)
+    instance = proxy.consumer("patterns", "one")
+    assert proxy.ask("POST", f"{instance}/subscription", {"topic_pattern": "("}).status == 422
+    assert proxy.ask("POST", f"{instance}/subscription", {"topic_pattern": "logs.*"}).status == 204
+    assert [record["topic"] for record in proxy.read(instance)] == ["logs.a"]
+    assert proxy.ask("GET", f"{instance}/subscription").body == {"topics": ["logs.a"]}
+
+
+@pytest.mark.parametrize(
+    ("headers", "root"),
+    [
+        ({"X-Forwarded-Proto": "https", "Host": "localhost"}, "https://localhost"),
+        ({"Forwarded": 'proto=https;host="a.example:8443", proto=http'}, "https://a.example:8443"),
+        (
+            {
+                "X-Forwarded-Host": "a.example",
+                "X-Forwarded-Port": "81",
+                "X-Forwarded-Prefix": "/k/",
+            },
+            "http://a.example:81/k",
+        ),
+    ],
+)
+def test_base_uri_is_the_one_behind_a_reverse_proxy(proxy: Proxy, headers, root) -> None:
+    body = proxy.ask("POST", "/consumers/proxied/", {}, **headers).body
+    assert body["base_uri"] == f"{root}/consumers/proxied/instances/{body['instance_id']}"
+
+
 @pytest.mark.parametrize(
     ("request_line", "body", "form", "code"),
     [
@@ -198,11 +340,20 @@ def test_instance_reads_assigned_partitions_from_any_offset(proxy: Proxy) -> Non
         ("POST /topics/news", {"records": 1}, "json", 422),
         ("POST /topics/news", {"records": []}, "json", 422),
         ("POST /topics/news", {"records": [{"valeu": 1}]}, "json", 422),
-        ("POST /topics/news", {"records": [{"value": 1, "partition": 9}]}, "json", 422),
-        ("POST /topics/no spaces", {"records": [{"value": 1}]}, "json", 50002),
+        ("POST /topics/news", {"records": [{"value": 1, "partition": 9}]}, "json", 40402),
+        ("POST /topics/no spaces", {"records": [{"value": 1}]}, "json", 422),
         ("POST /consumers/g", {"format": "xml"}, "", 42204),
+        ("POST /consumers/g", {"enable.auto.commit": "false"}, "", 42204),
+        ("POST /topics/news/partitions/0", {"records": [{"partition": 1}]}, "json", 422),
+        ("POST /topics/news", {"records": [{"value": 1}], "value_schema": '"int"'}, "json", 422),
+        ("POST /topics/news", {"records": [{"value": 1}], "value_schema": "{"}, "avro", 42205),
+        ("POST /topics/news", {"records": [{"value": "x" * 2_000_000}]}, "json", 413),
+        ("GET /topics/news/partitions/0/records", None, "", 400),
+        ("GET /topics/news/partitions/0/records?offset=0&timeout=1s", None, "", 400),
+        ("GET /topics/news/partitions/0/records?offset=0&timeout_ms=1", None, "", 400),
         ("GET /elsewhere", None, "", 404),
     ],
+    ids=lambda value: str(value)[:50],
 )
 def test_mistake_has_a_code_and_a_reason(
     proxy: Proxy, request_line: str, body: object, form: str, code: int
@@ -218,6 +369,8 @@ def test_page_of_a_web_site_can_write_nothing(proxy: Proxy) -> None:
     records = {"records": [{"value": 1}]}
     refused = proxy.ask("POST", "/topics/news", records, "json", Origin="https://example.org")
     assert refused.status == 403
+    instance = proxy.consumer("pages", "one")
+    assert proxy.ask("GET", f"{instance}/records", **{"Sec-Fetch-Site": "cross-site"}).status == 403
 
 
 def test_users_have_their_own_rights_and_instances(tmp_path: Path) -> None:
@@ -238,7 +391,7 @@ def test_users_have_their_own_rights_and_instances(tmp_path: Path) -> None:
         assert alice.produce("open", 1).status == 200
         assert alice.produce("secret", 1).body["error_code"] == 40301
         assert alice.ask("GET", f"{instance}/records").body["error_code"] == 40403
-        refused = alice.ask("POST", "/consumers/staff", {"name": "two"})
-        path = refused.body["base_uri"].removeprefix(admin.url)
-        subscribed = alice.ask("POST", f"{path}/subscription", {"topics": ["open"]})
-        assert subscribed.body["error_code"] == 40301
+        assert alice.ask("POST", "/consumers/staff", {"name": "two"}).body["error_code"] == 40301
+        direct = "/topics/{}/partitions/0/records?offset=0"
+        assert len(alice.ask("GET", direct.format("open")).body) == 2
+        assert alice.ask("GET", direct.format("secret")).body["error_code"] == 40301

@@ -15,7 +15,7 @@
 - `protobuf`; `proto_compiler` runs protoc, `proto_text` writes .proto files, `proto_built_in` has
   those that need no reference. `proto_compatibility` compares them, `proto_order` makes those the
   same that differ only in their order, `proto_json` and `varints` read messages.
-- `decoding` turns the bytes of a record into a value.
+- `decoding` turns the bytes of a record into a value, and `encoding` turns JSON into bytes.
 
 The formats require the `registry` extra.
 """

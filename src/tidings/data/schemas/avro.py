@@ -10,7 +10,7 @@ from functools import cached_property
 import fastavro
 
 from tidings.data.schemas.avro_compatibility import misreadings
-from tidings.data.schemas.avro_json import json_of, payload_of
+from tidings.data.schemas.avro_json import from_standard, json_of, parse_value, payload_of
 from tidings.data.schemas.avro_reading import is_endless, runtime_schema
 from tidings.data.schemas.avro_types import AvroReader
 from tidings.data.schemas.avro_writing import canonical, normalized
@@ -102,10 +102,23 @@ class AvroSchema:
     def encode(self, text: str, like: bytes | None = None) -> bytes:
         """See `ParsedSchema`."""
         del like
-        value = json.loads(text)
+        value = parse_value(text)
         if self._is_bytes and isinstance(value, str):
             return b64decode(value, validate=True)
         return payload_of(value, self.schema)
+
+    def to_avro_json(self, payload: bytes) -> str:
+        """Return a value in the JSON encoding of the Avro specification; see `decode`."""
+        if self._is_bytes:
+            return compact(payload.decode("latin-1"))
+        return compact(json_of(payload, self.schema, is_standard=True))
+
+    def from_avro_json(self, text: str) -> bytes:
+        """Reverse `to_avro_json`. Raises ValueError if the value does not fit the schema."""
+        value = from_standard(parse_value(text), self.schema)
+        return (
+            value if self._is_bytes and isinstance(value, bytes) else payload_of(value, self.schema)
+        )
 
     @property
     def _is_bytes(self) -> bool:

@@ -1,10 +1,14 @@
-"""Avro values in JSON that people can change: what is written again unchanged has the same bytes.
+"""Converts Avro values to and from JSON without loss, in two dialects.
 
-Times are ISO 8601, bytes are Base64. Avro's own JSON names the type of each value in a union. Here
-that is only done where the value alone leads to another member: {"long": 5} in ["int", "long"].
+The readable dialect is for people: times are ISO 8601, bytes are base64, and a union names its
+member only where the value is ambiguous, as with {"long": 5} in ["int", "long"].
+
+The standard dialect is the JSON encoding of the Avro specification: logical types appear as their
+underlying type, bytes are a string with one character for each byte, and unions name their member.
 """
 
 import binascii
+import json
 import struct
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
@@ -37,7 +41,8 @@ _ENDLESS: Final = {"NaN": float("nan"), "Infinity": float("inf"), "-Infinity": f
 class _Input:
     """The bytes of a value."""
 
-    def __init__(self, data: bytes) -> None:
+    def __init__(self, data: bytes, *, is_standard: bool) -> None:
+        self.is_standard = is_standard
         self._data = data
         self._next = 0
         self._empty = 0
@@ -70,13 +75,13 @@ class _Input:
         raise ValueError("a number is too long")
 
 
-def json_of(payload: bytes, schema: AvroType) -> Json:
-    """Return a value in JSON.
+def json_of(payload: bytes, schema: AvroType, *, is_standard: bool = False) -> Json:
+    """Return a value in the readable or the standard dialect.
 
     Raises:
         ValueError: The bytes do not fit the schema.
     """
-    data = _Input(payload)
+    data = _Input(payload, is_standard=is_standard)
     try:
         found = _read(data, schema)
     except RecursionError as error:
@@ -94,18 +99,18 @@ def _read(data: _Input, schema: AvroType) -> Json:
         case "boolean":
             return data.take(1) != b"\0"
         case "int" | "long":
-            return _told(data.number(), schema.logical)
+            return _told(data.number(), "" if data.is_standard else schema.logical)
         case "float" | "double" as kind:
             (number,) = _FLOATS[kind].unpack(data.take(_FLOATS[kind].size))
             return number if isfinite(number) else _name_of(number)
         case "string":
             return data.take(data.number()).decode()
         case "bytes":
-            return _bytes(data.take(data.number()), schema)
+            return _bytes(data.take(data.number()), schema, is_standard=data.is_standard)
         case "fixed":
             if not schema.size:
                 data.nothing()
-            return _bytes(data.take(schema.size), schema)
+            return _bytes(data.take(schema.size), schema, is_standard=data.is_standard)
         case "enum":
             return _member(schema.symbols, data.number())
         case "array":
@@ -118,7 +123,9 @@ def _read(data: _Input, schema: AvroType) -> Json:
         case "union":
             member = _member(schema.parts, data.number())
             value = _read(data, member)
-            is_clear = value is None or _branch(value, schema) == (member, value)
+            is_clear = value is None or (
+                not data.is_standard and _branch(value, schema) == (member, value)
+            )
             return value if is_clear else {branch_name(member): value}
         case _:
             if not schema.parts:
@@ -157,7 +164,9 @@ def _name_of(number: float) -> str:
     return next((name for name, each in _ENDLESS.items() if each == number), "NaN")
 
 
-def _bytes(data: bytes, schema: AvroType) -> Json:
+def _bytes(data: bytes, schema: AvroType, *, is_standard: bool) -> Json:
+    if is_standard:
+        return data.decode("latin-1")
     match schema.logical:
         case "decimal":
             return str(unscaled(data, schema.attributes.get("scale", 0)))
@@ -170,8 +179,28 @@ def _bytes(data: bytes, schema: AvroType) -> Json:
 # Writing ----------------------------------------------------------------------------------------
 
 
+class _Literal(float):
+    """A float that remembers its digits, so that a decimal field loses none."""
+
+    text: str
+
+    def __str__(self) -> str:
+        return self.text
+
+
+def parse_value(text: str) -> Json:
+    """Parse JSON for `payload_of`, or raise ValueError."""
+
+    def literal(digits: str) -> _Literal:
+        number = _Literal(digits)
+        number.text = digits
+        return number
+
+    return json.loads(text, parse_float=literal)
+
+
 def payload_of(value: Json, schema: AvroType) -> bytes:
-    """Return the bytes of a value in JSON.
+    """Return the bytes of a value in the readable dialect, or of a result of `from_standard`.
 
     Raises:
         ValueError: It does not fit the schema; the text names the place.
@@ -249,38 +278,47 @@ def _write_record(out: bytearray, value: Mapping[str, Json], schema: AvroType, w
         else:
             if field.written is None:
                 default = bytearray()
-                _write(default, _from_default(field.default, part), part, here)
+                _write(default, from_standard(field.default, part), part, here)
                 field.written = bytes(default)
             out += field.written
             if len(out) > BYTES_MAX:
                 raise ValueError(f"{here}: with its defaults the value is too large")
 
 
-def _from_default(value: Json, schema: AvroType) -> Json:
-    """Return a default as people write values: in schemas, bytes are text with their characters."""
+def from_standard(value: Json, schema: AvroType) -> Json:
+    """Prepare a value in the standard dialect, or the default of a field, for `payload_of`.
+
+    A union need not name its member. Most values that do not fit are left for `payload_of` to
+    report, and the others raise ValueError.
+    """
     match schema.kind, value:
         case (("bytes" | "fixed"), str()):
-            data = value.encode("latin-1", "replace")
-            return _bytes(data, schema)
+            # No base64 has a character above U+00FF, so such a string is reported later.
+            return value.encode("latin-1") if max(value, default="") <= "\xff" else value
         case "record", dict():
+            known = schema.by_name
             return {
-                field.name: _from_default(value[field.name], part)
-                for field, part in zip(schema.fields, schema.parts, strict=True)
-                if field.name in value
+                name: from_standard(member, schema.parts[known[name]]) if name in known else member
+                for name, member in value.items()
             }
         case "array", list():
-            return [_from_default(each, schema.parts[0]) for each in value]
+            return [from_standard(item, schema.parts[0]) for item in value]
         case "map", dict():
-            return {key: _from_default(each, schema.parts[0]) for key, each in value.items()}
+            return {key: from_standard(item, schema.parts[0]) for key, item in value.items()}
+        case "union", str():
+            for part in schema.parts:
+                if _suits(converted := from_standard(value, part), part):
+                    return {branch_name(part): converted}
+            raise _misfit(value, schema, "a union")
         case "union", _ if value is not None:
             member, inner = _branch(value, schema)
-            return value if member is None else {branch_name(member): _from_default(inner, member)}
+            return value if member is None else {branch_name(member): from_standard(inner, member)}
         case _:
             return value
 
 
 def _misfit(value: Json, schema: AvroType, where: str) -> ValueError:
-    told = msgspec.json.encode(value).decode()
+    told = json.dumps(value, ensure_ascii=False, default=lambda data: data.decode("latin-1"))
     told = told if len(told) < 100 else f"{told[:100]}…"
     return ValueError(f"{where}: {told} is not of the type {branch_name(schema)}")
 
@@ -334,6 +372,9 @@ def _raw(value: Json, schema: AvroType, where: str) -> bytes:
         match schema.logical, value:
             case "decimal", str() | int() | float() if type(value) is not bool:
                 return _scaled(Decimal(str(value)), schema)
+            case _, bytes():
+                _check_precision(value, schema)
+                return bytes(value)
             case "duration", {"months": int(months), "days": int(days), "millis": int(millis)}:
                 return _DURATION.pack(months, days, millis)
             case _, str():
@@ -343,6 +384,16 @@ def _raw(value: Json, schema: AvroType, where: str) -> bytes:
     except (binascii.Error, ValueError, InvalidOperation, OverflowError, struct.error) as error:
         raise ValueError(f"{_misfit(value, schema, where)}: {error}") from error
     raise _misfit(value, schema, where)
+
+
+def _check_precision(data: bytes, schema: AvroType) -> None:
+    """Catch most decimals that were written as text, such as "12.34", instead of as bytes."""
+    precision = schema.attributes["precision"] if schema.logical == "decimal" else DIGITS_MAX
+    if precision < DIGITS_MAX and abs(int.from_bytes(data, signed=True)) >= 10**precision:
+        raise ValueError(
+            f"these bytes have more than {precision} digits. Write a decimal as a number, or as "
+            "the bytes of its unscaled value"
+        )
 
 
 def _scaled(number: Decimal, schema: AvroType) -> bytes:

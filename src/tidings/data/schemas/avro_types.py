@@ -8,7 +8,7 @@ new schemas: what an older registry accepted can still be used.
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from math import floor, log10
+from math import floor, isfinite, isnan, log10
 from typing import Final
 
 from tidings.data.schemas.parsed import InvalidSchema
@@ -332,11 +332,15 @@ def _field(document: Json, where: str) -> AvroField:
     )
 
 
-def _number(text: str, where: str) -> float:
+def _number(text: str, where: str) -> float | str:
+    """Parse a default that is a string. As in Java, NaN and the infinities stay strings."""
     try:
-        return float(text)
+        number = float(text)
     except ValueError:
         raise InvalidSchema(f"{where}: the default {text!r} is not a number") from None
+    if isfinite(number):
+        return number
+    return "NaN" if isnan(number) else "Infinity" if number > 0 else "-Infinity"
 
 
 _Known = dict[tuple[int, int], bool]
@@ -362,7 +366,7 @@ def _fits(value: Json, kind: AvroType, known: _Known) -> bool:
             bits = 31 if kind.kind == "int" else 63
             return type(value) is int and -(2**bits) <= value < 2**bits
         case "float" | "double":
-            return type(value) in (int, float)
+            return type(value) in (int, float) or value in ("NaN", "Infinity", "-Infinity")
         case "boolean":
             return type(value) is bool
         case "null":

@@ -1,5 +1,6 @@
 """Writes Avro schemas as JSON: as Java does, or the same for all ways to write a schema."""
 
+import sys
 from collections.abc import Iterable
 from typing import Final
 
@@ -128,7 +129,7 @@ def _value(value: Json, kind: AvroType) -> Json:
     match value:
         case bool() | None:
             return value
-        case int() if kind.kind in ("float", "double"):
+        case int() if kind.kind in ("float", "double") and abs(value) <= sys.float_info.max:
             return float(value)
         case list() if kind.kind == "array":
             return [_value(each, kind.parts[0]) for each in value]

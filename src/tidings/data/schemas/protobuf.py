@@ -4,7 +4,7 @@ import base64
 import binascii
 import json
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from typing import Any, TypeAlias
 
@@ -22,7 +22,7 @@ from tidings.data.schemas.proto_compiler import FILE_NAME, Job, compile_all
 from tidings.data.schemas.proto_json import fill, value_of
 from tidings.data.schemas.proto_order import in_order
 from tidings.data.schemas.proto_text import json_name, proto_text
-from tidings.data.schemas.varints import read_indexes
+from tidings.data.schemas.varints import read_indexes, write_indexes
 from tidings.types import Json
 
 _IMPORT = re.compile(r"""\bimport\s+(?:public\s+|weak\s+)?["']([^"']+)["']""")
@@ -93,6 +93,27 @@ class ProtobufSchema:
         fill(message, json.loads(text))
         return (like or _FIRST)[:start] + message.SerializeToString(deterministic=True)
 
+    def indexes_of(self, name: str | None) -> bytes:
+        """Return the encoded indexes of a message, for `encode` and `message_type`.
+
+        `name` may omit the package and the outer messages if that is unambiguous. None selects the
+        only top-level message.
+
+        Raises:
+            ValueError: The name matches no message, or several.
+        """
+        paths = {self._message_name(path): path for path in _message_paths(self.file.message_type)}
+        if name is None:
+            matches = [full for full, path in paths.items() if len(path) == 1]
+        else:
+            matches = [full for full in paths if f".{full}".endswith(f".{name.lstrip('.')}")]
+        if name in paths:
+            matches = [name]
+        if len(matches) != 1:
+            problem = "has several messages" if matches else f"has no message {name or ''}".strip()
+            raise ValueError(f"the schema {problem}. Choose one of: {', '.join(matches or paths)}")
+        return write_indexes(paths[matches[0]])
+
     def message_type(self, payload: bytes) -> MessageType:
         """Return the type of the message in a payload.
 
@@ -134,6 +155,14 @@ class ProtobufSchema:
             names.append(inner[index].name)
             inner = inner[index].nested_type
         return ".".join(names)
+
+
+def _message_paths(messages: Sequence[DescriptorProto]) -> Iterator[tuple[int, ...]]:
+    """Yield the indexes of all messages, including nested ones."""
+    for index, message in enumerate(messages):
+        if not message.options.map_entry:
+            yield (index,)
+            yield from ((index, *inner) for inner in _message_paths(message.nested_type))
 
 
 def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:

@@ -1,5 +1,7 @@
 """The message indexes in front of a Protobuf record: which message of the schema it is."""
 
+from collections.abc import Sequence
+
 _DEPTH_MAX = 100
 """Messages inside messages; protoc's own limit is lower."""
 
@@ -23,6 +25,20 @@ def read_indexes(payload: bytes) -> tuple[list[int], int]:
         if min(indexes) >= 0:
             return indexes, position
     return _read(payload, _read(payload, 0, 1)[1], numbers[0])
+
+
+def write_indexes(indexes: Sequence[int]) -> bytes:
+    """Return the bytes that `read_indexes` reads."""
+    if list(indexes) == [0]:
+        return b"\0"
+    data = bytearray()
+    for number in (len(indexes), *indexes):
+        rest = number << 1
+        while rest > 0x7F:
+            data.append(rest & 0x7F | 0x80)
+            rest >>= 7
+        data.append(rest)
+    return bytes(data)
 
 
 def _read(payload: bytes, position: int, count: int) -> tuple[list[int], int]:

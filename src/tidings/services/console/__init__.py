@@ -8,12 +8,12 @@
   brokers share.
 - `sql` answers queries on topics.
 - `tables` tells of a topic's Iceberg table.
-- `finding` filters records by `words`, and `producing` appends some.
+- `record_views` formats the records that a search selects. `producing` appends a record, and
+  `upload` the rows of a file.
 - `content` turns keys and values into readable text.
 - `registered` decodes records by the schemas of the cluster's registry.
 - `fresh` caches slow results, and `lag_history` records the lag of groups while the console is
   open.
-- `safety` refuses requests that another site's page could have sent; `answers` has the common parts
-  of responses.
+- `safety` adds security headers, and `answers` has the common parts of responses.
 - `page` has the files that the browser loads, and `files` serves them.
 """

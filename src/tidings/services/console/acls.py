@@ -13,6 +13,7 @@ from tidings.client import acls as client
 from tidings.client.acls import operations_on, principal_of, word
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
+from tidings.client.search import Search
 from tidings.errors import InvalidRequest
 from tidings.protocol.security.acls import (
     ANYTHING,
@@ -29,7 +30,6 @@ from tidings.protocol.security.acls import (
 from tidings.services.access import Access
 from tidings.services.console.answers import Json, body_of, number_of
 from tidings.services.console.fresh import Fresh
-from tidings.services.console.words import Words, folded
 from tidings.services.visitors import ForEach
 
 COUNT_MAX = 200
@@ -61,7 +61,7 @@ def routes(access: Access) -> list[Route]:
 
     async def listed(request: Request) -> Response:
         """Return one page of the rules that have all words of a text."""
-        words, begin = Words(request.query_params.get("find", "")), number_of(request, "from") or 0
+        words, begin = Search(request.query_params.get("find", "")), number_of(request, "from") or 0
         async with access.cluster() as cluster:
             rules = await known.own().get(lambda: _rules(cluster, AclFilter()))
         return Json(_told(rules, words, begin))
@@ -127,8 +127,8 @@ def _joined(acls: Iterable[Acl]) -> Iterator[Rule]:
         )
 
 
-def _told(rules: Sequence[Rule] | None, words: Words | None = None, begin: int = 0) -> object:
-    found = [rule for rule in rules or () if words is None or words.are_in(_text_of(rule))]
+def _told(rules: Sequence[Rule] | None, words: Search | None = None, begin: int = 0) -> object:
+    found = [rule for rule in rules or () if words is None or words.matches(_text_of(rule))]
     return {
         "acls": found[begin : begin + COUNT_MAX],
         "count": len(found),
@@ -141,7 +141,7 @@ def _told(rules: Sequence[Rule] | None, words: Words | None = None, begin: int =
 
 def _text_of(rule: Rule) -> str:
     parts = [rule.principal, *rule.operations, rule.resource, rule.name, rule.host]
-    return folded("\n".join(parts))
+    return "\n".join(parts)
 
 
 def _acls_of(rule: Rule) -> Iterator[Acl]:

@@ -1,16 +1,17 @@
 """Common parts of all handlers: JSON requests and responses, and errors."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import TypeVar
 
 import msgspec
 from kio.schema.errors import ErrorCode
 from starlette.exceptions import HTTPException
-from starlette.requests import Request
+from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 
 from tidings.client.errors import BrokerRefused
-from tidings.errors import TidingsError, Unavailable, UnknownTopicOrPartition
+from tidings.errors import Indeterminate, TidingsError, Unavailable, UnknownTopicOrPartition
+from tidings.web.limits import BODY_BYTES_MAX
 
 T = TypeVar("T")
 
@@ -40,7 +41,7 @@ class Json(Response):
         return msgspec.json.encode(content)
 
 
-FAILURES = (BrokerRefused, TidingsError, HTTPException, ExceptionGroup)
+FAILURES = (BrokerRefused, TidingsError, HTTPException, ExceptionGroup, ClientDisconnect)
 """The errors that `failure` explains."""
 
 
@@ -50,10 +51,13 @@ async def body_of(request: Request, kind: type[T]) -> T:
     Raises:
         HTTPException: It is malformed.
     """
+    body = await request.body()
+    if len(body) > BODY_BYTES_MAX:  # The server allows more, for uploads.
+        raise HTTPException(413, f"The request body is too large (limit: {BODY_BYTES_MAX} bytes).")
     try:
-        return msgspec.json.decode(await request.body(), type=kind)
+        return msgspec.json.decode(body, type=kind)
     except (ValueError, RecursionError) as error:
-        raise HTTPException(400, f"The request is not understood: {error}.") from error
+        raise HTTPException(400, f"Invalid request body: {error}.") from error
 
 
 def number_of(request: Request, name: str, default: int | None = None) -> int | None:
@@ -68,7 +72,20 @@ def number_of(request: Request, name: str, default: int | None = None) -> int | 
     try:
         return int(text)
     except ValueError:
-        raise HTTPException(400, f"{name} must be a whole number, not {text!r}.") from None
+        raise HTTPException(400, f"{name} must be an integer, not {text!r}.") from None
+
+
+def choice_of(request: Request, name: str, choices: Sequence[str]) -> str:
+    """Return a query parameter that must be one of `choices`. The first is the default.
+
+    Raises:
+        HTTPException: It has another value.
+    """
+    text = request.query_params.get(name) or choices[0]
+    if text not in choices:
+        expected = ", ".join(filter(None, choices))
+        raise HTTPException(400, f"{name} must be one of {expected}, not {text!r}.")
+    return text
 
 
 def failure(error: BaseException) -> tuple[int, str]:
@@ -81,12 +98,14 @@ def failure(error: BaseException) -> tuple[int, str]:
             return status, str(error)
         case UnknownTopicOrPartition():
             return 404, str(error)
-        case Unavailable():
+        case Unavailable() | Indeterminate():
             return 503, str(error)
         case TidingsError():
             return 400, str(error)
         case HTTPException():
             return error.status_code, error.detail
+        case ClientDisconnect():
+            return 400, "The client disconnected."
         case _:
             raise error
 

@@ -26,11 +26,12 @@ from tidings.services.console import (
     tables,
     topics,
     transactions,
+    upload,
     users,
 )
 from tidings.services.console.answers import FAILURES, Json, explain
 from tidings.services.console.lag_history import LagHistory
-from tidings.services.console.safety import Safety
+from tidings.services.console.safety import RequestContext
 from tidings.services.console.sql import queries as sql
 from tidings.services.visitors import visitor
 
@@ -64,9 +65,9 @@ def console_application(
         )
 
     def page(request: Request) -> Response:
-        if request.url.path.startswith("/api/"):
-            raise HTTPException(404, "There is no such address.")
-        return files.index()
+        if request.scope["path"].startswith("/api/"):
+            raise HTTPException(404, "Not found.")
+        return files.index(request)
 
     @asynccontextmanager
     async def lifespan(_application: Starlette) -> AsyncIterator[None]:
@@ -82,6 +83,7 @@ def console_application(
             Route("/api/about", about),
             *topics.routes(access),
             *records.routes(access),
+            *upload.routes(access),
             *sql.routes(access, queries),
             *groups.routes(access, history),
             *transactions.routes(access),
@@ -94,7 +96,7 @@ def console_application(
             files.route(),
             Route("/{path:path}", page),
         ],
-        middleware=[Middleware(Safety, knows_visitors=knows_visitors)],
+        middleware=[Middleware(RequestContext, knows_visitors=knows_visitors)],
         exception_handlers=dict.fromkeys(FAILURES, explain),
         lifespan=lifespan,
     )

@@ -4,10 +4,8 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
-import msgspec
-
+from tidings.client.search import is_json, unescape
 from tidings.services.console.registered import Registered
-from tidings.services.console.words import readable
 
 PREVIEW_CHARACTERS = 2000
 """The most characters of a key or value in a list."""
@@ -53,17 +51,11 @@ def shown(
         schema = registered.schema if registered is not None else ""
         return Content("hex", digits, len(data), len(data) > characters // 2, schema)
     kind = "text"
-    if _is_json(data):
-        kind, plain = "json", readable(plain)
+    if is_json(data):
+        kind, plain = "json", unescape(plain)
     # A schema that is named here does not fit, or cannot be used.
     schema = registered.schema if registered is not None else ""
     return Content(kind, plain[:characters], len(data), len(plain) > characters, schema)
-
-
-def text_of(data: bytes) -> str | None:
-    """Return the text of a key or value as it is shown; None if it is not text."""
-    plain = _text_of(data)
-    return readable(plain) if plain is not None and _is_json(data) else plain
 
 
 def _text_of(data: bytes) -> str | None:
@@ -72,14 +64,3 @@ def _text_of(data: bytes) -> str | None:
     except UnicodeDecodeError:
         return None
     return None if _BINARY.search(text) else text
-
-
-def _is_json(data: bytes) -> bool:
-    """Whether it is an object, an array or a string; numbers are shown as text."""
-    if not data.lstrip().startswith((b"{", b"[", b'"')):
-        return False
-    try:
-        msgspec.json.decode(data, type=msgspec.Raw)
-    except (ValueError, RecursionError):
-        return False
-    return True

@@ -6,10 +6,13 @@ from hashlib import sha256
 from pathlib import Path
 
 from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 from starlette.routing import Mount
 from starlette.staticfiles import StaticFiles
 from starlette.types import Scope
+
+from tidings.web.forwarding import forwarded_prefix
 
 FOLDER = Path(__file__).parent / "page"
 
@@ -20,11 +23,18 @@ _ASKED_AGAIN = "no-cache"
 mimetypes.add_type("text/javascript", ".js")
 
 
-def index() -> Response:
-    """Return the page, which names its files with their present version."""
+def index(request: Request) -> Response:
+    """Return the HTML page, with the current version in the URLs of its files.
+
+    The URLs are relative unless a reverse proxy names its prefix, so that the console also works
+    behind a proxy that strips a prefix without saying so.
+    """
+    depth = request.scope["raw_path"].count(b"/") - 1
+    prefix = forwarded_prefix(request.headers)
+    root = f"{prefix}/" if prefix else "../" * depth or "./"
     html = (FOLDER / "index.html").read_text(encoding="utf-8")
-    html = html.replace('"/page/', f'"/page/{_version()}/')
-    return HTMLResponse(html, headers={"Cache-Control": _ASKED_AGAIN})
+    html = html.replace('"/page/', f'"/page/{_version()}/').replace('="/', f'="{root}')
+    return HTMLResponse(html, headers={"Cache-Control": _ASKED_AGAIN, "Vary": "X-Forwarded-Prefix"})
 
 
 def route() -> Mount:

@@ -15,12 +15,12 @@ from tidings.client import admin, group_details
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.group_details import GroupOffset, ListedGroup
+from tidings.client.search import Search
 from tidings.client.topics import Place, summary
 from tidings.services.access import Access
 from tidings.services.console.answers import Json, body_of, number_of
 from tidings.services.console.fresh import Fresh
 from tidings.services.console.lag_history import LagHistory, Pace
-from tidings.services.console.words import Words, folded
 from tidings.services.visitors import ForEach
 
 COUNT_MAX = 50
@@ -52,12 +52,12 @@ def routes(access: Access, history: LagHistory) -> list[Route]:
 
     async def listed(request: Request) -> Response:
         """Return one page of the groups whose names have all words of a text."""
-        words, sort = Words(request.query_params.get("find", "")), request.query_params.get("sort")
+        words, sort = Search(request.query_params.get("find", "")), request.query_params.get("sort")
         begin = number_of(request, "from") or 0
         page = slice(begin, begin + COUNT_MAX)
         async with access.cluster() as cluster:
             every = await group_details.listed_groups(cluster)
-            found = [each for each in every if words.are_in(folded(each.group))]
+            found = [each for each in every if words.matches(each.group)]
             if sort == "lag":
                 some = partial(_rows, cluster, every[:READERS_MAX])
                 lags = {each["group"]: _lag_of(each) for each in await figures.own().get(some)}
@@ -87,8 +87,8 @@ def routes(access: Access, history: LagHistory) -> list[Route]:
                 "group": group,
                 "state": details.state,
                 "members": [member._asdict() for member in details.members],
-                "offsets": [{**each._asdict(), "lag": each.lag} for each in offsets],
-                "lag": sum(each.lag for each in offsets),
+                "offsets": [{**offset._asdict(), **_lag([offset])} for offset in offsets],
+                **_lag(offsets),
                 "history": list(recording.samples),
                 "pace": _told(recording.pace()),
             }
@@ -154,8 +154,16 @@ async def _rows(cluster: Cluster, groups: Sequence[ListedGroup]) -> list[Row]:
             details = await group_details.group_details(cluster, each.group)
             row["state"], row["members"] = details.state, len(details.members)
             row["topics"] = list(dict.fromkeys(offset.topic for offset in offsets))
-            row["lag"] = sum(offset.lag for offset in offsets)
+            row.update(_lag(offsets))
     return rows
+
+
+def _lag(offsets: Sequence[GroupOffset]) -> dict[str, int]:
+    """Return how far a group is behind, and how far it is beyond the end of its partitions."""
+    return {
+        "lag": sum(offset.lag for offset in offsets),
+        "beyond_end": sum(offset.beyond_end for offset in offsets),
+    }
 
 
 def _lag_of(row: Row) -> int:
@@ -172,7 +180,7 @@ async def _reader(cluster: Cluster, group: ListedGroup, topic: str) -> dict[str,
         return None
     if not offsets:
         return None
-    return {**group._asdict(), "lag": sum(each.lag for each in offsets)}
+    return {**group._asdict(), **_lag(offsets)}
 
 
 async def _chosen(cluster: Cluster, group: str, wanted: Move) -> Sequence[GroupOffset]:

@@ -1,9 +1,9 @@
 """Appends records: new ones, or copies of old ones."""
 
 import asyncio
-import binascii
 from base64 import b64decode
 from functools import partial
+from typing import Literal
 
 import msgspec
 from starlette.exceptions import HTTPException
@@ -11,7 +11,7 @@ from starlette.exceptions import HTTPException
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consuming import Consumed, consume
-from tidings.client.producing import Producer
+from tidings.client.producing import Producer, first_failure
 from tidings.clock import SystemClock
 from tidings.data.schemas.decoding import header_name
 from tidings.protocol.batches.record_batch import Compression
@@ -32,14 +32,16 @@ class NewContent(msgspec.Struct, forbid_unknown_fields=True):
 
     async def data(self, schemas: Schemas, old: bytes | None = None) -> bytes | None:
         """Return the bytes; None for null. `old` is what they replace, if anything."""
+        if self.text is not None and self.base64 is not None:
+            raise HTTPException(400, "text and base64 are mutually exclusive.")
         if self.subject and self.text is not None:
             encode = partial(schemas.encode, self.subject, self.version, self.text, old)
             return await asyncio.get_running_loop().run_in_executor(None, encode)
         if self.base64 is not None:
             try:
                 return b64decode(self.base64, validate=True)
-            except binascii.Error as error:
-                raise HTTPException(400, f"This is not Base64: {error}.") from error
+            except ValueError as error:
+                raise HTTPException(400, f"Invalid base64: {error}.") from error
         return None if self.text is None else self.text.encode()
 
 
@@ -48,8 +50,8 @@ class Copied(msgspec.Struct, forbid_unknown_fields=True):
 
     partition: int
     offset: int
-    copies: tuple[str, ...]
-    """Which of `key` and `value` to copy; all headers are copied as well."""
+    copies: tuple[Literal["key", "value", "headers"], ...]
+    """The parts to copy."""
 
 
 class NewRecord(msgspec.Struct, forbid_unknown_fields=True):
@@ -89,7 +91,9 @@ async def append(cluster: Cluster, schemas: Schemas, topic: str, wanted: NewReco
     ]
     headers = [(name, content) for name, content in headers if name not in written]
     record = RecordFields(SystemClock().now_ms(), key, value, headers)
-    await Producer(cluster, topic, leaders, Compression.NONE).send([record])
+    outcomes = await Producer(cluster, topic, leaders, Compression.NONE).send([record])
+    if failure := first_failure(outcomes):
+        raise failure[1]
 
 
 async def record_at(cluster: Cluster, topic: str, partition: int, offset: int) -> Consumed:

@@ -1,9 +1,11 @@
 """Records of a topic: search, live view, download, details, and produce."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping
+from datetime import UTC, timedelta, timezone, tzinfo
 from functools import partial
 from typing import TypeVar
+from zoneinfo import ZoneInfo
 
 import msgspec
 from starlette.exceptions import HTTPException
@@ -15,12 +17,14 @@ from tidings.client import admin
 from tidings.client.browsing import Browsing, Filter, Match, follow
 from tidings.client.cluster import Cluster
 from tidings.client.consuming import Consumed
-from tidings.inputs.conditions import Condition, read_conditions
+from tidings.client.record_filter import SCOPES, RecordFilter
+from tidings.clock import SystemClock
+from tidings.inputs.conditions.parser import read_condition
 from tidings.services.access import Access
-from tidings.services.console.answers import FAILURES, Json, body_of, failure, number_of
+from tidings.services.console.answers import FAILURES, Json, body_of, choice_of, failure, number_of
 from tidings.services.console.content import WHOLE_CHARACTERS
-from tidings.services.console.finding import RecordFilter, Told, for_file, for_page
 from tidings.services.console.producing import NewRecord, append, record_at
+from tidings.services.console.record_views import Line, View, for_file, for_page
 from tidings.services.console.registered import Schemas
 
 COUNT = 50
@@ -53,7 +57,7 @@ def routes(access: Access) -> list[Route]:
 
     async def whole(request: Request) -> Response:
         """Send all matching records as a file, one on each line."""
-        _conditions(request)  # An error has to be sent before the file begins.
+        _filter(schemas, request, for_file)  # An error must be sent before the file starts.
         async with access.cluster() as cluster:
             await _leaders(cluster, request)
         name = f"{request.path_params['topic']}.jsonl"
@@ -71,8 +75,7 @@ def routes(access: Access) -> list[Route]:
         async with access.cluster() as cluster:
             record = await record_at(cluster, topic, partition, offset)
             known = await schemas.visible(cluster)
-        part = request.query_params.get("download")
-        if part in ("key", "value"):
+        if part := choice_of(request, "download", ("", "key", "value")):
             data = record.fields.key if part == "key" else record.fields.value
             name = f"{topic}-{partition}-{offset}-{part}"
             return Response(
@@ -128,11 +131,11 @@ def _failed(error: Exception) -> bytes:
     return msgspec.json.encode({"error": text, "status": status}) + b"\n"
 
 
-async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> AsyncIterator[Told]:
+async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> AsyncIterator[Line]:
     topic, query = request.path_params["topic"], request.query_params
     wanted = _filter(await schemas.visible(cluster), request, for_page)
     leaders = await _leaders(cluster, request)
-    order = query.get("order", _NEWEST)
+    order = choice_of(request, "order", (_NEWEST, _OLDEST, _LIVE))
     if order == _LIVE:
         async for line in _follow(cluster, topic, leaders, wanted):
             yield line
@@ -141,6 +144,8 @@ async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> Async
     spans = _read_spans(rest, leaders) if rest else await _spans(cluster, topic, leaders, request)
     browsing = Browsing(cluster, topic, leaders, spans, wanted, newest_first=order != _OLDEST)
     left = min(number_of(request, "count", COUNT) or COUNT, COUNT_MAX)
+    if left < 0:
+        raise HTTPException(400, "count must not be negative.")
     loop = asyncio.get_running_loop()
     until_s = loop.time() + LOOK_S
     while left > 0 and not browsing.is_over and loop.time() < until_s:
@@ -149,15 +154,16 @@ async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> Async
         for match in found:
             yield match.kept
         yield _progress(browsing)
-    yield _progress(browsing)
+    warnings = wanted.selection.warnings()
+    yield _progress(browsing) | ({"warnings": warnings} if warnings else {})
 
 
-def _progress(browsing: Browsing[Told]) -> Told:
+def _progress(browsing: Browsing[Line]) -> Line:
     """Return the progress of a search, and where to continue."""
     return {
         "looked_at": browsing.looked_at,
         "reached_ms": browsing.reached_ms,
-        "rest": _told_spans(browsing.rest()),
+        "rest": _write_spans(browsing.rest()),
     }
 
 
@@ -180,23 +186,32 @@ async def _file(access: Access, schemas: Schemas, request: Request) -> AsyncIter
 
 
 def _filter(
-    schemas: Schemas, request: Request, tell: Callable[[Consumed, Schemas], T]
-) -> RecordFilter[T]:
-    query = request.query_params
-    return RecordFilter(
-        query.get("find", ""),
-        query.get("where", "anywhere"),
-        schemas,
-        tell,
-        conditions=_conditions(request),
-        only_committed=query.get("committed") == "1",
-    )
-
-
-def _conditions(request: Request) -> Sequence[Condition]:
-    """Return the conditions on fields of a record: those of `tidings consume --where`."""
+    schemas: Schemas, request: Request, render: Callable[[Consumed, Schemas], T]
+) -> View[T]:
+    """Return the filter of a request. It is the one that `tidings consume` uses."""
     text = request.query_params.get("filter", "")
-    return read_conditions(text) if text.strip() else ()
+    now_ms = SystemClock().now_ms()
+    selection = RecordFilter(
+        schemas.registered,
+        search=request.query_params.get("find", ""),
+        scope=choice_of(request, "where", SCOPES),
+        conditions=[read_condition(text, now_ms, _time_zone(request))] if text.strip() else [],
+        only_committed=choice_of(request, "committed", ("0", "1")) == "1",
+    )
+    return View(selection, schemas, render)
+
+
+def _time_zone(request: Request) -> tzinfo:
+    """Return the browser's time zone, in which the page shows times."""
+    name = request.query_params.get("time_zone") or "UTC"
+    try:
+        return UTC if name == "UTC" else ZoneInfo(name)
+    except (KeyError, ValueError, OSError):
+        # Minimal systems have no time zone database. The current offset is the next best thing.
+        minutes = number_of(request, "utc_offset")
+        if minutes is None or abs(minutes) >= 24 * 60:
+            raise HTTPException(400, f"Unknown time zone {name!r}.") from None
+        return timezone(timedelta(minutes=minutes))
 
 
 async def _leaders(cluster: Cluster, request: Request) -> Mapping[int, int]:
@@ -224,11 +239,11 @@ async def _spans(
 
 
 async def _follow(
-    cluster: Cluster, topic: str, leaders: Mapping[int, int], wanted: Filter[Told]
-) -> AsyncIterator[Told]:
+    cluster: Cluster, topic: str, leaders: Mapping[int, int], wanted: Filter[Line]
+) -> AsyncIterator[Line]:
     positions = await admin.offsets(cluster, topic, leaders, admin.LATEST)
     async for found in follow(cluster, topic, leaders, positions, wanted):
-        newest: list[Match[Told]] = found[-LIVE_STEP_MAX:]
+        newest: list[Match[Line]] = found[-LIVE_STEP_MAX:]
         for match in newest:
             yield match.kept
         # Sent also without records, to notice when the page was closed.
@@ -236,7 +251,7 @@ async def _follow(
         await asyncio.sleep(LIVE_PAUSE_S)
 
 
-def _told_spans(spans: Mapping[int, range]) -> str:
+def _write_spans(spans: Mapping[int, range]) -> str:
     return ",".join(f"{number}:{span.start}-{span.stop}" for number, span in spans.items())
 
 
@@ -250,5 +265,5 @@ def _read_spans(text: str, leaders: Mapping[int, int]) -> dict[int, range]:
     except ValueError:
         spans = {}
     if not spans or not spans.keys() <= leaders.keys():
-        raise HTTPException(400, f"{text!r} is not where a search stopped.")
+        raise HTTPException(400, f"{text!r} is not a valid search position.")
     return spans

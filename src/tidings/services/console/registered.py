@@ -1,24 +1,13 @@
 """Decodes keys and values by the schemas of the cluster's registry."""
 
-import re
 from typing import NamedTuple
 
 from tidings import extras
 from tidings.client.cluster import Cluster
 from tidings.client.rights import may_read
 from tidings.client.schemas import RegisteredSchemas
-from tidings.data.schemas.decoding import header_name, schema_id_of
 from tidings.data.schemas.topic_records import TOPIC, SchemaVersion
 from tidings.errors import InvalidRequest
-
-LOOKS_MAX = 1000
-"""The most zero bytes of a batch that are checked for a schema's id after them."""
-
-_PREFIX = re.compile(rb"\x00(?=(\x00...))", re.DOTALL)
-"""A zero and an id below 2²⁴; registries count from 1."""
-
-_HEADERS = tuple(header_name(part).encode() for part in ("key", "value"))
-"""The headers in which other serializers name the schema."""
 
 
 class Registered(NamedTuple):
@@ -36,7 +25,7 @@ class Schemas:
     """The schemas that all visitors share, and those of a visitor: all or none."""
 
     def __init__(self) -> None:
-        self._registered = RegisteredSchemas()
+        self.registered = RegisteredSchemas()
 
     async def visible(self, cluster: Cluster) -> "Schemas":
         """Return the schemas that the user of `cluster` may read.
@@ -46,19 +35,18 @@ class Schemas:
         """
         if not await may_read(cluster, TOPIC):
             return Schemas()
-        await self._registered.refresh(cluster)
+        await self.registered.refresh(cluster)
         return self
 
-    def decode(self, data: bytes | None, header: bytes | None = None) -> Registered | None:
+    def decode(
+        self, data: bytes | None, header: bytes | None = None, *, is_exact: bool = True
+    ) -> Registered | None:
         """Return the decoded key or value; None if it has no schema. Call it in a thread.
 
         `header` is the record's header that names the schema. What does not fit has no text.
         """
-        schema_id = schema_id_of(data)
-        if header is None and (schema_id is None or not self._registered.knows(schema_id)):
-            return None
         try:
-            found = self._registered.tell_known(data, header, for_change=True)
+            found = self.registered.to_json(data, header, is_exact=is_exact)
         except ImportError:
             return Registered("", "a schema. " + extras.REGISTRY.missing_message("Decoding it"))
         if found is None:
@@ -70,7 +58,7 @@ class Schemas:
 
     def latest(self, subject: str) -> dict[str, object] | None:
         """Return the latest schema of a subject, if there is one and values can be encoded."""
-        found = self._registered.latest(subject) if extras.REGISTRY.is_installed() else None
+        found = self.registered.version(subject) if extras.REGISTRY.is_installed() else None
         if found is None:
             return None
         return {"subject": subject, "version": found.version, "schema": _name_of(found)}
@@ -82,22 +70,13 @@ class Schemas:
             InvalidRequest: It does not fit the schema, or packages are missing.
         """
         try:
-            return self._registered.encode(subject, version, text, like)
+            return self.registered.encode(subject, version, text, like)
         except ValueError as error:
             raise InvalidRequest(str(error)) from error
         except ImportError as error:
             raise InvalidRequest(
                 extras.REGISTRY.missing_message("Producing with a schema")
             ) from error
-
-    def may_have(self, records: bytes) -> bool:
-        """Whether some records of a batch may have a schema, given their bytes."""
-        if any(name in records for name in _HEADERS):
-            return True
-        for number, match in enumerate(_PREFIX.finditer(records)):
-            if number == LOOKS_MAX or self._registered.knows(int.from_bytes(match[1])):
-                return True
-        return False
 
 
 def _name_of(schema: SchemaVersion) -> str:

@@ -26,10 +26,8 @@ def routes(registry: "ASGIApp | None") -> list[Route | Mount]:
         return [Route(PATH + "/{path:path}", none, methods=["GET", "POST", "PUT", "DELETE"])]
 
     async def passed_on(scope: "Scope", receive: "Receive", send: "Send") -> None:
-        # It cuts the path itself, as subjects may have slashes. It takes no changes from web pages:
-        # `Safety` has seen that this one is ours.
+        # The registry splits the raw path itself, because subjects may contain slashes.
         path = scope["raw_path"].removeprefix(PATH.encode())
-        headers = [each for each in scope["headers"] if each[0] != b"origin"]
-        await registry({**scope, "raw_path": path, "headers": headers}, receive, send)
+        await registry({**scope, "raw_path": path}, receive, send)
 
     return [Mount(PATH, passed_on)]

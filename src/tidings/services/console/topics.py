@@ -15,6 +15,7 @@ from tidings.client.cluster import Cluster
 from tidings.client.configs import Owner, change_configs
 from tidings.client.counting import RecordCounts
 from tidings.client.errors import BrokerRefused
+from tidings.client.search import Search
 from tidings.client.topics import Place, TopicSummary
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
@@ -22,7 +23,6 @@ from tidings.services.access import Access
 from tidings.services.console.answers import Json, body_of, number_of
 from tidings.services.console.configs import explained, plain
 from tidings.services.console.fresh import Fresh
-from tidings.services.console.words import Words, folded
 from tidings.services.visitors import ForEach
 from tidings.topics.configs import TOPIC_CONFIGS
 
@@ -189,12 +189,12 @@ async def _places(cluster: Cluster, topic: str, time_ms: int) -> dict[int, int]:
 async def _listed(cluster: Cluster, known: KnownTopics, request: Request) -> object:
     """Return one page of the topics whose names have all words of a text, with figures."""
     query = request.query_params
-    words, sort = Words(query.get("find", "")), query.get("sort", "name")
+    words, sort = Search(query.get("find", "")), query.get("sort", "name")
     every = await known.summaries.get(lambda: topics.summaries(cluster))
     found = [
         topic
         for topic in every.values()
-        if words.are_in(folded(topic.name)) and (words.words or not topic.is_internal)
+        if words.matches(topic.name) and (words.terms or not topic.is_internal)
     ]
     # Tools use such names for their own topics.
     found.sort(key=lambda topic: (topic.name.startswith("_"), topic.name))

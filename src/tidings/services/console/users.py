@@ -8,11 +8,11 @@ from starlette.routing import Route
 
 from tidings.client import users as client
 from tidings.client.acls import remove_acls
+from tidings.client.search import Search
 from tidings.protocol.security.acls import AclFilter
 from tidings.protocol.security.principal import user
 from tidings.services.access import Access
 from tidings.services.console.answers import Json, body_of, number_of
-from tidings.services.console.words import Words, folded
 
 COUNT_MAX = 200
 """The most users in a response."""
@@ -30,10 +30,10 @@ def routes(access: Access) -> list[Route]:
 
     async def listed(request: Request) -> Response:
         """Return one page of the users whose names have all words of a text."""
-        words, begin = Words(request.query_params.get("find", "")), number_of(request, "from") or 0
+        words, begin = Search(request.query_params.get("find", "")), number_of(request, "from") or 0
         async with access.cluster() as cluster:
             known = await client.users(cluster)
-        found = [name for name in known if words.are_in(folded(name))]
+        found = [name for name in known if words.matches(name)]
         some = [
             {"name": name, "mechanisms": known[name]} for name in found[begin : begin + COUNT_MAX]
         ]

@@ -9,5 +9,5 @@ all three steps. So the registry needs no leader.
 - The handlers: `reading`, `registering`, `checking`, `deleting`, `levels`. `bodies` has the schemas
   that clients send.
 - `application` speaks HTTP, and `web_part` is how a broker serves it.
-- `elsewhere` has the registries of other clusters, for the console.
+- `remote` has the registries of other clusters, for the console.
 """

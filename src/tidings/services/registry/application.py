@@ -30,8 +30,6 @@ CONTENT_TYPES = (
 NOTES_MAX = 1000
 """How many characters of notes a header has."""
 
-_READING = ("GET", "HEAD")
-
 _KNOWS_MORE = "confluent-accept-unknown-properties"
 """A header of clients that know of GUIDs."""
 
@@ -130,15 +128,12 @@ def _kind(asked: HttpRequest) -> str:
 async def _read(asked: HttpRequest, rights: Rights) -> Request:
     if not rights.reads:
         raise Refused(40301, f"To use schemas you need the right to read {TOPIC}")
-    if asked.method not in _READING and "origin" in asked.headers:
-        # Browsers add it. Any page could send requests to a registry on its reader's machine.
-        raise Refused(403, "Web pages cannot change schemas")
     # Subjects may contain slashes, so the path is split before it is decoded.
     path = asked.scope["raw_path"].partition(b"?")[0].decode("latin-1")
     return Request(
         "GET" if asked.method == "HEAD" else asked.method,
         [unquote(part) for part in path.split("/") if part],
-        parse_qs(asked.url.query, keep_blank_values=True),
+        parse_qs(asked.scope["query_string"].decode("latin-1"), keep_blank_values=True),
         await asked.body(),
         asked.headers.get(_KNOWS_MORE, "").lower() == "true",
     )

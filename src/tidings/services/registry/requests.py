@@ -58,7 +58,10 @@ class Request:
 
     def flag(self, name: str) -> bool:
         """Return whether a parameter of the query is true; Python's clients write it `True`."""
-        return self.text(name).lower() == "true"
+        word = self.text(name).lower()
+        if word not in ("true", "false", ""):
+            raise Refused(400, f"{name} must be true or false, not {self.text(name)!r}")
+        return word == "true"
 
     def text(self, name: str) -> str:
         """Return a parameter of the query; "" if it is not there."""
@@ -69,7 +72,7 @@ class Request:
         try:
             return int(self.text(name) or default)
         except ValueError as error:
-            raise Refused(400, f"{name} is a whole number, not {self.text(name)!r}") from error
+            raise Refused(400, f"{name} must be an integer, not {self.text(name)!r}") from error
 
     def page(self, items: Sequence[T]) -> list[T]:
         """Return the part of a list that `offset` and `limit` name."""
@@ -83,7 +86,7 @@ class Request:
         try:
             return msgspec.json.decode(self.body, type=kind)
         except (ValueError, RecursionError) as error:
-            raise Refused(400, f"the body cannot be read: {error}") from error
+            raise Refused(400, f"Invalid request body: {error}") from error
 
 
 def version_number(text: str) -> int | None:

@@ -1,10 +1,11 @@
-"""Kafka over plain HTTP, with the routes that Confluent's REST Proxy and Redpanda's have in common.
+"""Kafka over HTTP, compatible with Confluent's REST Proxy (API v2) and Redpanda's HTTP Proxy.
 
-`application` finds the handler of a request. `producing` writes records and `topics` describes
-topics. `reading` and `positions` have the requests to consumer instances. `consumers` keeps these,
-and sends their heartbeats between requests.
+`application` routes requests to these handlers:
 
-- `schemas` writes and reads with the schemas of the registry.
-- `formats` reads and writes the records in requests and responses: JSON, base64 or Avro.
-- `messages` has the other parts of requests and responses, and the errors.
+- `topics` describes the cluster, and `producing` writes records.
+- `instances` creates and subscribes consumer instances, and `positions` assigns, seeks and commits.
+- `records` returns records, from an instance or directly from a partition.
+
+`consumers` holds the instances and sends their heartbeats. `formats` and `schemas` convert keys and
+values. `messages` has request bodies, responses and errors.
 """

@@ -1,4 +1,4 @@
-"""The proxy as an ASGI application."""
+"""The REST proxy as an ASGI application."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -8,24 +8,24 @@ from random import Random
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
-from starlette.requests import HTTPConnection
+from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from tidings.client.errors import BrokerRefused
 from tidings.errors import TidingsError
 from tidings.services.access import Access, Reach
-from tidings.services.rest_proxy import positions, producing, reading, topics
+from tidings.services.rest_proxy import instances, positions, producing, records, topics
 from tidings.services.rest_proxy.consumers import Consumers
-from tidings.services.rest_proxy.messages import Failure, answer, explain
+from tidings.services.rest_proxy.messages import Failure, error_response
 from tidings.services.rest_proxy.schemas import ProxySchemas
-from tidings.services.visitors import Visitor, visitor
-from tidings.web.guard import user_of
+from tidings.services.visitors import visitor, visitor_of
+from tidings.web.forwarding import without_prefix
 
-_FAILURES = (Failure, HTTPException, TidingsError, BrokerRefused, ExceptionGroup)
+_FAILURES = (Failure, HTTPException, TidingsError, BrokerRefused, ExceptionGroup, ClientDisconnect)
 
 
 def proxy_application(reach: Reach, registry: ASGIApp | None, rng: Random) -> Starlette:
-    """Return the proxy of the cluster that `reach` connects to, with its schema registry."""
+    """Return the proxy for the cluster that `reach` connects to, with its schema registry."""
     access = Access(reach)
     consumers = Consumers(reach, rng)
     schemas = ProxySchemas(registry)
@@ -33,9 +33,9 @@ def proxy_application(reach: Reach, registry: ASGIApp | None, rng: Random) -> St
     @asynccontextmanager
     async def lifespan(_application: Starlette) -> AsyncIterator[None]:
         async with asyncio.TaskGroup() as tasks:
-            beating = tasks.create_task(consumers.run())
+            heartbeats = tasks.create_task(consumers.run())
             yield
-            beating.cancel()
+            heartbeats.cancel()
             await consumers.close()
         access.close()
 
@@ -43,31 +43,25 @@ def proxy_application(reach: Reach, registry: ASGIApp | None, rng: Random) -> St
         routes=[
             *topics.routes(access),
             *producing.routes(access, schemas),
-            *reading.routes(access, consumers, schemas),
+            *instances.routes(consumers),
+            *records.routes(access, consumers, schemas),
             *positions.routes(consumers),
         ],
-        middleware=[Middleware(_Visitors)],
-        exception_handlers=dict.fromkeys(_FAILURES, explain),
+        middleware=[Middleware(_RequestContext)],
+        exception_handlers=dict.fromkeys(_FAILURES, error_response),
         lifespan=lifespan,
     )
 
 
-class _Visitors:
-    """Tells the handlers who asks, and refuses pages of web sites: they could send records."""
+class _RequestContext:
+    """Records the sender of a request, and ignores a trailing slash as Confluent's proxy does."""
 
     def __init__(self, application: ASGIApp) -> None:
         self._application = application
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] != "http":
-            await self._application(scope, receive, send)
-            return
-        host = scope["client"][0] if scope["client"] else ""
-        visitor.set(Visitor(host, user_of(scope)))
-        headers = HTTPConnection(scope).headers
-        if headers.get("sec-fetch-site", "none") != "none" or "origin" in headers:
-            refusal = answer({"error_code": 403, "message": "Web pages may not use this."})
-            refusal.status_code = 403
-            await refusal(scope, receive, send)
-            return
+        if scope["type"] == "http":
+            visitor.set(visitor_of(scope))
+            scope = without_prefix(scope)
+            scope["path"] = scope["path"].rstrip("/") or "/"
         await self._application(scope, receive, send)

@@ -1,8 +1,9 @@
-"""Consumer instances: members of groups that live on between the requests of their clients."""
+"""Consumer instances: group members that stay alive between the requests of their clients."""
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
 from random import Random
 from typing import NamedTuple
 from uuid import UUID
@@ -10,227 +11,251 @@ from uuid import UUID
 from starlette.requests import Request
 
 from tidings.client.errors import BrokerRefused
-from tidings.client.group_reader import GroupReader, Read
+from tidings.client.group_reader import EXPELLED, GroupReader, Poll
 from tidings.client.topics import Place
 from tidings.errors import TidingsError
 from tidings.services.access import Reach
 from tidings.services.rest_proxy.formats import Format
-from tidings.services.rest_proxy.messages import (
-    ALREADY_EXISTS,
-    FORMAT_MISMATCH,
-    INSTANCE_NOT_FOUND,
-    Failure,
-)
+from tidings.services.rest_proxy.messages import ALREADY_EXISTS, INSTANCE_NOT_FOUND, Failure
 from tidings.services.visitors import Visitor, visitor
+
+logger = logging.getLogger(__name__)
 
 INSTANCE = "/consumers/{group}/instances/{instance}"
 """The path of an instance."""
 
-logger = logging.getLogger(__name__)
+SHARED_INSTANCES = 1000
+"""The number of instances up to which anyone may create more."""
 
-INSTANCES_MAX = 1000
-"""The most instances of one broker."""
+RESERVED_INSTANCES = 1000
+RESERVED_PER_OWNER = 10
+"""A reserve for owners who have fewer instances than this, so that one cannot lock out the rest."""
 
 IDLE_S_MAX = 300.0
-"""An instance is deleted if it gets no request for this long."""
+"""An instance is deleted after this long without a request."""
 
 HEARTBEAT_S = 3.0
-"""Time between two heartbeats: Kafka's default session timeout is 45 seconds."""
+"""The heartbeat interval. Kafka's default session timeout is 45 seconds."""
 
+FETCH_WAIT_S = 0.5
+"""The longest wait of one fetch, after which a poll checks that its client is still there."""
+
+_PAUSE_S = 0.1
 _NAME_BITS = 128
 
 
 class Settings(NamedTuple):
-    """How an instance reads."""
+    """The configuration of an instance."""
 
     format: Format
     starts_at_end: bool
-    commits: bool
-    """Whether it commits what a client got as soon as the client asks for more."""
+    auto_commits: bool
+    """Whether delivered records are committed when the client polls again."""
     wait_s: float
-    """How long a request for records waits if there are none."""
+    """The default timeout of a poll."""
+    min_bytes: int
+    """A poll waits until this many bytes are available, or until its timeout."""
 
 
 class Instance:
-    """One consumer instance. Its requests are carried out one after another."""
+    """A consumer instance. Its position moves only when records have reached the client."""
 
     def __init__(self, reader: GroupReader, settings: Settings) -> None:
         self.reader = reader
         self.settings = settings
-        self.turn = asyncio.Lock()
+        self.lock = asyncio.Lock()
         """Held while a request or a heartbeat uses the reader."""
         self._used_s = asyncio.get_running_loop().time()
-        # What the client got with its last request, to be committed with the next one.
-        self._given: dict[Place, int] = {}
+        self._uncommitted: dict[Place, int] = {}
+        self._newest_poll = 0
+        self._is_closed = False
 
     @property
     def idle_s(self) -> float:
-        """How long ago its last request began."""
+        """The time since the last request."""
         return asyncio.get_running_loop().time() - self._used_s
 
-    def use(self) -> None:
-        """Keep it: a client has asked for it."""
+    def touch(self) -> None:
+        """Restart the idle timeout."""
         self._used_s = asyncio.get_running_loop().time()
 
-    async def read(self, wait_s: float, bytes_max: int) -> list[Read]:
-        """Return records, as soon as there are some.
+    @asynccontextmanager
+    async def poll(
+        self, wait_s: float, bytes_max: int, is_abandoned: Callable[[], Awaitable[bool]]
+    ) -> AsyncIterator[Poll]:
+        """Wait for records, and hold the lock while the caller delivers them and calls `advance`.
+
+        A newer poll ends this one without records: its client has probably given up, even if a
+        reverse proxy still keeps the connection open.
 
         Raises:
-            BrokerRefused: Its client lacks the right.
-            Unavailable: No answer.
+            BrokerRefused: The client is not authorized.
+            Unavailable: The cluster did not respond.
         """
         loop = asyncio.get_running_loop()
-        until_s = loop.time() + wait_s
-        async with self.turn:
-            await self.commit_given()
+        deadline_s = loop.time() + wait_s
+        self._newest_poll = number = self._newest_poll + 1
+        async with self.lock:
+            await self.auto_commit()
         while True:
-            async with self.turn:
-                await self.reader.beat()
-                records = await self.reader.read(bytes_max)
-                for topic, record in records:
-                    self._given[topic, record.partition] = record.offset + 1
-            if records or loop.time() >= until_s:
-                return records
-            # With nothing assigned yet, reading does not wait by itself.
-            await asyncio.sleep(0 if self.reader.positions else _PAUSE_S)
+            async with self.lock:
+                await self.reader.heartbeat()
+                fetch_s = min(max(deadline_s - loop.time(), 0), FETCH_WAIT_S)
+                poll = await self.reader.read(bytes_max, round(1000 * fetch_s))
+                self.touch()
+                if self._newest_poll != number or self._is_closed or await is_abandoned():
+                    yield Poll()
+                    return
+                is_enough = poll.is_full or poll.size >= self.settings.min_bytes
+                if (poll.records and is_enough) or loop.time() >= deadline_s:
+                    yield poll
+                    return
+                if not poll.records:
+                    self.advance(poll.positions)  # past transaction markers
+            # Unless the fetch had partitions and no records, it returned without waiting.
+            await asyncio.sleep(_PAUSE_S if poll.records or not self.reader.positions else 0)
 
-    def give_back(self, records: Sequence[Read]) -> None:
-        """Read records again with the next request: the client did not get them."""
-        for topic, record in reversed(records):
-            place = topic, record.partition
-            if place in self.reader.positions:
-                self.reader.positions[place] = self._given[place] = record.offset
+    def advance(self, positions: Mapping[Place, int]) -> None:
+        """Move to new positions, which the next automatic commit stores."""
+        self.reader.seek(positions)
+        self._uncommitted.update(positions)
 
-    async def commit_given(self) -> None:
-        """Commit the records that the client got, if the instance does that by itself."""
-        given, self._given = self._given, {}
-        kept = {place: offset for place, offset in given.items() if place in self.reader.positions}
-        if self.settings.commits:
-            await self.reader.commit(kept)
+    async def auto_commit(self) -> None:
+        """Commit the delivered records, if automatic commits are enabled."""
+        assigned = self.reader.positions
+        offsets = {
+            place: at for place, at in self._uncommitted.items() if assigned.get(place) == at
+        }
+        if self.settings.auto_commits:
+            try:
+                await self.reader.commit(offsets)
+            except BrokerRefused as error:
+                # After a rebalance, the next owner of a partition gets these records again.
+                if error.code not in EXPELLED:
+                    raise
+        self._uncommitted = {}
 
-    async def commit_all(self) -> None:
-        """Commit all records that the client got.
+    async def commit(self, offsets: Mapping[Place, int], metadata: Mapping[Place, str]) -> None:
+        """Commit these offsets. They replace any pending automatic commit for their partitions.
 
         Raises:
-            BrokerRefused: The partitions belong to other members now.
+            BrokerRefused: The client is not authorized, or the group has rebalanced.
         """
-        self._given = {}
-        await self.reader.commit(self.reader.positions)
+        await self.reader.commit(offsets, metadata)
+        for place in offsets:
+            self._uncommitted.pop(place, None)
+
+    async def close(self) -> None:
+        """Commit if that is automatic, and leave the group."""
+        self._is_closed = True
+        async with self.lock:
+            try:
+                try:
+                    await self.auto_commit()
+                finally:
+                    await self.reader.leave()
+            except (TidingsError, BrokerRefused) as error:
+                logger.info("a consumer instance did not close cleanly: %s", error)
+            finally:
+                self.reader.close()
+
+    async def keep_alive(self) -> None:
+        """Send a heartbeat, unless a request is using the instance."""
+        if self.lock.locked():
+            return
+        async with self.lock:
+            try:
+                await self.reader.heartbeat()
+            except (TidingsError, BrokerRefused) as error:
+                logger.info("the heartbeat of a consumer instance failed: %s", error)
 
 
-_PAUSE_S = 0.1
+class _Key(NamedTuple):
+    visitor: Visitor
+    group: str
+    name: str
 
 
 class Consumers:
-    """The instances of one broker, by their owner, group and name."""
+    """The instances on one broker."""
 
     def __init__(self, reach: Reach, rng: Random) -> None:
         self._reach = reach
         self._rng = rng
-        self._instances: dict[tuple[Visitor, str, str], Instance] = {}
+        self._instances: dict[_Key, Instance] = {}
 
-    async def create(self, group: str, name: str, settings: Settings) -> str:
+    async def create(self, group: str, name: str | None, settings: Settings) -> str:
         """Create an instance for the sender of the current request, and return its name.
 
         Raises:
-            Failure: It exists, or there are too many.
+            Failure: The name is taken, or there are too many instances.
+            BrokerRefused: The sender has no access to the group.
         """
         member_id = UUID(int=self._rng.getrandbits(_NAME_BITS), version=4)
-        name = name or f"rest-consumer-{member_id}"
-        key = visitor.get(), group, name
-        if key in self._instances:
-            raise Failure(ALREADY_EXISTS, f"The group {group} has an instance {name} already.")
-        if len(self._instances) >= INSTANCES_MAX:
-            raise Failure(503, f"There are {INSTANCES_MAX} consumer instances. Delete unused ones.")
-        cluster = await self._reach(visitor.get())
+        key = _Key(visitor.get(), group, name or f"rest-consumer-{member_id}")
+        self._check_room(key)
+        cluster = await self._reach(key.visitor)
         reader = GroupReader(cluster, group, member_id, starts_at_end=settings.starts_at_end)
-        if key in self._instances:  # made meanwhile
+        try:
+            await reader.committed([])  # This fails for a user without access to the group.
+            self._check_room(key)  # Other requests have run meanwhile.
+        except BaseException:
             reader.close()
-            raise Failure(ALREADY_EXISTS, f"The group {group} has an instance {name} already.")
+            raise
         self._instances[key] = Instance(reader, settings)
-        return name
+        return key.name
+
+    def _check_room(self, key: _Key) -> None:
+        if key in self._instances:
+            raise Failure(ALREADY_EXISTS, f"Group {key.group} already has an instance {key.name}.")
+        if len(self._instances) < SHARED_INSTANCES:
+            return
+        owned = sum(_owner(other) == _owner(key) for other in self._instances)
+        is_full = len(self._instances) >= SHARED_INSTANCES + RESERVED_INSTANCES
+        if is_full or owned >= RESERVED_PER_OWNER:
+            raise Failure(
+                503, f"Too many consumer instances, {owned} of them yours. Delete unused ones."
+            )
 
     def of(self, request: Request) -> Instance:
-        """Return the instance that a request names, if it belongs to the sender.
+        """Return the instance in the path of a request.
 
         Raises:
-            Failure: There is none.
+            Failure: It does not exist, or belongs to someone else.
         """
-        return self._find(request.path_params["group"], request.path_params["instance"])
-
-    def _find(self, group: str, name: str) -> Instance:
-        found = self._instances.get((visitor.get(), group, name))
-        if found is None:
+        instance = self._instances.get(_key_of(request))
+        if instance is None:
             raise Failure(INSTANCE_NOT_FOUND, "Consumer instance not found.")
-        found.use()
-        return found
+        instance.touch()
+        return instance
 
-    async def delete(self, group: str, name: str) -> None:
-        """Delete an instance, so that the other members of its group get its partitions.
-
-        Raises:
-            Failure: There is none.
-        """
-        instance = self._find(group, name)
-        del self._instances[visitor.get(), group, name]
-        await _end(instance)
+    async def delete(self, request: Request) -> None:
+        """Delete the instance in the path of a request; see `of`."""
+        instance = self.of(request)
+        del self._instances[_key_of(request)]
+        await instance.close()
 
     async def run(self) -> None:
-        """Send heartbeats for all instances, and delete idle ones, until cancelled."""
+        """Send heartbeats and delete idle instances until cancelled."""
         while True:
             await asyncio.sleep(HEARTBEAT_S)
-            for key, instance in list(self._instances.items()):
-                if instance.idle_s > IDLE_S_MAX and self._instances.pop(key, None) is not None:
-                    await _end(instance)
             async with asyncio.TaskGroup() as tasks:
-                for instance in self._instances.values():
-                    tasks.create_task(_beat(instance))
+                for key, instance in list(self._instances.items()):
+                    if instance.idle_s > IDLE_S_MAX:
+                        tasks.create_task(self._instances.pop(key).close())
+                    else:
+                        tasks.create_task(instance.keep_alive())
 
     async def close(self) -> None:
         """Delete all instances."""
         while self._instances:
-            await _end(self._instances.popitem()[1])
+            await self._instances.popitem()[1].close()
 
 
-async def _beat(instance: Instance) -> None:
-    if instance.turn.locked():
-        return  # a request is at work, which sends heartbeats itself
-    async with instance.turn:
-        try:
-            await instance.reader.beat()
-        except (TidingsError, BrokerRefused) as error:
-            logger.info("a consumer instance sent no heartbeat: %s", error)
+def _key_of(request: Request) -> _Key:
+    return _Key(visitor.get(), request.path_params["group"], request.path_params["instance"])
 
 
-async def _end(instance: Instance) -> None:
-    async with instance.turn:
-        try:
-            await instance.commit_given()
-            await instance.reader.leave()
-        except (TidingsError, BrokerRefused) as error:
-            logger.info("a consumer instance ended without leaving its group: %s", error)
-        finally:
-            instance.reader.close()
-
-
-def check_format(instance: Instance, accepted: str) -> None:
-    """Refuse a request that accepts only another format than that of the instance.
-
-    Raises:
-        Failure: It does.
-    """
-    wanted = f"application/vnd.kafka.{instance.settings.format}.v2+json"
-    others = [each.partition(";")[0].strip().lower() for each in accepted.split(",")]
-    general = ("", "*/*", "application/*", "application/json", "application/vnd.kafka.v2+json")
-    if not any(each == wanted or each in general for each in others):
-        raise Failure(
-            FORMAT_MISMATCH, f"The instance reads the format {instance.settings.format}, not these."
-        )
-
-
-def offsets_told(offsets: Mapping[Place, int]) -> list[dict[str, object]]:
-    """Return committed offsets for a response."""
-    return [
-        {"topic": topic, "partition": number, "offset": offset, "metadata": ""}
-        for (topic, number), offset in offsets.items()
-    ]
+def _owner(key: _Key) -> str:
+    """Return the user who created an instance, or the address if there are no logins."""
+    return key.visitor.host if key.visitor.user is None else key.visitor.user.name

@@ -1,7 +1,4 @@
-"""Keys and values in requests and responses: JSON, base64, or values with a registered schema.
-
-The media type of a request says which: `application/vnd.kafka.json.v2+json`.
-"""
+"""The embedded formats of keys and values, which the media type of a request selects."""
 
 import re
 from base64 import b64decode, b64encode
@@ -9,7 +6,7 @@ from typing import Literal, get_args
 
 import msgspec
 
-from tidings.services.rest_proxy.messages import NOT_CONVERTED, Failure
+from tidings.services.rest_proxy.messages import FORMAT_MISMATCH, NOT_CONVERTED, Failure
 from tidings.types import Json
 
 Format = Literal["binary", "json", "avro", "jsonschema", "protobuf"]
@@ -17,68 +14,103 @@ Format = Literal["binary", "json", "avro", "jsonschema", "protobuf"]
 FORMATS: tuple[Format, ...] = get_args(Format)
 
 SCHEMA_TYPES: dict[str, str] = {"avro": "AVRO", "jsonschema": "JSON", "protobuf": "PROTOBUF"}
-"""What the schema registry calls the formats with a schema."""
+"""The schema registry's names for the formats that have schemas."""
 
 NULL = msgspec.Raw(b"null")
-"""The content of a field that is null or missing."""
+"""A field that is null or missing."""
 
-_MEDIA_TYPE = re.compile(r"application/vnd\.kafka(?:\.(?P<format>[a-z]+))?(?:\.v2)?\+json")
+_GENERIC = (
+    "application/vnd.kafka.v2+json",
+    "application/vnd.kafka+json",
+    "application/json",
+    "application/octet-stream",
+)
+"""Media types that name no format."""
 
-
-def format_of(media_type: str) -> Format:
-    """Return the format that a Content-Type names; `binary` if it names none.
-
-    Raises:
-        Failure: It is not a type of this API.
-    """
-    plain = media_type.partition(";")[0].strip().lower()
-    if plain == "application/json":
-        return "binary"
-    match = _MEDIA_TYPE.fullmatch(plain)
-    name = (match["format"] or "binary") if match else ""
-    for known in FORMATS:
-        if name == known:
-            return known
-    raise Failure(
-        415, f"{media_type!r} is not supported. Send application/vnd.kafka.json.v2+json, or binary."
-    )
+_WILDCARDS = ("", "*/*", "application/*")
+_SPECIFIC = re.compile(r"application/vnd\.kafka\.([a-z]+)(?:\.v2)?\+json")
 
 
-def media_type_of(name: Format) -> str:
-    """Return the Content-Type of records in a format."""
-    return f"application/vnd.kafka.{name}.v2+json"
-
-
-def to_bytes(name: Format, content: msgspec.Raw) -> bytes | None:
-    """Return the bytes of a key or value without a schema; None for null.
+def format_of(content_type: str) -> Format:
+    """Return the format that a Content-Type names. Generic types stand for `binary`.
 
     Raises:
-        Failure: It is not base64.
+        Failure: The type is not supported.
     """
-    if content == NULL:
-        return None
-    if name == "json":
-        return bytes(content)
+    media_type = _without_parameters(content_type)
+    form = "binary" if media_type in _GENERIC else _named_format(media_type)
+    if form is None:
+        raise Failure(
+            415,
+            f"Unsupported content type {content_type!r}. Use application/vnd.kafka.FORMAT.v2+json, "
+            f"where FORMAT is one of {', '.join(FORMATS)}.",
+        )
+    return form
+
+
+def accepted_format(accept: str) -> Format:
+    """Return the first format that an Accept header names, or else `binary`.
+
+    Raises:
+        Failure: It accepts no format.
+    """
+    for media_type in map(_without_parameters, accept.split(",")):
+        if form := _named_format(media_type):
+            return form
+    check_accepted("binary", accept)
+    return "binary"
+
+
+def check_accepted(form: Format, accept: str) -> None:
+    """Raise Failure unless an Accept header allows records in a format."""
+    for media_type in map(_without_parameters, accept.split(",")):
+        if media_type in _GENERIC + _WILDCARDS or _named_format(media_type) == form:
+            return
+    raise Failure(FORMAT_MISMATCH, f"The Accept header must allow {media_type_of(form)}.")
+
+
+def media_type_of(form: Format) -> str:
+    """Return the Content-Type for records in a format."""
+    return f"application/vnd.kafka.{form}.v2+json"
+
+
+def to_bytes(form: Format, document: bytes) -> bytes:
+    """Convert a key or value in a format without schemas, or raise ValueError."""
+    if form == "json":
+        document.decode()  # The JSON parser does not look inside the strings that it skips.
+        return document
     try:
-        return b64decode(msgspec.json.decode(content, type=str), validate=True)
+        return b64decode(msgspec.json.decode(document, type=str), validate=True)
     except ValueError as error:
-        raise Failure(NOT_CONVERTED, f"A key or value is not base64: {error}.") from error
+        raise ValueError(
+            f"the binary format requires base64 ({error}). For JSON, use the content type "
+            f"{media_type_of('json')}."
+        ) from error
 
 
-def from_bytes(name: Format, data: bytes | None) -> Json:
-    """Return a key or value without a schema for a response.
+def from_bytes(form: Format, data: bytes | None) -> Json:
+    """Convert a key or value to a format without schemas.
 
     Raises:
-        Failure: It is not JSON.
+        Failure: The format is `json`, and the bytes are not.
     """
     if data is None:
         return None
-    if name == "binary":
+    if form == "binary":
         return b64encode(data).decode()
     try:
-        msgspec.json.decode(data)
+        data.decode()
+        return msgspec.json.decode(data, type=msgspec.Raw)
     except (ValueError, RecursionError) as error:
         raise Failure(
-            NOT_CONVERTED, f"A record is not JSON: {error}. Read it with the format binary."
+            NOT_CONVERTED, f"A record is not JSON: {error}. Read it with the binary format."
         ) from error
-    return msgspec.Raw(data)
+
+
+def _without_parameters(media_type: str) -> str:
+    return media_type.partition(";")[0].strip().lower()
+
+
+def _named_format(media_type: str) -> Format | None:
+    match = _SPECIFIC.fullmatch(media_type)
+    return next((form for form in FORMATS if match and match[1] == form), None)

@@ -1,6 +1,9 @@
-"""Requests about the positions of consumer instances: assignments, offsets and seeking."""
+"""Assigns partitions to consumer instances, seeks, and commits offsets."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from datetime import UTC
+from typing import Annotated, TypeVar
 
 import msgspec
 from starlette.requests import Request
@@ -9,107 +12,159 @@ from starlette.routing import Route
 
 from tidings.client import admin
 from tidings.client.topics import Place
-from tidings.services.rest_proxy.consumers import INSTANCE, Consumers, Instance, offsets_told
-from tidings.services.rest_proxy.messages import ILLEGAL_STATE, Failure, answer, body_of, nothing
+from tidings.inputs.times import epoch_ms, epoch_seconds_hint, read_time
+from tidings.services.rest_proxy.consumers import INSTANCE, Consumers, Instance
+from tidings.services.rest_proxy.messages import (
+    ILLEGAL_STATE,
+    Failure,
+    PartitionNumber,
+    TopicName,
+    body_of,
+    json_response,
+    no_content,
+)
 
 _ENDS = {"beginning": admin.EARLIEST, "end": admin.LATEST}
 
 
 class Partition(msgspec.Struct, forbid_unknown_fields=True):
-    """A partition."""
+    """A partition of a topic."""
 
-    topic: str
-    partition: int
+    topic: TopicName
+    partition: PartitionNumber
+
+
+class Offset(Partition):
+    """An offset in a partition."""
+
+    offset: Annotated[int, msgspec.Meta(ge=0, lt=2**63 - 1)]
+    metadata: str | None = None
+
+
+class Timestamp(Partition):
+    """A time in a partition: ISO 8601, or milliseconds since the epoch."""
+
+    timestamp: str | Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
+    metadata: str | None = None
 
 
 class Partitions(msgspec.Struct, forbid_unknown_fields=True):
-    """Some partitions."""
+    """A list of partitions."""
 
-    partitions: list[Partition] = []
-
-
-class Offset(Partition, forbid_unknown_fields=True):
-    """An offset of a partition."""
-
-    offset: int
-    metadata: str | None = None
-    """Clients may send what they got with a committed offset. It is not kept."""
+    partitions: list[Partition]
 
 
-class Offsets(msgspec.Struct, forbid_unknown_fields=True):
-    """Offsets of some partitions."""
+class Seek(msgspec.Struct, forbid_unknown_fields=True):
+    """New positions."""
 
-    offsets: list[Offset] = []
+    offsets: list[Offset] | None = None
+    timestamps: list[Timestamp] | None = None
+
+
+class Commit(msgspec.Struct, forbid_unknown_fields=True):
+    """Offsets to commit. Without either list, the current positions are committed."""
+
+    offsets: list[Offset] | None = None
+    """Confluent's form: the last record that was processed in each partition."""
+    partitions: list[Offset] | None = None
+    """Redpanda's form: the offset at which the group continues."""
+
+
+_P = TypeVar("_P", bound=Partition)
 
 
 def routes(consumers: Consumers) -> list[Route]:
     """Return the routes of this module."""
-
-    async def assign(request: Request) -> Response:
-        instance = consumers.of(request)
-        told = await body_of(request, Partitions)
-        async with instance.turn:
-            if instance.reader.topics:
-                raise Failure(ILLEGAL_STATE, "The instance has subscribed to topics.")
-            await instance.reader.assign(_places(told.partitions))
-        return nothing()
-
-    async def assigned(request: Request) -> Response:
-        places = sorted(consumers.of(request).reader.positions)
-        return answer({"partitions": [{"topic": name, "partition": n} for name, n in places]})
-
-    async def seek(request: Request) -> Response:
-        instance = consumers.of(request)
-        told = await body_of(request, Offsets)
-        offsets = {(each.topic, each.partition): each.offset for each in told.offsets}
-        async with instance.turn:
-            _check_assigned(instance, offsets)
-            await instance.reader.seek(offsets)
-        return nothing()
-
-    async def seek_to(request: Request) -> Response:
-        instance = consumers.of(request)
-        told = await body_of(request, Partitions)
-        end = request.path_params["end"]
-        if end not in _ENDS:
-            raise Failure(404, "There is no such address.")
-        places = _places(told.partitions)
-        async with instance.turn:
-            _check_assigned(instance, places)
-            await instance.reader.seek_to(places, _ENDS[end])
-        return nothing()
-
-    async def commit(request: Request) -> Response:
-        instance = consumers.of(request)
-        told = await body_of(request, Offsets)
-        async with instance.turn:
-            if told.offsets:
-                # Clients name the record that they have done; the group continues after it.
-                offsets = {(each.topic, each.partition): each.offset + 1 for each in told.offsets}
-                await instance.reader.commit(offsets)
-            else:
-                await instance.commit_all()
-        # Clients take only this status for success.
-        return answer([])
-
-    async def committed(request: Request) -> Response:
-        instance = consumers.of(request)
-        told = await body_of(request, Partitions)
-        topics: dict[str, list[int]] = {}
-        for topic, number in _places(told.partitions):
-            topics.setdefault(topic, []).append(number)
-        async with instance.turn:
-            offsets = await instance.reader.committed(topics) if topics else {}
-        return answer({"offsets": offsets_told(offsets)})
-
+    handlers = _Handlers(consumers)
     return [
-        Route(f"{INSTANCE}/assignments", assign, methods=["POST"]),
-        Route(f"{INSTANCE}/assignments", assigned),
-        Route(f"{INSTANCE}/positions", seek, methods=["POST"]),
-        Route(f"{INSTANCE}/positions/{{end}}", seek_to, methods=["POST"]),
-        Route(f"{INSTANCE}/offsets", commit, methods=["POST"]),
-        Route(f"{INSTANCE}/offsets", committed),
+        Route(f"{INSTANCE}/assignments", handlers.assign, methods=["POST"]),
+        Route(f"{INSTANCE}/assignments", handlers.assigned),
+        Route(f"{INSTANCE}/positions", handlers.seek, methods=["POST"]),
+        Route(f"{INSTANCE}/positions/{{end}}", handlers.seek_to_end, methods=["POST"]),
+        Route(f"{INSTANCE}/offsets", handlers.commit, methods=["POST"]),
+        Route(f"{INSTANCE}/offsets", handlers.committed),
     ]
+
+
+@dataclass(frozen=True, slots=True)
+class _Handlers:
+    consumers: Consumers
+
+    async def assign(self, request: Request) -> Response:
+        instance = self.consumers.of(request)
+        places = _places((await body_of(request, Partitions)).partitions)
+        async with instance.lock:
+            if instance.reader.is_subscribed:
+                raise Failure(
+                    ILLEGAL_STATE,
+                    "Cannot assign partitions to a consumer that has a subscription. Unsubscribe "
+                    "first.",
+                )
+            await instance.auto_commit()
+            await instance.reader.assign(places)
+        return no_content()
+
+    async def assigned(self, request: Request) -> Response:
+        places = sorted(self.consumers.of(request).reader.positions)
+        partitions = [{"topic": topic, "partition": number} for topic, number in places]
+        return json_response({"partitions": partitions})
+
+    async def seek(self, request: Request) -> Response:
+        instance = self.consumers.of(request)
+        body = await body_of(request, Seek)
+        if body.offsets is None and body.timestamps is None:
+            raise Failure(422, "A seek requires offsets or timestamps.")
+        _by_place([*(body.offsets or ()), *(body.timestamps or ())])
+        offsets = {place: item.offset for place, item in _by_place(body.offsets or ()).items()}
+        times = {place: _time_ms(item) for place, item in _by_place(body.timestamps or ()).items()}
+        async with instance.lock:
+            _check_assigned(instance, [*offsets, *times])
+            instance.advance(offsets | await instance.reader.offsets_at(times))
+        return no_content()
+
+    async def seek_to_end(self, request: Request) -> Response:
+        instance = self.consumers.of(request)
+        end = _ENDS.get(request.path_params["end"])
+        if end is None:
+            raise Failure(404, "Expected positions/beginning or positions/end.")
+        places = _places((await body_of(request, Partitions)).partitions)
+        async with instance.lock:
+            _check_assigned(instance, places)
+            # As in Kafka's consumer, an empty list stands for all assigned partitions.
+            times = dict.fromkeys(places or instance.reader.positions, end)
+            instance.advance(await instance.reader.offsets_at(times))
+        return no_content()
+
+    async def commit(self, request: Request) -> Response:
+        instance = self.consumers.of(request)
+        body = await body_of(request, Commit)
+        if body.offsets is not None and body.partitions is not None:
+            raise Failure(422, "offsets and partitions are mutually exclusive.")
+        items = _by_place(body.offsets or body.partitions or ())
+        step = 1 if body.offsets else 0
+        offsets = {place: item.offset + step for place, item in items.items()}
+        metadata = {place: item.metadata or "" for place, item in items.items()}
+        async with instance.lock:
+            if body.offsets is None and body.partitions is None:
+                offsets = dict(instance.reader.positions)
+            await instance.reader.check_exist(offsets)
+            await instance.commit(offsets, metadata)
+        # The clients of each vendor expect that vendor's status.
+        return json_response([]) if body.partitions is None else no_content()
+
+    async def committed(self, request: Request) -> Response:
+        instance = self.consumers.of(request)
+        has_body = bool((await request.body()).strip())
+        places = _places((await body_of(request, Partitions)).partitions) if has_body else None
+        async with instance.lock:
+            # Some HTTP libraries cannot send a body with GET.
+            wanted = sorted(instance.reader.positions) if places is None else places
+            commits = await instance.reader.committed(wanted)
+        offsets = [
+            {"topic": topic, "partition": number, "offset": offset, "metadata": metadata}
+            for (topic, number), (offset, metadata) in commits.items()
+        ]
+        return json_response({"offsets": offsets})
 
 
 def _check_assigned(instance: Instance, places: Iterable[Place]) -> None:
@@ -118,5 +173,35 @@ def _check_assigned(instance: Instance, places: Iterable[Place]) -> None:
             raise Failure(ILLEGAL_STATE, f"Partition {number} of {topic} is not assigned.")
 
 
-def _places(partitions: list[Partition]) -> list[Place]:
-    return [(each.topic, each.partition) for each in partitions]
+def _places(partitions: Sequence[Partition]) -> list[Place]:
+    return list(dict.fromkeys((item.topic, item.partition) for item in partitions))
+
+
+def _by_place(items: Iterable[_P]) -> dict[Place, _P]:
+    """Index items by partition. A partition may repeat only with ascending offsets.
+
+    Clients commit by listing all the records that they received, and the last one counts.
+    """
+    by_place: dict[Place, _P] = {}
+    for item in items:
+        earlier = by_place.get((item.topic, item.partition), item)
+        is_later = (
+            isinstance(item, Offset)
+            and isinstance(earlier, Offset)
+            and (item.offset >= earlier.offset)
+        )
+        if item != earlier and not is_later:
+            raise Failure(422, f"Partition {item.partition} of {item.topic} is listed twice.")
+        by_place[item.topic, item.partition] = item
+    return by_place
+
+
+def _time_ms(item: Timestamp) -> int:
+    if isinstance(item.timestamp, int):
+        if hint := epoch_seconds_hint(item.timestamp):
+            raise Failure(422, hint)
+        return item.timestamp
+    time = read_time(item.timestamp, UTC)
+    if time is None:
+        raise Failure(422, f"{item.timestamp!r} is not a time such as 2026-01-31T12:00:00Z.")
+    return max(epoch_ms(time), 0)

@@ -1,5 +1,8 @@
-"""Writes the records of a request."""
+"""Produces the records of a request."""
 
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Annotated
 
 import msgspec
@@ -7,33 +10,43 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from tidings.client.cluster import Cluster
-from tidings.client.producing import Producer
+from tidings.client.errors import BrokerRefused
+from tidings.client.producing import Outcome, Producer, first_failure
 from tidings.clock import SystemClock
+from tidings.errors import Indeterminate, Unavailable
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields
 from tidings.services.access import Access
 from tidings.services.rest_proxy.formats import NULL, SCHEMA_TYPES, Format, format_of, to_bytes
 from tidings.services.rest_proxy.messages import (
+    KAFKA_ERROR,
     KEY_SCHEMA_MISSING,
+    NOT_CONVERTED,
+    RETRIABLE,
     VALUE_SCHEMA_MISSING,
     Failure,
-    answer,
+    PartitionNumber,
     body_of,
+    failure_of,
+    json_response,
 )
-from tidings.services.rest_proxy.schemas import ProxySchemas, WrittenBy
+from tidings.services.rest_proxy.schemas import ProxySchemas
+from tidings.types import Json
+
+_Serialize = Callable[[bytes], bytes]
+"""Converts a key or value from JSON. Raises ValueError if it does not fit."""
 
 
 class NewRecord(msgspec.Struct, forbid_unknown_fields=True):
-    """A record in a request. A misspelled field would be lost."""
+    """A record in a request."""
 
     value: msgspec.Raw = NULL
     key: msgspec.Raw = NULL
-    partition: int | None = None
+    partition: PartitionNumber | None = None
 
 
 class NewRecords(msgspec.Struct, forbid_unknown_fields=True):
-    """The body of a request, with the schemas of all its keys and values."""
+    """The body of a request. The schemas apply to all of its records."""
 
     records: Annotated[list[NewRecord], msgspec.Meta(min_length=1)]
     key_schema: str | None = None
@@ -46,51 +59,36 @@ def routes(access: Access, schemas: ProxySchemas) -> list[Route]:
     """Return the routes of this module."""
 
     async def produce(request: Request) -> Response:
-        topic, partition = request.path_params["topic"], request.path_params.get("partition")
+        topic = request.path_params["topic"]
         form = format_of(request.headers.get("content-type", ""))
-        told = await body_of(request, NewRecords)
-        key_schema = value_schema = None
-        if form in SCHEMA_TYPES:
-            key_schema = await schemas.writer(
-                request, f"{topic}-key", form, told.key_schema, told.key_schema_id
-            )
-            value_schema = await schemas.writer(
-                request, f"{topic}-value", form, told.value_schema, told.value_schema_id
-            )
-            _check_schemas(told.records, key_schema, value_schema)
+        body = await body_of(request, NewRecords)
+        _check_schemas(form, body)
+        partitions = _partitions(body.records, request.path_params.get("partition"))
         async with access.cluster() as cluster:
             leaders = await cluster.leaders(topic, creates=True)
-            now_ms = SystemClock().now_ms()
-            records = [
-                RecordFields(
-                    now_ms,
-                    await _bytes(cluster, form, key_schema, each.key),
-                    await _bytes(cluster, form, value_schema, each.value),
-                    (),
+            key_schema, value_schema = [
+                await schemas.serializer(request, cluster, f"{topic}-{part}", form, text, schema_id)
+                for part, text, schema_id in (
+                    ("key", body.key_schema, body.key_schema_id),
+                    ("value", body.value_schema, body.value_schema_id),
                 )
-                for each in told.records
             ]
-            chosen = [each.partition if partition is None else partition for each in told.records]
+            key, value = (
+                partial(to_bytes, form) if schema is None else schema.serialize
+                for schema in (key_schema, value_schema)
+            )
+            serialize = partial(_serialize, body.records, key, value, SystemClock().now_ms())
+            records = await asyncio.get_running_loop().run_in_executor(None, serialize)
             producer = Producer(cluster, topic, leaders, Compression.NONE)
-            places = await producer.send(records, chosen)
-        offsets = [
-            {"partition": number, "offset": offset, "error_code": None, "error": None}
-            for number, offset in places
-        ]
-        return answer(
+            outcomes = await producer.send(records, partitions, skips_invalid=True)
+        _raise_if_nothing_stored(outcomes)
+        return json_response(
             {
-                "offsets": offsets,
-                "key_schema_id": key_schema and key_schema.id,
-                "value_schema_id": value_schema and value_schema.id,
+                "offsets": [_result(outcome) for outcome in outcomes],
+                "key_schema_id": key_schema and key_schema.schema_id,
+                "value_schema_id": value_schema and value_schema.schema_id,
             }
         )
-
-    async def _bytes(
-        cluster: Cluster, form: Format, schema: WrittenBy | None, content: msgspec.Raw
-    ) -> bytes | None:
-        if schema is None or content == NULL:
-            return to_bytes(form, content)
-        return await schemas.encode(cluster, schema, content)
 
     return [
         Route("/topics/{topic}", produce, methods=["POST"]),
@@ -98,12 +96,64 @@ def routes(access: Access, schemas: ProxySchemas) -> list[Route]:
     ]
 
 
-def _check_schemas(
-    records: list[NewRecord], key_schema: WrittenBy | None, value_schema: WrittenBy | None
-) -> None:
-    if key_schema is None and any(each.key != NULL for each in records):
-        raise Failure(KEY_SCHEMA_MISSING, "The request has keys, but neither a schema nor its id.")
-    if value_schema is None and any(each.value != NULL for each in records):
-        raise Failure(
-            VALUE_SCHEMA_MISSING, "The request has values, but neither a schema nor its id."
+def _check_schemas(form: Format, body: NewRecords) -> None:
+    has_key_schema = (body.key_schema, body.key_schema_id) != (None, None)
+    has_value_schema = (body.value_schema, body.value_schema_id) != (None, None)
+    if form not in SCHEMA_TYPES:
+        if has_key_schema or has_value_schema:
+            raise Failure(
+                422,
+                f"The {form} format has no schemas. Use a content type such as "
+                "application/vnd.kafka.avro.v2+json.",
+            )
+    elif not has_key_schema and any(record.key != NULL for record in body.records):
+        raise Failure(KEY_SCHEMA_MISSING, "Keys require key_schema or key_schema_id.")
+    elif not has_value_schema and any(record.value != NULL for record in body.records):
+        raise Failure(VALUE_SCHEMA_MISSING, "Values require value_schema or value_schema_id.")
+
+
+def _partitions(records: Sequence[NewRecord], in_path: int | None) -> list[int | None]:
+    if in_path is None:
+        return [record.partition for record in records]
+    if any(record.partition not in (None, in_path) for record in records):
+        raise Failure(422, f"A record names another partition than the URL ({in_path}).")
+    return [in_path] * len(records)
+
+
+def _serialize(
+    records: Sequence[NewRecord], key: _Serialize, value: _Serialize, now_ms: int
+) -> list[RecordFields]:
+    def convert(serialize: _Serialize, content: msgspec.Raw, path: str) -> bytes | None:
+        try:
+            return None if content == NULL else serialize(bytes(content))
+        except (ValueError, RecursionError) as error:
+            raise Failure(NOT_CONVERTED, f"Cannot convert {path}: {error}") from error
+
+    return [
+        RecordFields(
+            now_ms,
+            convert(key, record.key, f"records[{index}].key"),
+            convert(value, record.value, f"records[{index}].value"),
+            (),
         )
+        for index, record in enumerate(records)
+    ]
+
+
+def _raise_if_nothing_stored(outcomes: Sequence[Outcome]) -> None:
+    """Use an error status unless some record is stored, so that clients can retry the request."""
+    failure = first_failure(outcomes)
+    if failure is not None and all(outcome.error is not None for outcome in outcomes):
+        unknown = (o.error for o in outcomes if isinstance(o.error, Indeterminate))
+        raise failure_of(next(unknown, failure[1]))
+
+
+def _result(outcome: Outcome) -> dict[str, Json]:
+    partition, offset, error = outcome
+    if error is None:
+        return {"partition": partition, "offset": offset, "error_code": None, "error": None}
+    is_retriable = isinstance(error, Unavailable | Indeterminate) or (
+        isinstance(error, BrokerRefused) and error.code.retriable
+    )
+    code = RETRIABLE if is_retriable else KAFKA_ERROR
+    return {"partition": None, "offset": None, "error_code": code, "error": str(error)}

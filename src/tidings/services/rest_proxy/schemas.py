@@ -1,10 +1,11 @@
-"""Keys and values that have a schema of the cluster's registry."""
+"""Keys and values that have a schema in the cluster's registry.
 
-import asyncio
-from collections.abc import Sequence
-from functools import partial
+Avro uses the JSON encoding of the Avro specification, as Confluent's proxy does.
+"""
+
+from collections.abc import Callable, Sequence
 from http import HTTPStatus
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 from urllib.parse import quote
 
 import msgspec
@@ -13,93 +14,108 @@ from starlette.types import ASGIApp, Message
 
 from tidings.client.cluster import Cluster
 from tidings.client.schemas import RegisteredSchemas
+from tidings.data.schemas.decoding import schema_header
+from tidings.protocol.batches.records import RecordFields
 from tidings.services.rest_proxy.formats import SCHEMA_TYPES, Format
-from tidings.services.rest_proxy.messages import NOT_CONVERTED, Failure
+from tidings.services.rest_proxy.messages import INVALID_SCHEMA, NOT_CONVERTED, Failure
 from tidings.types import Json
 
+if TYPE_CHECKING:
+    from tidings.data.schemas.avro import AvroSchema
 
-class WrittenBy(NamedTuple):
-    """The schema of the keys or values in a request."""
+_PREFIX_BYTES = 5
+"""The magic byte and the schema id."""
 
-    id: int
-    subject: str
-    version: int
+_REGISTRY_INVALID_SCHEMA = 42201
+
+
+class Serializer(NamedTuple):
+    """Serializes the keys or the values of a request."""
+
+    schema_id: int
+    serialize: Callable[[bytes], bytes]
+    """Converts JSON, and raises ValueError if it does not fit. Call it in a thread."""
 
 
 class ProxySchemas:
-    """Writes and reads with schemas; without a registry it refuses both."""
+    """Serializes and deserializes with schemas. Without a registry, both fail."""
 
     def __init__(self, registry: ASGIApp | None) -> None:
         """Use the registry of the same broker."""
         self._registry = registry
-        self._known = RegisteredSchemas() if registry is not None else None
+        self._schemas = RegisteredSchemas()
 
-    async def writer(
+    async def serializer(  # noqa: PLR0917 -- the fields of a request
         self,
         request: Request,
+        cluster: Cluster,
         subject: str,
-        name: Format,
-        schema: str | None,
+        form: Format,
+        text: str | None,
         schema_id: int | None,
-    ) -> WrittenBy | None:
-        """Return the schema that a request names by its text or id; a new one is registered.
+    ) -> Serializer | None:
+        """Return the serializer for a schema or its id, if any. A new schema is registered.
 
         Raises:
-            Failure: The registry refuses it.
+            Failure: The schema is invalid, unknown, or of another format.
         """
-        if schema is not None:
-            path = ["subjects", subject, "versions"]
-            body = {"schema": schema, "schemaType": SCHEMA_TYPES[name]}
-            schema_id = (await self._ask(request, "POST", path, body))["id"]
+        if text is not None:
+            body = {"schema": text, "schemaType": SCHEMA_TYPES[form]}
+            registered = await self._ask(request, "POST", ["subjects", subject, "versions"], body)
+            if schema_id not in (None, registered["id"]):
+                raise Failure(422, f"The schema has the id {registered['id']}, not {schema_id}.")
+            schema_id = registered["id"]
         if schema_id is None:
             return None
-        found = await self._ask(request, "GET", ["schemas", "ids", str(schema_id), "versions"])
-        places = sorted(found, key=lambda each: (each["subject"] != subject, -each["version"]))
-        return WrittenBy(schema_id, places[0]["subject"], places[0]["version"])
+        # This checks the id with the rights of the sender.
+        await self._ask(request, "GET", ["schemas", "ids", str(schema_id), "versions"])
+        prefix = b"\0" + schema_id.to_bytes(4)
+        if self._schemas.schema_of(prefix) is None:
+            await self._schemas.refresh(cluster)
+        schema = await self._schemas.prepare(cluster, prefix)
+        if schema is None or schema.schema_type != SCHEMA_TYPES[form]:
+            raise Failure(INVALID_SCHEMA, f"Schema {schema_id} is not of the format {form}.")
+        parsed = self._schemas.parsed(schema)
+        encode = cast("AvroSchema", parsed).from_avro_json if form == "avro" else parsed.encode
+        return Serializer(schema_id, lambda document: prefix + encode(document.decode()))
 
-    async def encode(self, cluster: Cluster, schema: WrittenBy, content: msgspec.Raw) -> bytes:
-        """Return a value in JSON as a serializer writes it.
-
-        Raises:
-            Failure: It does not fit the schema.
-        """
-        known = self._checked()
-        # Its id may be known already, from a subject with the same schema.
-        if known.id_of(schema.subject, schema.version) != schema.id:
-            await known.refresh(cluster)
-        text = bytes(content).decode()
-        encode = partial(known.encode, schema.subject, schema.version, text, None)
-        try:
-            return await asyncio.get_running_loop().run_in_executor(None, encode)
-        except ValueError as error:
-            raise Failure(NOT_CONVERTED, f"A key or value does not fit: {error}") from error
-
-    async def decode(self, cluster: Cluster, data: bytes | None) -> Json:
-        """Return a key or value for a response.
+    async def decode(self, cluster: Cluster, record: RecordFields, part: str) -> Json:
+        """Return the `key` or `value` of a record for a response.
 
         Raises:
-            Failure: It was written without a registered schema.
+            Failure: It has no registered schema, or does not fit its schema.
         """
+        data = record.key if part == "key" else record.value
         if data is None:
             return None
-        found = await self._checked().decode(cluster, data)
-        if found is None:
+        self._require_registry()
+        header = schema_header(record.headers, part)
+        schema = await self._schemas.prepare(cluster, data, header)
+        if schema is None:
+            await self._schemas.refresh(cluster)
+            schema = await self._schemas.prepare(cluster, data, header)
+        decoded = self._schemas.to_json(data, header, is_exact=True)
+        if schema is None or decoded is None or decoded.reason:
+            problem = decoded.reason if decoded else "it has no registered schema"
             raise Failure(
-                NOT_CONVERTED, "A record has no registered schema. Read it with the format binary."
+                NOT_CONVERTED, f"Cannot decode a {part}: {problem}. Read it with the binary format."
             )
-        return found.value
+        if schema.schema_type != "AVRO":
+            return msgspec.Raw(decoded.text)
+        has_prefix = self._schemas.schema_of(b"", header) is None
+        avro = cast("AvroSchema", self._schemas.parsed(schema))
+        return msgspec.Raw(avro.to_avro_json(data[_PREFIX_BYTES:] if has_prefix else data))
 
-    def _checked(self) -> RegisteredSchemas:
-        if self._known is None:
-            raise Failure(422, "This format needs a schema registry, and the broker has none.")
-        return self._known
+    def _require_registry(self) -> ASGIApp:
+        if self._registry is None:
+            raise Failure(422, "This format requires a schema registry, and the broker has none.")
+        return self._registry
 
     async def _ask(
         self, request: Request, method: str, path: Sequence[str], body: Json = None
     ) -> Json:
-        """Ask the registry with the rights of the sender of a request."""
-        self._checked()
-        assert self._registry is not None, "or there are no schemas"
+        """Call the registry with the rights of the sender of a request."""
+        registry = self._require_registry()
         sent = b"" if body is None else msgspec.json.encode(body)
         status = 0
         received: list[bytes] = []
@@ -123,8 +139,11 @@ class ProxySchemas:
             "query_string": b"",
             "headers": [(b"content-type", b"application/json")],
         }
-        await self._registry(scope, receive, send)
-        answer = msgspec.json.decode(b"".join(received))
-        if status != HTTPStatus.OK:
-            raise Failure(answer["error_code"], answer["message"])
-        return answer
+        await registry(scope, receive, send)
+        response = msgspec.json.decode(b"".join(received))
+        if status == HTTPStatus.OK:
+            return response
+        # The two APIs use the same codes for different errors.
+        code = response["error_code"]
+        is_invalid = code == _REGISTRY_INVALID_SCHEMA or status == HTTPStatus.NOT_FOUND
+        raise Failure(INVALID_SCHEMA if is_invalid else code, response["message"])

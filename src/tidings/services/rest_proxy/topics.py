@@ -1,4 +1,4 @@
-"""Topics and brokers."""
+"""Describes brokers, topics and partitions."""
 
 from starlette.requests import Request
 from starlette.responses import Response
@@ -11,7 +11,7 @@ from tidings.services.rest_proxy.messages import (
     PARTITION_NOT_FOUND,
     TOPIC_NOT_FOUND,
     Failure,
-    answer,
+    json_response,
 )
 from tidings.types import Json
 
@@ -19,33 +19,41 @@ from tidings.types import Json
 def routes(access: Access) -> list[Route]:
     """Return the routes of this module."""
 
+    async def root(_request: Request) -> Response:
+        return json_response({})
+
+    async def ready(_request: Request) -> Response:
+        async with access.cluster() as cluster:
+            await cluster.metadata([])
+        return json_response({})
+
     async def brokers(_request: Request) -> Response:
         async with access.cluster() as cluster:
             found = await cluster.metadata([])
-        return answer({"brokers": sorted(each.node_id for each in found.brokers)})
+        return json_response({"brokers": sorted(each.node_id for each in found.brokers)})
 
     async def topics(_request: Request) -> Response:
         async with access.cluster() as cluster:
             found = await summaries(cluster)
-        return answer([name for name, topic in found.items() if not topic.is_internal])
+        return json_response([name for name, topic in found.items() if not topic.is_internal])
 
     async def topic(request: Request) -> Response:
         name = request.path_params["topic"]
         async with access.cluster() as cluster:
             found = _existing(await summaries(cluster, [name]), name)
             configs = await all_configs(cluster, name) or []
-        told = {each.name: each.value for each in configs}
-        return answer({"name": name, "configs": told, "partitions": _partitions(found)})
+        values = {each.name: each.value for each in configs}
+        return json_response({"name": name, "configs": values, "partitions": _partitions(found)})
 
     async def partitions(request: Request) -> Response:
         name = request.path_params["topic"]
         async with access.cluster() as cluster:
             found = _partitions(_existing(await summaries(cluster, [name]), name))
         if "partition" not in request.path_params:
-            return answer(found)
+            return json_response(found)
         for each in found:
             if each["partition"] == request.path_params["partition"]:
-                return answer(each)
+                return json_response(each)
         raise Failure(PARTITION_NOT_FOUND, "Partition not found.")
 
     async def offsets(request: Request) -> Response:
@@ -57,9 +65,11 @@ def routes(access: Access) -> list[Route]:
             its_leader = {number: leaders[number]}
             start = await admin.offsets(cluster, name, its_leader, admin.EARLIEST)
             end = await admin.offsets(cluster, name, its_leader, admin.LATEST)
-        return answer({"beginning_offset": start[number], "end_offset": end[number]})
+        return json_response({"beginning_offset": start[number], "end_offset": end[number]})
 
     return [
+        Route("/", root),
+        Route("/status/ready", ready),
         Route("/brokers", brokers),
         Route("/topics", topics),
         Route("/topics/{topic}", topic),

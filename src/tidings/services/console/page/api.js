@@ -1,5 +1,7 @@
 // Talks to the server, which talks to the cluster.
 
+import { resolve } from "./root.js";
+
 const CHANGES = { "X-Tidings-Console": "1" };
 
 /** An error by its status: it may be over soon, the user lacks a right, or there is no such thing. */
@@ -38,7 +40,7 @@ export function url(path, query = {}) {
     ([, value]) => value !== undefined && value !== null && value !== "",
   );
   const text = wanted.length ? `?${new URLSearchParams(wanted)}` : "";
-  return `${location.origin}${path}${text}`;
+  return `${location.origin}${resolve(path)}${text}`;
 }
 
 export async function get(path, query, signal) {
@@ -56,6 +58,12 @@ export function about() {
 export async function send(method, path, query, body) {
   const headers = { ...CHANGES, "Content-Type": "application/json" };
   const options = { method, headers, body: body === undefined ? undefined : JSON.stringify(body) };
+  return (await answer(await ask(url(`/api/${path}`, query), options))).json();
+}
+
+/** Post a file as the body of a request. */
+export async function sendFile(path, query, file) {
+  const options = { method: "POST", headers: CHANGES, body: file };
   return (await answer(await ask(url(`/api/${path}`, query), options))).json();
 }
 

@@ -1,11 +1,14 @@
 // Makes elements. Text always becomes a text node: nothing from a record is ever read as HTML.
 
+import { resolve } from "./root.js";
+
 export function h(name, properties = {}, ...children) {
   const element = document.createElement(name);
   for (const [key, value] of Object.entries(properties)) {
     if (value === undefined || value === null || value === false) continue;
     if (key.startsWith("on")) element.addEventListener(key.slice(2), value);
     else if (key === "value" || key === "checked" || key === "hidden") element[key] = value;
+    else if (key === "href") element.setAttribute(key, resolve(value));
     else element.setAttribute(key, value === true ? "" : value);
   }
   // One by one: a function takes no more than some 100,000 arguments.

@@ -53,6 +53,21 @@ export function clock(time, withMilliseconds = true) {
   return withMilliseconds ? `${text}.${String(time.getMilliseconds()).padStart(3, "0")}` : text;
 }
 
+export const TIME_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+/** The minutes by which local time is ahead of UTC. */
+export const utcOffset = (ms = Date.now()) => -new Date(ms).getTimezoneOffset();
+
+/** The offset at a given time, such as `UTC+01:00`. */
+export function offsetName(ms) {
+  const minutes = Math.abs(utcOffset(ms));
+  const sign = utcOffset(ms) < 0 ? "−" : "+";
+  return minutes ? `UTC${sign}${two(Math.floor(minutes / 60))}:${two(minutes % 60)}` : "UTC";
+}
+
+/** The browser's time zone, such as `Europe/Berlin (UTC+01:00)`. */
+export const zoneName = () => (TIME_ZONE === "UTC" ? "UTC" : `${TIME_ZONE} (${offsetName()})`);
+
 export const hourAgo = () => Date.now() - 3600000;
 
 /** A time as inputs for times have it. */

@@ -70,8 +70,9 @@ async function show(main, signal, name) {
   );
 }
 
-function factsOf({ members, lag, pace }) {
+function factsOf({ members, lag, beyond_end, pace }) {
   const facts = [plural(members.length, "member"), `${plural(lag, "record")} behind`];
+  if (beyond_end) facts.push(`${plural(beyond_end, "record")} beyond the end: move its offsets`);
   if (!pace || !members.length || (lag === 0 && pace.per_s === 0)) return facts;
   facts.push(pace.per_s > 0 ? `reads ${rate(pace.per_s)}` : "reads nothing at the moment");
   if (lag === 0) return facts;
@@ -107,7 +108,7 @@ function offsetList(move) {
     },
     {
       head: "Lag",
-      cell: ({ committed, lag }) => (committed === null ? "–" : lagOf(lag)),
+      cell: (offset) => (offset.committed === null ? "–" : lagOf(offset)),
       by: ({ lag }) => lag,
     },
     { head: "Committed", cell: committedOf, by: ({ committed }) => committed ?? -1 },

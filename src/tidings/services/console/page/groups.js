@@ -12,14 +12,20 @@ const COLUMNS = [
   { head: "Reads", kind: "text dim", cell: ({ topics = [] }) => some(topics) },
   { head: "Members", cell: ({ members }) => count(members) },
   { head: "Pace", cell: ({ pace }) => rate(pace?.per_s) },
-  { key: "lag", head: "Lag", kind: "lag", cell: ({ lag }) => lagOf(lag) },
+  { key: "lag", head: "Lag", kind: "lag", cell: (group) => lagOf(group) },
 ];
 
 export const groupLink = (group) => link("groups", group, group || "(no name)");
 
 export const stateOf = (state) => h("span", { class: `state ${state.toLowerCase()}` }, state);
 
-export const lagOf = (lag) => h("span", { class: lag > 0 && "behind" }, count(lag));
+/** The lag of a group or partition. A committed offset beyond the end is not a lag of 0. */
+export function lagOf({ lag, beyond_end }) {
+  if (!beyond_end) return h("span", { class: lag > 0 && "behind" }, count(lag));
+  const title = "The committed offset is beyond the end, so the group may skip new records.";
+  const behind = lag ? `${count(lag)}, and ` : "";
+  return h("span", { class: "behind", title }, `${behind}${count(beyond_end)} beyond the end`);
+}
 
 /** The first names, and how many others there are. */
 export function some(names, most = 2) {

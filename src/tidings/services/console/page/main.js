@@ -2,8 +2,10 @@
 
 import { about } from "./api.js";
 import { closeMenus, h, say } from "./dom.js";
+import { TIME_ZONE, zoneName } from "./format.js";
 import { go, walk } from "./navigate.js";
 import { PAGES } from "./pages.js";
+import { ROOT, resolve } from "./root.js";
 
 const RETRY_MS = 2000;
 
@@ -17,10 +19,11 @@ async function show() {
   document.getElementById("main").replaceWith(main);
   // Whoever came here by keyboard goes on in the new page.
   if (document.activeElement === document.body) main.focus({ preventScroll: true });
-  const [path, name, ...parts] = location.pathname.slice(1).split("/").map(decodeURIComponent);
+  const segments = location.pathname.slice(ROOT.length + 1).split("/");
+  const [path, name, ...parts] = segments.map(decodeURIComponent);
   const page = path === "" ? PAGES[0] : PAGES.find((each) => each.path === path);
   for (const link of document.querySelectorAll("header nav a")) {
-    if (link.pathname === `/${page?.path}`) link.setAttribute("aria-current", "page");
+    if (link.pathname === resolve(`/${page?.path}`)) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
   const fill = name === undefined ? page?.show : page?.showOne;
@@ -80,6 +83,10 @@ addEventListener("unhandledrejection", ({ reason }) => {
 document
   .querySelector("header nav")
   .append(...PAGES.map(({ path, name }) => h("a", { href: `/${path}` }, name)));
+Object.assign(document.getElementById("zone"), {
+  textContent: `Times in ${zoneName()}`,
+  title: `Times are shown and entered in your browser's time zone, ${TIME_ZONE}.`,
+});
 about().then(
   ({ address, user }) => {
     document.getElementById("where").textContent = user ? `${user} at ${address}` : address;

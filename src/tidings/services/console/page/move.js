@@ -3,7 +3,7 @@
 import { send } from "./api.js";
 import { field, form } from "./dialogs.js";
 import { choice, h, say } from "./dom.js";
-import { count, hourAgo, localTime, plural } from "./format.js";
+import { count, hourAgo, localTime, plural, zoneName } from "./format.js";
 import { settled } from "./navigate.js";
 import { onGroup } from "./rights.js";
 import { fixedTable } from "./table.js";
@@ -16,7 +16,7 @@ const TARGETS = [
   ["by", "some records back or forth"],
 ];
 const VALUES = {
-  time: ["datetime-local", "Time"],
+  time: ["datetime-local", `Time in ${zoneName()}`],
   offset: ["number", "Offset"],
   by: ["number", "Records; back with a minus"],
 };

@@ -1,10 +1,11 @@
 // Addresses, pages that stay fresh, and the way through lists with the keyboard.
 
 import { say } from "./dom.js";
+import { resolve } from "./root.js";
 
 /** Open a page of the console. */
 export function go(address) {
-  history.pushState(null, "", address);
+  history.pushState(null, "", resolve(address));
   scrollTo(0, 0);
   dispatchEvent(new PopStateEvent("popstate"));
 }

@@ -2,7 +2,7 @@
 
 import { get, topicPath } from "./api.js";
 import { copy, h, save } from "./dom.js";
-import { count, day, moment, size } from "./format.js";
+import { count, day, moment, offsetName, size } from "./format.js";
 import { inBlocks, pretty, prettyText } from "./json.js";
 import { around, firstLine, marked } from "./marks.js";
 import { produce } from "./produce.js";
@@ -86,7 +86,7 @@ function footer(record, topic) {
 }
 
 function timeOf({ time_ms: ms }) {
-  return ms < 0 ? "none" : `${day(new Date(ms))} ${moment(ms).split(" ").at(-1)}`;
+  return ms < 0 ? "none" : `${day(new Date(ms))} ${moment(ms).split(" ").at(-1)} ${offsetName(ms)}`;
 }
 
 /** What is not there, and what is empty, looks different from text with these words. */

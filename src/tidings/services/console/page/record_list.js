@@ -1,7 +1,7 @@
 // A list of records, whose columns are as wide as their contents need.
 
 import { h } from "./dom.js";
-import { moment } from "./format.js";
+import { moment, zoneName } from "./format.js";
 import { firstLine } from "./marks.js";
 import { placeOf, recordRow } from "./record.js";
 
@@ -12,6 +12,7 @@ export function recordList(topic) {
   const rows = h("ol", {});
   const names = ["Time", topic.partitions.length > 1 ? "Place" : "Offset", "Key", "Value"];
   const heads = names.map((name) => h("span", {}, name));
+  heads[0].title = zoneName();
   const element = h(
     "div",
     { class: "records", hidden: true },

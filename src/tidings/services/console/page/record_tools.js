@@ -3,7 +3,7 @@
 import { topicPath, url } from "./api.js";
 import { choice, h, menu } from "./dom.js";
 import { fieldList } from "./fields.js";
-import { hourAgo, localTime } from "./format.js";
+import { hourAgo, localTime, TIME_ZONE, utcOffset, zoneName } from "./format.js";
 import { settled } from "./navigate.js";
 
 const ORDERS = [
@@ -18,17 +18,19 @@ const PLACES = [
   ["value", "in values"],
   ["headers", "in headers"],
 ];
-const FILTER_HELP = `Only records for which this is true, such as
-value.total > 100 and headers.source = web
+const FILTER_HELP = `An SQL condition, such as
+value.total > 100 and value.status in ('paid', 'sent')
 
-Fields: key, value, headers, partition, offset, timestamp
-Signs: = != < <= > >=, and ~ for “contains”`;
+Fields: key, value, headers, partition, offset, time
+Operators: = <> < <= > >=, in, between, like, is null, and ~ for “contains”`;
 
 /** What is asked of the server for these wishes. */
 export const askedOf = (wanted) => ({
   find: wanted.find,
   where: wanted.where,
   filter: wanted.filter,
+  time_zone: wanted.filter && TIME_ZONE,
+  utc_offset: wanted.filter && utcOffset(),
   partition: wanted.partition,
   order: wanted.order === "newest" ? "newest" : "oldest",
   committed: wanted.committed,
@@ -73,6 +75,7 @@ export function recordTools(topic, wanted, { change, live, download }) {
     type: "datetime-local",
     step: 1,
     "aria-label": "From this time",
+    title: zoneName(),
     value: wanted.time && localTime(Number(wanted.time)),
     onchange: () => change({ time: time.value ? new Date(time.value).getTime() : "" }),
   });

@@ -94,6 +94,7 @@ export async function showRecords(place, signal, topic) {
     }
     if (mine.aborted) return;
     progress.textContent = told(last, lookedBefore, last.rest ? "." : ", which is all there is.");
+    if (last.warnings) progress.append(" ", h("span", { class: "bad" }, last.warnings.join(" ")));
     more.hidden = !last.rest;
     if (isChoosy()) more.textContent = "Look further";
     else more.textContent = wanted.order === "newest" ? "Older records" : "Newer records";

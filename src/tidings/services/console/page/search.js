@@ -28,6 +28,7 @@ export async function* search(topic, query, rest, signal) {
         looked: before + last.looked_at,
         reached: last.reached_ms,
         rest: last.rest,
+        warnings: last.warnings,
       };
     }
     if (!last.rest) return;

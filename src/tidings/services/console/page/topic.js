@@ -88,7 +88,7 @@ async function showReaders(place, signal, topic) {
   const list = table([
     { head: "Group", cell: ({ group }) => groupLink(group), by: ({ group }) => group },
     { head: "State", kind: "text", cell: ({ state }) => stateOf(state), by: ({ state }) => state },
-    { head: "Lag", cell: ({ lag }) => lagOf(lag), by: ({ lag }) => lag },
+    { head: "Lag", cell: (group) => lagOf(group), by: ({ lag }) => lag },
   ]);
   place.append(list.element, note);
   return async () => {

@@ -3,10 +3,11 @@
 import { send, topicPath } from "./api.js";
 import { ask, field, form } from "./dialogs.js";
 import { choice, h, menu, say } from "./dom.js";
-import { hourAgo, localTime, plural } from "./format.js";
+import { hourAgo, localTime, plural, zoneName } from "./format.js";
 import { go } from "./navigate.js";
 import { produce } from "./produce.js";
 import { onTopic } from "./rights.js";
+import { upload } from "./upload.js";
 
 /** The buttons of a topic's page. */
 export function topicActions(topic) {
@@ -19,6 +20,7 @@ export function topicActions(topic) {
       "Produce",
     ),
     menu("More actions", "⋯", [
+      h("button", { onclick: () => upload(topic.name) }, "Upload a file…"),
       h("button", { onclick: () => addPartitions(topic) }, "Add partitions…"),
       h("button", { onclick: () => deleteRecords(topic) }, "Delete records…"),
       h("button", { class: "bad", onclick: () => remove(topic) }, "Delete topic…"),
@@ -52,7 +54,7 @@ function addPartitions(topic) {
 function deleteRecords(topic) {
   const note = h("p", {});
   const time = h("input", { type: "datetime-local", step: 1, value: localTime(hourAgo()) });
-  const ofTime = field("Time", time);
+  const ofTime = field("Time", time, zoneName());
   let isAll = true;
 
   function choose(which) {

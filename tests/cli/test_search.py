@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tidings.services.console.words import Words, folded, readable
+from tidings.client.search import Search, unescape
 
 CITY = {
     "city": "Köln",
@@ -16,10 +16,10 @@ CITY = {
 
 
 def has(find: str, text: str) -> bool:
-    words = Words(find)
-    found = words.are_in(folded(readable(text)))
+    search = Search(find)
+    found = search.matches(unescape(text))
     # What is found must not be skipped before.
-    assert words.may_be_in(text.encode().lower()) or not found
+    assert all(part in text.encode().lower() for part in search.literal_parts) or not found
     return found
 
 
@@ -57,9 +57,9 @@ def test_words_are_found_however_a_serializer_wrote_them(
 def test_text_without_escapes_is_json_of_the_same_value() -> None:
     for value in (CITY, "\x00\u2028\u202e\\u00f6", ["\ud800", "\\", '"ö"']):
         text = json.dumps(value)
-        assert json.loads(readable(text)) == value
-    assert "Köln" in readable(json.dumps(CITY))
-    assert "\u202e" not in readable(json.dumps("\u202e"))
+        assert json.loads(unescape(text)) == value
+    assert "Köln" in unescape(json.dumps(CITY))
+    assert "\u202e" not in unescape(json.dumps("\u202e"))
 
 
 def test_words_in_quotes_belong_together_among_others() -> None:

@@ -5,6 +5,7 @@ import io
 import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime
+from difflib import get_close_matches
 from typing import BinaryIO, NamedTuple
 
 import click
@@ -12,19 +13,25 @@ import click
 from tidings.cli.asking import Brokers, ask, broker_option, json_option
 from tidings.cli.completing import group_argument
 from tidings.cli.confirming import confirm
-from tidings.cli.output import counted, say, say_json, say_table
-from tidings.cli.positions import TIME_MS_MIN, Position, position
+from tidings.cli.output import counted, say, say_json, say_table, warn
+from tidings.cli.positions import Position, position
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.group_details import GroupOffset, commit_all, group_offsets, offsets_at
 from tidings.client.share_offsets import move_share_group, share_group_offsets
 from tidings.client.topics import Place, summaries
+from tidings.errors import InvalidRequest
+from tidings.inputs.rows.layout import declared_delimiter, detect_dialect, split_rows
 from tidings.inputs.text import decode_text
+from tidings.inputs.times import EPOCH_MS_MIN, epoch_ms, epoch_seconds_hint
 
 TARGETS = "earliest|latest|current|OFFSET|TIME|-2h|+100"
 
 OFFSETS_FILE_BYTES_MAX = 64 * 1024 * 1024
 
+_SAMPLE_LINES = 100
+_COLUMNS = ["topic", "partition", "offset"]
+_INTEGER = re.compile(r"[0-9]{1,19}")
 _SHIFT = re.compile(r"[+-][0-9]{1,18}")
 
 
@@ -65,31 +72,32 @@ def _target(context: click.Context, parameter: click.Parameter, text: str | None
 @click.command()
 @group_argument
 @click.option("--topic", "topics", multiple=True, help="A topic to reset. Can be repeated.")
-@click.option("--all-topics", is_flag=True, help="All topics with committed offsets of GROUP.")
+@click.option("--all-topics", is_flag=True, help="Reset all topics with committed offsets.")
 @click.option(
     "--partition",
     "numbers",
     type=click.IntRange(min=0),
     multiple=True,
-    help="Only this partition of the topic. Can be repeated.",
+    help="Reset only this partition. Can be repeated.",
 )
 @click.option(
     "--to",
     "target",
     metavar=TARGETS,
     callback=_target,
-    help="The new position: a name, an offset, a time (ISO 8601), a time before now such as -2h, "
-    "or a number of records forward or back.",
+    help="The new position: a keyword, an offset, an ISO 8601 time, a relative time such as -2h, "
+    "or a shift such as +100.",
 )
 @click.option(
     "--from-file",
     "file",
     type=click.File("rb"),
-    help="Take the offsets from lines of topic,partition,offset, as --export prints them.",
+    help="Read the offsets from a CSV file with topic,partition,offset, as --export prints it.",
 )
-@click.option("--export", is_flag=True, help="Only print the new offsets, for --from-file.")
-@click.option("--dry-run", is_flag=True, help="Only show what would change.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--create", is_flag=True, help="Create the group if it does not exist.")
+@click.option("--export", is_flag=True, help="Print the new offsets as CSV, and change nothing.")
+@click.option("--dry-run", is_flag=True, help="Show the changes without making them.")
+@click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 @broker_option
 @json_option
 def reset(
@@ -100,29 +108,39 @@ def reset(
     numbers: tuple[int, ...],
     target: Target | None,
     file: BinaryIO | None,
+    create: bool,
     export: bool,
     dry_run: bool,
     yes: bool,
     broker: Brokers,
     as_json: bool,
 ) -> None:
-    """Move the committed offsets of GROUP, whose members must have stopped.
+    """Reset the committed offsets of GROUP. The group must have no active members.
 
-    The command shows the old and the new offset of each partition, and asks before it changes
-    them.
+    The command shows the old and new offset of each partition, and asks for confirmation.
     """
     if (target is None) == (file is None):
-        raise click.UsageError("Say where the group continues: with --to, or with --from-file.")
+        raise click.UsageError("Specify either --to or --from-file.")
     if file is not None and (topics or all_topics or numbers):
-        raise click.UsageError("The file names the partitions, so leave out --topic.")
+        raise click.UsageError(
+            "--from-file cannot be combined with --topic, --all-topics or --partition."
+        )
     if file is None and bool(topics) == all_topics:
-        raise click.UsageError("Name topics with --topic, or choose --all-topics.")
+        raise click.UsageError("Specify either --topic or --all-topics.")
     if numbers and len(topics) != 1:
-        raise click.UsageError("--partition needs a single --topic.")
+        raise click.UsageError("--partition requires a single --topic.")
     wanted = None if file is None else read_offsets(file.read(OFFSETS_FILE_BYTES_MAX + 1), group)
 
     async def act(cluster: Cluster) -> None:
-        kind = await _type_of_idle_group(cluster, group, is_read_only=export or dry_run)
+        described = await admin.describe_group(cluster, group)
+        if described.state == "Dead" and not create:
+            raise await _unknown_group(cluster, group)
+        if described.members and not (export or dry_run):
+            raise click.ClickException(
+                f"Cannot reset group {group} while it is active. Stop its members first: "
+                f"{', '.join(described.members)}"
+            )
+        kind = described.type
         if wanted is not None:
             offsets = await _offsets(cluster, group, kind, tuple({topic for topic, _ in wanted}))
             moves = _moves_to(offsets, wanted)
@@ -131,7 +149,7 @@ def reset(
             chosen = _choose(offsets, numbers, topics)
             moves = _moves_to(chosen, await _destinations(cluster, chosen, target))
         if not moves:
-            raise click.ClickException(f"group {group} has no committed offset there")
+            raise click.ClickException(f"Group {group} has no committed offsets for these topics.")
         if export:
             _say_csv(moves)
             return
@@ -147,19 +165,10 @@ def reset(
     ask(broker, act)
 
 
-async def _type_of_idle_group(cluster: Cluster, group: str, *, is_read_only: bool) -> str:
-    """Return the type of a group.
-
-    Raises:
-        ClickException: It has members, which would go on from where they are.
-    """
-    found = await admin.describe_group(cluster, group)
-    if found.members and not is_read_only:
-        raise click.ClickException(
-            f"group {group} is at work, and its members would go on from where they are. Stop them "
-            f"first: {', '.join(found.members)}"
-        )
-    return found.type
+async def _unknown_group(cluster: Cluster, group: str) -> click.ClickException:
+    similar = get_close_matches(group, await admin.groups(cluster), 1)
+    hint = f" Did you mean {similar[0]}?" if similar else ""
+    return click.ClickException(f"Group {group} does not exist.{hint} Add --create to create it.")
 
 
 async def _offsets(
@@ -171,7 +180,7 @@ async def _offsets(
         found = await summaries(cluster, topics)
         for topic in topics:
             if topic not in found:
-                raise click.ClickException(f"there is no topic {topic}")
+                raise click.ClickException(f"Topic {topic} does not exist.")
             places += [(topic, number) for number in found[topic].leaders]
     if kind == admin.SHARE:
         return await share_group_offsets(cluster, group, places or None)
@@ -205,11 +214,12 @@ async def _destinations(
             }
         case datetime():
             # Kafka finds no times before 1970, because negative values have other meanings.
-            time_ms = max(int(target.timestamp() * 1000), 0)
-            return await offsets_at(cluster, offsets, time_ms)
-        case int() if target >= TIME_MS_MIN and all(target > each.end for each in offsets):
+            return await offsets_at(cluster, offsets, max(epoch_ms(target), 0))
+        case int() if target >= EPOCH_MS_MIN and all(target > each.end for each in offsets):
             return await offsets_at(cluster, offsets, target)
         case int():
+            if all(target > each.end for each in offsets) and (hint := epoch_seconds_hint(target)):
+                raise click.ClickException(hint)
             return {(each.topic, each.partition): target for each in offsets}
         case _:
             return {(each.topic, each.partition): each.end for each in offsets}
@@ -223,7 +233,13 @@ def _moves_to(offsets: Sequence[GroupOffset], wanted: Mapping[Place, int]) -> li
         found = known.get(place)
         if found is None:
             raise click.ClickException(f"{place[0]} has no partition {place[1]}")
-        moves.append(Move(*place, found.committed, min(max(offset, found.start), found.end)))
+        nearest = min(max(offset, found.start), found.end)
+        if nearest != offset:
+            warn(
+                f"offset {offset} is out of range for partition {place[1]} of {place[0]}. Using "
+                f"{nearest} instead."
+            )
+        moves.append(Move(*place, found.committed, nearest))
     return moves
 
 
@@ -244,39 +260,41 @@ def _say_csv(moves: Sequence[Move]) -> None:
 
 
 def read_offsets(data: bytes, group: str) -> dict[Place, int]:
-    """Return the offsets of a group in lines of `topic,partition,offset`.
+    """Parse a CSV file with the columns topic, partition and offset, and an optional header.
 
-    A file of Kafka's tool for several groups has the group before them; other groups are left out.
+    When Kafka's tool exports several groups, the group comes first. Other groups are skipped.
 
     Raises:
-        ClickException: A line is something else, or the group is not in the file.
+        ClickException: A line is invalid, or the file has no offsets for the group.
     """
     if len(data) > OFFSETS_FILE_BYTES_MAX:
-        raise click.ClickException(f"The file has more than {OFFSETS_FILE_BYTES_MAX} bytes.")
+        raise click.ClickException(
+            f"The file is too large (limit: {OFFSETS_FILE_BYTES_MAX} bytes)."
+        )
     try:
-        text = decode_text(data)
-    except UnicodeDecodeError as error:
-        raise click.ClickException(f"The file is not UTF-8: {error}") from error
-    found: dict[Place, int] = {}
-    rows = csv.reader(io.StringIO(text, newline=""), skipinitialspace=True)
+        lines = list(io.StringIO(decode_text(data), newline=None))
+        declared = declared_delimiter(lines[0]) if lines else None
+        if declared is not None:
+            lines[0] = "\n"
+        rows = list(split_rows(lines, detect_dialect(lines[:_SAMPLE_LINES], declared)))
+    except (UnicodeDecodeError, InvalidRequest) as error:
+        raise click.ClickException(f"Cannot read the file: {error}") from error
+    offsets: dict[Place, int] = {}
     for row in rows:
-        match [cell.strip() for cell in row]:
-            case [] | [""]:
-                continue
-            case [topic, number, offset] if number.isdecimal() and offset.isdecimal():
-                place = topic, int(number)
-            case [other, topic, number, offset] if number.isdecimal() and offset.isdecimal():
-                if other != group:
-                    continue
-                place = topic, int(number)
-            case _:
-                raise click.ClickException(
-                    f"Line {rows.line_num} is not topic,partition,offset: {','.join(row)!r}"
-                )
-        if found.setdefault(place, int(offset)) != int(offset):
+        cells = [cell.strip() for cell in row.cells[: row.width]]
+        if row is rows[0] and [cell.lower() for cell in cells[-3:]] == _COLUMNS:
+            continue
+        if len(cells) not in (3, 4) or not all(map(_INTEGER.fullmatch, cells[-2:])):
             raise click.ClickException(
-                f"Line {rows.line_num} names partition {place[1]} of {place[0]} again."
+                f"Line {row.line} is not topic,partition,offset: {','.join(row.cells)!r}"
             )
-    if not found:
+        *owner, topic, partition, offset = cells
+        if owner not in ([], [group]):
+            continue
+        if offsets.setdefault((topic, int(partition)), int(offset)) != int(offset):
+            raise click.ClickException(
+                f"Line {row.line} names partition {partition} of {topic} again."
+            )
+    if not offsets:
         raise click.ClickException(f"The file has no offsets for {group}.")
-    return found
+    return offsets

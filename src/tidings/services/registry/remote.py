@@ -1,4 +1,4 @@
-"""Registries of other clusters, for the console: through their topic, or over HTTP."""
+"""Clients for the registries of other clusters: read-only through their topic, or over HTTP."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -6,7 +6,12 @@ from functools import partial
 from http.client import HTTPException
 from urllib.error import HTTPError
 from urllib.parse import quote, unquote, urlencode, urlsplit
-from urllib.request import HTTPBasicAuthHandler, HTTPPasswordMgrWithPriorAuth, build_opener
+from urllib.request import (
+    HTTPBasicAuthHandler,
+    HTTPPasswordMgrWithPriorAuth,
+    HTTPSHandler,
+    build_opener,
+)
 from urllib.request import Request as HttpRequest
 
 import msgspec
@@ -14,24 +19,25 @@ from starlette.types import ASGIApp
 
 from tidings.client.cluster import Cluster
 from tidings.client.schema_topic import SchemaTopic
+from tidings.client.security import OAUTHBEARER, OPEN, ClientSecurity
 from tidings.errors import Unavailable
 from tidings.services.registry.application import Answers, registry_application
 from tidings.services.registry.requests import Refused, Reply, Request
 from tidings.services.registry.routes import handle
 from tidings.services.registry.state import Registry
 
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 """How long a registry may take to answer."""
 
 _HOW_TO_CHANGE = (
-    "Schemas are only shown here. Start the console with --schema-registry URL to change them."
+    "Schemas are read-only. Start the console with --schema-registry URL to change them."
 )
 
-ANSWER_BYTES_MAX = 64 * 1024 * 1024
+RESPONSE_BYTES_MAX = 64 * 1024 * 1024
 """The longest response that is passed on: all schemas of a large registry."""
 
 
-def registry_elsewhere(connect: Callable[[], Awaitable[Cluster]], url: str | None) -> ASGIApp:
+def remote_registry(connect: Callable[[], Awaitable[Cluster]], url: str | None) -> ASGIApp:
     """Return the registry at a URL; without one, the registry that reads the cluster's topic."""
     registry: Answers = TopicRegistry(connect) if url is None else UrlRegistry(url)
     return registry_application(lambda: registry)
@@ -70,15 +76,23 @@ class TopicRegistry:
 class UrlRegistry:
     """Forwards requests to a registry."""
 
-    def __init__(self, url: str) -> None:
-        """Use the registry at a URL, which may contain a name and a password."""
+    def __init__(self, url: str, security: ClientSecurity = OPEN) -> None:
+        """Use the registry at a URL. A login in the URL takes precedence over `security`."""
         parts = urlsplit(url)
         self._url = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl().rstrip("/")
+        self._token: str | None = None
         passwords = HTTPPasswordMgrWithPriorAuth()
         if parts.username is not None:
             login = unquote(parts.username), unquote(parts.password or "")
             passwords.add_password(None, self._url, *login, is_authenticated=True)
-        self._opener = build_opener(HTTPBasicAuthHandler(passwords))
+        elif security.login is not None and security.login.mechanism == OAUTHBEARER:
+            self._token = security.login.secret
+        elif security.login is not None:
+            login = security.login.user, security.login.secret
+            passwords.add_password(None, self._url, *login, is_authenticated=True)
+        self._opener = build_opener(
+            HTTPBasicAuthHandler(passwords), HTTPSHandler(context=security.tls)
+        )
 
     async def ask(self, request: Request, *, may_change: bool = True) -> Reply:
         """Return the answer of the registry.
@@ -88,18 +102,21 @@ class UrlRegistry:
             Unavailable: There is none.
         """
         del may_change
-        return await asyncio.get_running_loop().run_in_executor(None, self._ask, request)
+        return await asyncio.get_running_loop().run_in_executor(None, self.call, request)
 
-    def _ask(self, request: Request) -> Reply:
+    def call(self, request: Request) -> Reply:
+        """Like `ask`, but blocking."""
         path = "/".join(quote(part, safe="") for part in request.path)
         url = f"{self._url}/{path}?{urlencode(request.query, doseq=True)}"
         kind = {"Content-Type": "application/vnd.schemaregistry.v1+json"}
         asked = HttpRequest(url, request.body or None, kind, method=request.method)  # noqa: S310 -- the option allows only HTTP
+        if self._token is not None:
+            asked.add_unredirected_header("Authorization", f"Bearer {self._token}")
         try:
-            with self._opener.open(asked, timeout=PATIENCE_S) as answer:
-                body = answer.read(ANSWER_BYTES_MAX + 1)
-                if len(body) > ANSWER_BYTES_MAX:
-                    raise Unavailable(f"the answer of {self._url} is too long")
+            with self._opener.open(asked, timeout=TIMEOUT_S) as answer:
+                body = answer.read(RESPONSE_BYTES_MAX + 1)
+                if len(body) > RESPONSE_BYTES_MAX:
+                    raise Unavailable(f"the response of {self._url} is too large")
                 return Reply(body.decode(errors="replace"))
         except HTTPError as error:
             with error:
@@ -114,14 +131,16 @@ class UrlRegistry:
 def _refused(error: HTTPError) -> Refused:
     """Return the error of a registry."""
     try:
-        told = msgspec.json.decode(error.read(ANSWER_BYTES_MAX), type=_Trouble)
+        told = msgspec.json.decode(error.read(RESPONSE_BYTES_MAX), type=_ErrorBody)
     except (OSError, HTTPException, ValueError, RecursionError):
-        return Refused(error.code, f"the schema registry answers {error.code} {error.reason}")
+        return Refused(
+            error.code, f"the schema registry responded with {error.code} {error.reason}"
+        )
     # Others than Confluent's may have codes that do not begin with the status.
     is_usual = str(told.error_code).startswith(str(error.code))
     return Refused(told.error_code if is_usual else error.code, told.message)
 
 
-class _Trouble(msgspec.Struct):
+class _ErrorBody(msgspec.Struct):
     error_code: int
     message: str

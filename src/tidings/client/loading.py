@@ -1,0 +1,192 @@
+"""Turns the rows of a file into records and sends them, for `tidings produce` and the console."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import BinaryIO, NamedTuple, Protocol
+
+import msgspec
+
+from tidings import extras
+from tidings.client.cluster import Cluster
+from tidings.client.errors import BrokerRefused
+from tidings.client.producing import Producer, first_failure, record_bytes
+from tidings.client.record_lines import NULL, bytes_of
+from tidings.client.topics import all_configs
+from tidings.errors import Indeterminate, InvalidRequest
+from tidings.inputs.rows.formats import open_rows
+from tidings.inputs.rows.model import Row, RowFile, RowOptions, field_of
+from tidings.protocol.batches.record_batch import HEADER_BYTES, Compression
+from tidings.protocol.batches.records import Headers, RecordFields
+
+CHUNK_BYTES = 1024 * 1024
+CHUNK_RECORDS = 10_000
+"""The limits of a chunk: the records that are read before any of them is sent."""
+
+
+class Encoder(Protocol):
+    """Serializes JSON with a registered schema."""
+
+    def encode(self, document: bytes) -> bytes:
+        """Return the bytes for a record. Raises ValueError if the document does not fit."""
+
+    def field_types(self) -> Mapping[str, str]:
+        """Return the CSV column types that suit the top-level fields of the schema."""
+
+
+class Outgoing(NamedTuple):
+    """A record that is ready to be sent."""
+
+    number: int
+    """The line or row that it came from."""
+    key: bytes | None
+    value: bytes | None
+    headers: Headers = ()
+    timestamp_ms: int | None = None
+    """None stands for the time of sending."""
+    partition: int | None = None
+
+
+class Encoders(NamedTuple):
+    """The schemas for keys and values, if any."""
+
+    key: Encoder | None = None
+    value: Encoder | None = None
+
+    def key_bytes(self, document: bytes) -> bytes | None:
+        """Return the bytes for a key in JSON. Without a schema, a string loses its quotes."""
+        return bytes_of(document) if self.key is None else _encode(self.key, "key", document)
+
+    def value_bytes(self, document: bytes) -> bytes | None:
+        """Return the bytes for a value in JSON."""
+        return document if self.value is None else _encode(self.value, "value", document)
+
+    def text_key_bytes(self, text: bytes | None) -> bytes | None:
+        """Return the bytes for a key that was typed: JSON, or else a string without quotes."""
+        if self.key is None or text is None:
+            return text
+        try:
+            return self.key.encode(text)
+        except ValueError:
+            return _encode(self.key, "key", msgspec.json.encode(text.decode(errors="replace")))
+
+
+def _encode(encoder: Encoder, part: str, document: bytes) -> bytes | None:
+    if document == NULL and part == "key":
+        return None
+    try:
+        return encoder.encode(document)
+    except ValueError as error:
+        raise InvalidRequest(f"the {part} does not fit its schema: {error}") from error
+
+
+def open_file(file: BinaryIO, row_format: str, options: RowOptions) -> RowFile:
+    """Open a seekable data file; see `open_rows`."""
+    if row_format == "parquet":
+        extras.ARROW.require("Reading Parquet")
+    return open_rows(file, row_format, options)
+
+
+def record_of_row(row: Row, unit: str, key_field: str | None, encoders: Encoders) -> Outgoing:
+    """Return the record for a row.
+
+    Raises:
+        InvalidRequest: The row lacks the key field, or does not fit a schema.
+    """
+    try:
+        key = None if key_field is None else encoders.key_bytes(field_of(row.document, key_field))
+        return Outgoing(row.number, key, encoders.value_bytes(row.document))
+    except InvalidRequest as error:
+        raise InvalidRequest(f"{unit} {row.number}: {error}") from error
+
+
+def in_chunks(records: Iterable[Outgoing]) -> Iterator[list[Outgoing]]:
+    """Group records into chunks."""
+    chunk: list[Outgoing] = []
+    size = 0
+    for record in records:
+        chunk.append(record)
+        size += len(record.key or b"") + len(record.value or b"")
+        if size >= CHUNK_BYTES or len(chunk) == CHUNK_RECORDS:
+            yield chunk
+            chunk, size = [], 0
+    if chunk:
+        yield chunk
+
+
+class Survey:
+    """Summarizes all records of a file, so that it can be rejected before anything is sent."""
+
+    def __init__(self, records: Iterable[Outgoing]) -> None:
+        self.count = 0
+        self.largest = (0, 0)
+        """The size of the largest record, and its line."""
+        self.last_partition = (-1, 0)
+        """The highest partition that a record names, and the first line that names it."""
+        self.first_keyless: int | None = None
+        for record in records:
+            self.count += 1
+            size = record_bytes(RecordFields(0, record.key, record.value, record.headers))
+            self.largest = max(self.largest, (size, record.number))
+            if record.partition is not None and record.partition > self.last_partition[0]:
+                self.last_partition = record.partition, record.number
+            if record.key is None and self.first_keyless is None:
+                self.first_keyless = record.number
+
+
+class Loader:
+    """Sends chunks of records to a topic, and counts the acknowledged ones."""
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        topic: str,
+        leaders: Mapping[int, int],
+        now_ms: Callable[[], int],
+        *,
+        compression: Compression = Compression.NONE,
+        unit: str = "line",
+    ) -> None:
+        """`unit` names the positions in error messages."""
+        self.acknowledged = 0
+        self._cluster = cluster
+        self._topic = topic
+        self._now_ms = now_ms
+        self._compression = compression
+        self._unit = unit
+        self._producer = Producer(cluster, topic, leaders, compression)
+
+    async def check(self, survey: Survey) -> None:
+        """Raise InvalidRequest if the configs of the topic rule out one of the records."""
+        configs = {c.name: c.value for c in await all_configs(self._cluster, self._topic) or ()}
+        limit = configs.get("max.message.bytes")
+        size, number = survey.largest
+        # The size of a record is an estimate, so the broker decides the cases near the limit.
+        if limit and self._compression == Compression.NONE and size > int(limit) + HEADER_BYTES:
+            raise InvalidRequest(
+                f"{self._unit} {number} has about {size:,} bytes, but max.message.bytes of "
+                f"{self._topic} is {int(limit):,}. Raise that config, or use compression."
+            )
+        if survey.first_keyless is not None and "compact" in (configs.get("cleanup.policy") or ""):
+            raise InvalidRequest(
+                f"{self._unit} {survey.first_keyless} has no key, but {self._topic} is compacted."
+            )
+
+    async def send(self, chunk: Sequence[Outgoing]) -> None:
+        """Send a chunk.
+
+        Raises:
+            InvalidRequest: A record was not stored. The message has its position.
+            Indeterminate: It is unknown whether a record was stored.
+        """
+        now_ms = self._now_ms()
+        records = [
+            RecordFields(now_ms if timestamp_ms is None else timestamp_ms, key, value, headers)
+            for _, key, value, headers, timestamp_ms, _ in chunk
+        ]
+        outcomes = await self._producer.send(records, [record.partition for record in chunk])
+        self.acknowledged += sum(outcome.error is None for outcome in outcomes)
+        if failure := first_failure(outcomes):
+            index, error = failure
+            if isinstance(error, BrokerRefused) and not self.acknowledged and not index:
+                raise error
+            kind = Indeterminate if isinstance(error, Indeterminate) else InvalidRequest
+            raise kind(f"{self._unit} {chunk[index].number}: {error}") from error

@@ -1,0 +1,149 @@
+"""Selects records by key, search terms and conditions, for `tidings consume` and the console."""
+
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+
+import msgspec
+
+from tidings import extras
+from tidings.client.consuming import Consumed
+from tidings.client.schemas import RegisteredSchemas
+from tidings.client.search import Search, fold, literal_parts, searchable_text, unescape
+from tidings.data.schemas.decoding import schema_header
+from tidings.errors import InvalidRequest
+from tidings.inputs.conditions.tree import Condition, Fields
+from tidings.inputs.times import EPOCH
+
+SCOPES = ("anywhere", "key", "value", "headers")
+"""The parts of a record that a search can be limited to."""
+
+
+class RecordFilter:
+    """Matches the records that meet all criteria. Records with a known schema are decoded first."""
+
+    def __init__(
+        self,
+        schemas: RegisteredSchemas,
+        *,
+        keys: Sequence[str] = (),
+        search: str = "",
+        scope: str = "anywhere",
+        conditions: Sequence[Condition] = (),
+        only_committed: bool = False,
+    ) -> None:
+        """Raise InvalidRequest if the search has too many terms."""
+        self._schemas = schemas
+        self._keys = keys
+        self._search = Search(search)
+        self._scope = scope
+        self._conditions = conditions
+        self._only_committed = only_committed
+        self._required = self._search.literal_parts + [
+            part
+            for condition in conditions
+            for text in condition.required_strings()
+            for part in literal_parts(fold(text))
+        ]
+
+    @property
+    def reads_content(self) -> bool:
+        """Whether the filter looks at keys, values or headers."""
+        return bool(self._keys or self._search.terms or self._conditions)
+
+    def may_keep(self, records: bytes | memoryview) -> bool:
+        """Return whether a batch may have a match. This is much faster than decoding it."""
+        if not self._required:
+            return True
+        data = bytes(records)
+        lowered = data.lower()
+        return all(part in lowered for part in self._required) or self._schemas.may_occur_in(data)
+
+    def keep(self, record: Consumed) -> Consumed | None:
+        """Return the record if it matches.
+
+        Raises:
+            InvalidRequest: It has a schema, and the extra that decodes it is not installed.
+        """
+        if self._only_committed and record.transaction:
+            return None
+        try:
+            is_match = self._has_key(record) and self._has_terms(record) and self._holds(record)
+        except ImportError as error:
+            feature = "Filtering records that have a schema"
+            raise InvalidRequest(extras.REGISTRY.missing_message(feature)) from error
+        return record if is_match else None
+
+    def warnings(self) -> list[str]:
+        """Describe likely mistakes in the conditions."""
+        return [warning for condition in self._conditions for warning in condition.warnings()]
+
+    def _has_key(self, record: Consumed) -> bool:
+        if not self._keys:
+            return True
+        if record.fields.key is None:
+            return False
+        key = self._value(record, "key")
+        spellings = (
+            record.fields.key.decode(errors="surrogateescape"),
+            key if isinstance(key, str) else msgspec.json.encode(key, enc_hook=str).decode(),
+        )
+        return any(spelling in self._keys for spelling in spellings)
+
+    def _has_terms(self, record: Consumed) -> bool:
+        if not self._search.terms:
+            return True
+        scope = self._scope
+        parts = [
+            self._text(record, part) for part in ("key", "value") if scope in ("anywhere", part)
+        ]
+        if scope in ("anywhere", "headers"):
+            parts += [f"{name}: {searchable_text(value)}" for name, value in record.fields.headers]
+        # The line breaks keep a term from matching across two parts.
+        return self._search.matches("\n".join(parts))
+
+    def _holds(self, record: Consumed) -> bool:
+        if not self._conditions:
+            return True
+        headers = reversed(record.fields.headers)  # As in SQL, the first of a name counts.
+        fields: Fields = {
+            "key": self._value(record, "key"),
+            "value": self._value(record, "value"),
+            "headers": {name: _string(value) for name, value in headers},
+            "partition": record.partition,
+            "offset": record.offset,
+            "time": _time(record.fields.timestamp_ms),
+        }
+        return all(condition.matches(fields) for condition in self._conditions)
+
+    def _text(self, record: Consumed, part: str) -> str:
+        data = record.fields.key if part == "key" else record.fields.value
+        header = schema_header(record.fields.headers, part)
+        decoded = self._schemas.to_json(data, header, is_exact=True)
+        return unescape(decoded.text) if decoded and decoded.text else searchable_text(data)
+
+    def _value(self, record: Consumed, part: str) -> object:
+        """Return a key or value as conditions see it: decoded, parsed as JSON, or as a string."""
+        data = record.fields.key if part == "key" else record.fields.value
+        decoded = self._schemas.to_value(data, schema_header(record.fields.headers, part))
+        return decoded.value if decoded and not decoded.reason else parse_value(data)
+
+
+def parse_value(data: bytes | None) -> object:
+    """Parse a JSON object or array. Anything else is a string."""
+    if data is not None and data.lstrip()[:1] in (b"{", b"["):
+        try:
+            return msgspec.json.decode(data)
+        except (ValueError, RecursionError):
+            pass
+    return _string(data)
+
+
+def _string(data: bytes | None) -> str | None:
+    return None if data is None else data.decode(errors="backslashreplace")
+
+
+def _time(timestamp_ms: int) -> datetime | None:
+    try:
+        return None if timestamp_ms < 0 else EPOCH + timedelta(milliseconds=timestamp_ms)
+    except OverflowError:
+        return None

@@ -1,0 +1,99 @@
+"""Full-text search in records. It ignores case, and sees through the escapes of JSON."""
+
+import re
+import unicodedata
+
+import msgspec
+
+from tidings.errors import InvalidRequest
+
+TERMS_MAX = 100
+
+_ESCAPE = re.compile(r"\\(?:u([dD][89abAB]..)\\u([dD][c-fC-F]..)|u([0-9a-fA-F]{4})|(.))", re.DOTALL)
+
+_ALWAYS_ESCAPED = '"\\'
+"""Characters that JSON must escape, besides control characters."""
+
+_PUNCTUATION = re.compile(r"\s*([:,{}\[\]])\s*")
+"""Serializers differ in the spaces that they put around these."""
+
+_LITERAL = re.compile(rb"[a-z0-9 _.;!?#$%()|~^-]+")
+"""Characters that every JSON serializer writes unescaped and without added spaces."""
+
+_TERM = re.compile(r'(?:"[^"]*"?|[^\s"])+')
+"""A run of characters that has spaces only inside quotes."""
+
+_QUOTED = re.compile(r'"([^"]+)"?')
+
+
+class Search:
+    """Terms that must all occur, in any order.
+
+    A phrase in double quotes is one term, and so is a fragment of JSON such as `"total": 7`.
+    """
+
+    def __init__(self, query: str) -> None:
+        """Raise InvalidRequest if there are too many terms."""
+        query = fold(query)
+        self._is_json = '"' in query
+        if self._is_json:
+            query = _PUNCTUATION.sub(r"\1", query)
+        terms = _TERM.findall(query)
+        if len(terms) > TERMS_MAX:
+            raise InvalidRequest(f"The search has too many terms (limit: {TERMS_MAX}).")
+        self.terms = [quoted[1] if (quoted := _QUOTED.fullmatch(term)) else term for term in terms]
+        self.literal_parts = literal_parts(" \n".join(self.terms))
+        """Bytes that occur in the lowercased bytes of every match."""
+
+    def matches(self, text: str) -> bool:
+        """Return whether a text has all terms."""
+        text = fold(text)
+        if self._is_json:
+            text = _PUNCTUATION.sub(r"\1", text)
+        return all(term in text for term in self.terms)
+
+
+def searchable_text(data: bytes | None) -> str:
+    """Return a key, value or header as the text that a search sees."""
+    text = (data or b"").decode(errors="replace")
+    return unescape(text) if "\\" in text and is_json(data or b"") else text
+
+
+def is_json(data: bytes) -> bool:
+    """Return whether bytes are a JSON object, array or string."""
+    if not data.lstrip().startswith((b"{", b"[", b'"')):
+        return False
+    try:
+        msgspec.json.decode(data, type=msgspec.Raw)
+    except (ValueError, RecursionError):
+        return False
+    return True
+
+
+def unescape(json: str) -> str:
+    r"""Return equivalent JSON without needless escapes: `ö` instead of `\u00f6`."""
+    return _ESCAPE.sub(_character, json) if "\\" in json else json
+
+
+def _character(escape: re.Match[str]) -> str:
+    high, low, code, other = escape.groups()
+    if high:
+        return chr(0x10000 + (int(high, 16) - 0xD800) * 0x400 + int(low, 16) - 0xDC00)
+    if other:
+        return "/" if other == "/" else escape[0]
+    character = chr(int(code, 16))
+    is_invisible = unicodedata.category(character) in ("Cc", "Cf", "Cs")
+    return escape[0] if is_invisible or character in _ALWAYS_ESCAPED else character
+
+
+def fold(text: str) -> str:
+    """Normalize a text for case-insensitive comparison."""
+    if text.isascii():
+        return text.lower()
+    return unicodedata.normalize("NFC", text).lower().replace("ς", "σ")  # noqa: RUF001 -- the two forms of sigma
+
+
+def literal_parts(folded: str) -> list[bytes]:
+    """Return the parts of a folded text that appear verbatim however it is serialized."""
+    parts = _LITERAL.findall(folded.encode(errors="replace").replace(b"?", b"\n"))
+    return [stripped for part in parts if (stripped := part.strip())]

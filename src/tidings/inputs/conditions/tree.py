@@ -1,0 +1,210 @@
+"""The syntax tree of a condition, and its evaluation.
+
+As in SQL, a predicate is true, false or unknown (None). A missing field is null, a comparison with
+null is unknown, and only records for which the whole condition is true are selected.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import tzinfo
+from typing import Protocol
+
+from tidings.inputs.conditions.comparison import BOOLEANS, as_string, compare, read_number
+
+Fields = Mapping[str, object]
+"""The columns of a record: key, value, headers (a mapping), partition, offset and time."""
+
+OPERATORS = {"=": (0,), "!=": (-1, 1), "<": (-1,), "<=": (-1, 0), ">": (1,), ">=": (0, 1)}
+"""The results of `compare` for which each operator is true."""
+
+_SHOWN_CHARACTERS = 40
+
+
+@dataclass(slots=True)
+class Field:
+    """A column, or a path into one. It remembers whether any record had a value there."""
+
+    text: str
+    column: str
+    path: Sequence[str | int] = ()
+    """Member names and array indexes."""
+    was_read: bool = False
+    was_present: bool = False
+
+    def read(self, record: Fields) -> object:
+        """Return the value in a record, or None if it is missing."""
+        value = record[self.column]
+        for step in self.path:
+            value = _child(value, step, ignores_case=self.column != "headers")
+        self.was_read = True
+        self.was_present |= value is not None
+        return value
+
+
+@dataclass(frozen=True, slots=True)
+class Constant:
+    """A string, number, boolean or time."""
+
+    text: str
+    value: object
+
+    def read(self, record: Fields) -> object:
+        """Return the value."""
+        del record
+        return self.value
+
+
+Operand = Field | Constant
+
+
+class Predicate(Protocol):
+    """A node of the tree."""
+
+    def evaluate(self, record: Fields) -> bool | None:
+        """Return whether a record satisfies the predicate, or None if that is unknown."""
+
+
+@dataclass(slots=True)
+class Comparison:
+    """`left OPERATOR right`. Values of incompatible types are unequal and have no order."""
+
+    left: Operand
+    operator: str
+    right: Operand
+    zone: tzinfo | None
+    mismatch: str = ""
+    """A warning about the first pair of values with incompatible types."""
+
+    def evaluate(self, record: Fields) -> bool | None:
+        """See `Predicate`."""
+        left, right = self.left.read(record), self.right.read(record)
+        if left is None or right is None:
+            return None
+        order = compare(left, right, self.zone)
+        if order is not None:
+            return order in OPERATORS[self.operator]
+        if not self.mismatch:
+            example = left if isinstance(self.left, Field) else right
+            self.mismatch = (
+                f"{self.left.text} cannot be compared with {self.right.text} in some records, "
+                f"for example where it is {as_string(example)[:_SHOWN_CHARACTERS]}."
+            )
+        return {"=": False, "!=": True}.get(self.operator)
+
+
+@dataclass(frozen=True, slots=True)
+class Matches:
+    """LIKE, ILIKE and `~`."""
+
+    operand: Field
+    pattern: re.Pattern[str]
+
+    def evaluate(self, record: Fields) -> bool | None:
+        """See `Predicate`."""
+        value = self.operand.read(record)
+        return None if value is None else self.pattern.match(as_string(value)) is not None
+
+
+@dataclass(frozen=True, slots=True)
+class Is:
+    """IS NULL, IS TRUE and IS FALSE, which are never unknown."""
+
+    operand: Field
+    expected: bool | None
+
+    def evaluate(self, record: Fields) -> bool | None:
+        """See `Predicate`."""
+        value = self.operand.read(record)
+        if value is None or self.expected is None:
+            return value is self.expected
+        truth = bool(value) if isinstance(value, int | float) else value
+        return compare(truth, self.expected, None) == 0
+
+
+@dataclass(frozen=True, slots=True)
+class Not:
+    """NOT."""
+
+    operand: Predicate
+
+    def evaluate(self, record: Fields) -> bool | None:
+        """See `Predicate`."""
+        truth = self.operand.evaluate(record)
+        return None if truth is None else not truth
+
+
+@dataclass(frozen=True, slots=True)
+class Junction:
+    """AND or OR."""
+
+    operands: Sequence[Predicate]
+    is_or: bool = False
+
+    def evaluate(self, record: Fields) -> bool | None:
+        """See `Predicate`."""
+        result: bool | None = not self.is_or
+        for operand in self.operands:
+            truth = operand.evaluate(record)
+            if truth is self.is_or:
+                return truth
+            if truth is None:
+                result = None
+        return result
+
+
+@dataclass(frozen=True, slots=True)
+class Condition:
+    """A parsed condition."""
+
+    root: Predicate
+    fields: Sequence[Field] = field(repr=False)
+    comparisons: Sequence[Comparison] = field(repr=False)
+
+    def matches(self, record: Fields) -> bool:
+        """Return whether the condition is true for a record."""
+        return self.root.evaluate(record) is True
+
+    def warnings(self) -> list[str]:
+        """Describe likely mistakes that the records so far reveal, such as a misspelled field."""
+        present = {field.text for field in self.fields if field.was_present}
+        missing = [
+            f"{field.text} is missing or null in every record that was examined."
+            for field in self.fields
+            if field.was_read and field.path and field.text not in present
+        ]
+        mismatches = [comparison.mismatch for comparison in self.comparisons]
+        return list(dict.fromkeys(filter(None, missing + mismatches)))
+
+    def required_strings(self) -> list[str]:
+        """Return strings that occur in the key, value or headers of every matching record."""
+        return list(_required_strings(self.root))
+
+
+def _required_strings(predicate: Predicate) -> Iterator[str]:
+    match predicate:
+        case Junction(operands, is_or=False):
+            for operand in operands:
+                yield from _required_strings(operand)
+        case Comparison(Field(column="key" | "value" | "headers"), "=", Constant(value=str(text))):
+            # A string that is cast to another type can equal a value with a different spelling.
+            is_cast = read_number(text) is not None or text.strip().lower() in BOOLEANS
+            if not is_cast and not text.startswith(("{", "[")):
+                yield text
+        case _:
+            pass
+
+
+def _child(value: object, step: str | int, *, ignores_case: bool) -> object:
+    match value, step:
+        case dict(members), str(name):
+            if name in members or not ignores_case:
+                return members.get(name)
+            lowered = name.lower()
+            return next((members[key] for key in members if str(key).lower() == lowered), None)
+        case list(items), str(digits) if re.fullmatch("[0-9]{1,9}", digits):
+            return _child(items, int(digits), ignores_case=ignores_case)
+        case list(items), int(index) if -len(items) <= index < len(items):
+            return items[index]
+        case _:
+            return None

@@ -1,0 +1,74 @@
+"""Reads the lines of a file, pipe or terminal as they arrive."""
+
+import re
+from collections.abc import Iterator
+from typing import BinaryIO
+
+from tidings.errors import InvalidRequest
+from tidings.inputs.text import CHUNK_BYTES, as_utf8
+
+LINE_BYTES_MAX = 16 * 1024 * 1024
+"""The longest line. Brokers usually have a lower limit."""
+
+_SHOWN_BYTES = 80
+_UTF16 = re.compile(rb"(?:[\t-~]\0){4}|(?:\0[\t-~]){4}")
+
+
+def read_lines(source: BinaryIO, encoding: str | None = None) -> Iterator[list[tuple[int, bytes]]]:
+    """Yield the lines that are available, with their numbers, and wait only if there are none.
+
+    A line ends with LF, CRLF or CR, as in Kafka's console producer. Text is converted to UTF-8 if
+    `encoding` or a byte-order mark names another encoding. Other bytes pass unchanged.
+
+    Raises:
+        InvalidRequest: A line is too long, or the input is not in the stated encoding.
+    """
+    stream = as_utf8(source, encoding)
+    partial = b""
+    number = 1
+    follows_cr = False
+    while chunk := stream.read1(CHUNK_BYTES):  # type: ignore[attr-defined] # it is buffered
+        if number == 1 and not partial and encoding is None:
+            check_not_utf16(chunk)
+        if follows_cr:
+            chunk = chunk.removeprefix(b"\n")
+        follows_cr = chunk.endswith(b"\r")
+        lines = (partial + chunk).splitlines()
+        partial = lines.pop() if lines and not chunk.endswith((b"\r", b"\n")) else b""
+        if lines:
+            yield list(enumerate(lines, number))
+        number += len(lines)
+        if len(partial) > LINE_BYTES_MAX:
+            raise InvalidRequest(f"line {number} is too long (limit: {LINE_BYTES_MAX:,} bytes)")
+    if partial:
+        yield [(number, partial)]
+
+
+def split_line(
+    number: int, line: bytes, separator: bytes | None
+) -> tuple[bytes | None, bytes] | None:
+    """Split a line into a key and a value. Returns None for a blank line.
+
+    Raises:
+        InvalidRequest: The line lacks the separator.
+    """
+    if separator is None:
+        return (None, line) if line else None
+    if not line.replace(separator, b"").strip():
+        return None  # This is how spreadsheets save an empty row.
+    key, has_separator, value = line.partition(separator)
+    if not has_separator:
+        raise InvalidRequest(
+            f"line {number} has no {separator.decode(errors='replace')!r} between key and value: "
+            f"{line[:_SHOWN_BYTES].decode(errors='replace')!r}"
+        )
+    return key, value
+
+
+def check_not_utf16(start: bytes) -> None:
+    """Raise InvalidRequest if a file starts like UTF-16 without a byte-order mark."""
+    if _UTF16.match(start):
+        encoding = "utf-16-be" if start[0] == 0 else "utf-16-le"
+        raise InvalidRequest(
+            f"the input looks like UTF-16 without a byte-order mark. Add --encoding {encoding}."
+        )

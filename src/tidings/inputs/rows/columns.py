@@ -1,0 +1,189 @@
+"""Infers the type of each CSV column from all of its cells, and converts cells to JSON.
+
+A column is numeric or boolean only if every cell is, so a field has the same type in all records.
+Digits are copied, never converted to floats. Integers with leading zeros or more than 15 digits are
+identifiers, and make their column a string column. Empty cells are null.
+"""
+
+import re
+from collections.abc import Callable
+
+import msgspec
+
+from tidings.errors import InvalidRequest
+
+STRING, NUMBER, BOOLEAN = TYPES = ("string", "number", "boolean")
+
+REQUIRED_STRING = "required string"
+"""A string that a schema does not allow to be null. An empty cell is an empty string."""
+
+DIGITS_MAX = 15
+"""The longest integer that survives readers which parse JSON numbers as doubles."""
+
+_GROUP_SPACES = "\u00a0\u202f\u2009'\u2019"
+_OTHER_MARK = {".": ",", ",": "."}
+
+_NUMBERS = {
+    mark: re.compile(
+        rf"(?P<sign>[-\u2212]?)(?=[{mark}]?[0-9])"
+        rf"(?P<whole>(?P<grouped>[1-9][0-9]{{0,2}}(?:[{other}{_GROUP_SPACES}][0-9]{{3}})+)|[0-9]*)"
+        rf"(?:[{mark}](?P<fraction>[0-9]+))?(?P<exponent>[eE][+-]?[0-9]{{1,3}})?"
+    )
+    for mark, other in _OTHER_MARK.items()
+}
+"""The syntax of a number, by decimal mark."""
+
+_SMALL_INTEGER = re.compile(rf"-?[1-9][0-9]{{0,{DIGITS_MAX - 1}}}|0")
+_ROUNDED_ID = re.compile(r"[0-9][.,][0-9]{1,5}E\+(?:1[1-9]|2[0-9])")
+_LOCAL_DATE = re.compile(
+    r"(?:[0-9]{1,2}([./ -])(?:[0-9]{1,2}|[A-Z][a-z]{2})\1[0-9]{4}|[0-9]{4}/[0-9]{2}/[0-9]{2})\b"
+)
+_BOOLEANS = {"true": b"true", "false": b"false"}
+_SHOWN_CHARACTERS = 40
+
+
+class Column:
+    """Collects evidence about the type of a column."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.filled = 0
+        """The number of cells that are not blank."""
+        self._booleans = 0
+        self._numbers = 0
+        self._is_identifier = False
+        # Each of these describes the first cell of its kind, for messages.
+        self._first = ""
+        self._misfits: dict[str, str] = {}  # not a number with this decimal mark
+        self._fractions: dict[str, str] = {}  # a number only with this decimal mark
+        self._ambiguous = ""  # two different numbers, such as 1.234
+        self._rounded = ""
+        self._local_date = ""
+        self._has_ambiguous_comma = False
+
+    def observe(self, line: int, cell: str) -> None:
+        """Take a cell into account."""
+        cell = cell.strip()
+        if not cell:
+            return
+        self.filled += 1
+        if _SMALL_INTEGER.fullmatch(cell):
+            self._numbers += 1
+            return
+        self._booleans += cell.lower() in _BOOLEANS
+        if not self._first:
+            self._first = _describe(line, cell)
+            self._local_date = self._first if _LOCAL_DATE.match(cell) else ""
+        matches = {mark: pattern.fullmatch(cell) for mark, pattern in _NUMBERS.items()}
+        self._numbers += any(matches.values())
+        for mark, match in matches.items():
+            if match is None:
+                if mark not in self._misfits:
+                    self._misfits[mark] = _describe(line, cell)
+            else:
+                self._observe_number(line, mark, match, matches[_OTHER_MARK[mark]] is not None)
+
+    def _observe_number(
+        self,
+        line: int,
+        mark: str,
+        match: re.Match[str],
+        fits_both: bool,  # noqa: FBT001 -- private, with one caller
+    ) -> None:
+        cell = match[0]
+        self._is_identifier |= _is_identifier(match)
+        if not self._rounded and _ROUNDED_ID.fullmatch(cell):
+            self._rounded = _describe(line, cell)
+        if match["fraction"] and fits_both:
+            self._ambiguous = self._ambiguous or _describe(line, cell)
+            self._has_ambiguous_comma |= mark == ","
+        elif match["fraction"] and mark not in self._fractions:
+            self._fractions[mark] = _describe(line, cell)
+
+    @property
+    def decimal_mark(self) -> str | None:
+        """The decimal mark, if the cells of this column leave no doubt about it."""
+        marks = [mark for mark in self._fractions if mark not in self._misfits]
+        return marks[0] if marks else None
+
+    @property
+    def has_ambiguous_comma(self) -> bool:
+        """Whether a comma could be a decimal mark or a thousands separator, as in 1,234."""
+        return self._has_ambiguous_comma
+
+    def check_unambiguous(self) -> None:
+        """Raise InvalidRequest if the column is numeric with either decimal mark."""
+        if self._ambiguous and not self._misfits and not self._is_identifier:
+            raise InvalidRequest(
+                f"column {self.name!r} is ambiguous: {self._ambiguous}. Give the decimal mark with "
+                f"--decimal . or --decimal , or keep the text with --type {self.name}=string."
+            )
+
+    def infer_type(self, mark: str, *, is_mark_certain: bool) -> str:
+        """Return the type of the column, given the decimal mark."""
+        if self.filled and self._booleans == self.filled:
+            return BOOLEAN
+        if not self.filled or mark in self._misfits or self._is_identifier:
+            return STRING
+        # Without any fraction, 192.168.100.200 and 100,200,300 are unlikely to be numbers.
+        has_only_groups = _OTHER_MARK[mark] in self._misfits and mark not in self._fractions
+        return STRING if has_only_groups and not is_mark_certain else NUMBER
+
+    def notes(self, kind: str, mark: str) -> list[str]:
+        """Return warnings about a column whose type was inferred."""
+        if self._rounded:
+            advice = "If that is an ID, a spreadsheet has rounded it. Export the column as text."
+            return [f"Column {self.name!r}: {self._rounded}. {advice}"]
+        if kind != STRING or self._is_identifier:
+            return []
+        if self._local_date:
+            return [f"Column {self.name!r} has dates that are not ISO 8601: {self._local_date}."]
+        if self.filled and 2 * self._numbers >= self.filled:
+            cause = self._misfits.get(mark, self._first)
+            return [f"Column {self.name!r} is sent as strings, because {cause}."]
+        return []
+
+
+def converter(kind: str, mark: str) -> Callable[[str], bytes]:
+    """Return a function that converts a cell to JSON, and raises ValueError if it does not fit."""
+
+    def to_number(cell: str) -> bytes:
+        cell = cell.strip()
+        if _SMALL_INTEGER.fullmatch(cell):
+            return cell.encode()
+        if not cell:
+            return b"null"
+        match = _NUMBERS[mark].fullmatch(cell.removeprefix("+"))
+        if match is None:
+            raise ValueError(f"{cell[:_SHOWN_CHARACTERS]!r} is not a number")
+        whole = re.sub("[^0-9]", "", match["whole"]).lstrip("0") or "0"
+        fraction = f".{match['fraction']}" if match["fraction"] else ""
+        return f"{match['sign'] and '-'}{whole}{fraction}{match['exponent'] or ''}".encode()
+
+    def to_boolean(cell: str) -> bytes:
+        word = cell.strip().lower()
+        if word and word not in _BOOLEANS:
+            raise ValueError(f"{cell[:_SHOWN_CHARACTERS]!r} is not true or false")
+        return _BOOLEANS.get(word, b"null")
+
+    converters: dict[str, Callable[[str], bytes]] = {
+        NUMBER: to_number,
+        BOOLEAN: to_boolean,
+        STRING: lambda cell: msgspec.json.encode(cell or None),
+        REQUIRED_STRING: msgspec.json.encode,
+    }
+    return converters[kind]
+
+
+def _is_identifier(number: re.Match[str]) -> bool:
+    whole, exponent = number["whole"], number["exponent"]
+    if len(whole) > 1 and whole.startswith("0"):
+        return True
+    if number["fraction"]:
+        return False
+    # 12e345 is more likely a hexadecimal code than a number.
+    return exponent[1].isdecimal() if exponent else sum(map(str.isdecimal, whole)) > DIGITS_MAX
+
+
+def _describe(line: int, cell: str) -> str:
+    return f"line {line} has {cell[:_SHOWN_CHARACTERS]!r}"

@@ -1,0 +1,73 @@
+"""Detects the format of a data file, and opens it."""
+
+from pathlib import PurePath
+from typing import BinaryIO
+
+from tidings.errors import InvalidRequest
+from tidings.inputs.rows.delimited import open_delimited
+from tidings.inputs.rows.json_rows import open_json, open_json_lines
+from tidings.inputs.rows.model import RowFile, RowOptions
+
+ROW_FORMATS = ("csv", "json", "jsonl", "parquet")
+
+_BY_SUFFIX = {
+    **dict.fromkeys((".csv", ".tsv", ".tab"), "csv"),
+    **dict.fromkeys((".jsonl", ".ndjson"), "jsonl"),
+    **dict.fromkeys((".parquet", ".parq", ".pq"), "parquet"),
+    ".json": "json",
+}
+
+_PARQUET = b"PAR1"
+
+_UNSUPPORTED = {
+    b"PK\x03\x04": "a ZIP archive or a workbook. Unpack it, or save the sheet as CSV",
+    b"\xd0\xcf\x11\xe0": "an Excel workbook. Save the sheet as CSV",
+    b"\x1f\x8b\x08": "compressed with gzip. Decompress it first",
+    b"\x28\xb5\x2f\xfd": "compressed with zstd. Decompress it first",
+    b"Obj\x01": "an Avro container. Convert it to JSON or Parquet",
+}
+"""Binary formats that are mistaken for data files, by their magic bytes."""
+
+
+def detect_format(name: str, file: BinaryIO) -> str | None:
+    """Return the format of a seekable file, or None if it is not one of `ROW_FORMATS`.
+
+    Raises:
+        InvalidRequest: The file is in a binary format that cannot be read.
+    """
+    position = file.tell()
+    start = file.read(len(_PARQUET))
+    file.seek(position)
+    for magic, description in _UNSUPPORTED.items():
+        if start.startswith(magic):
+            raise InvalidRequest(f"the file is {description}.")
+    return "parquet" if start == _PARQUET else _BY_SUFFIX.get(PurePath(name).suffix.lower())
+
+
+def open_rows(file: BinaryIO, row_format: str, options: RowOptions) -> RowFile:
+    """Open a seekable file in one of `ROW_FORMATS`.
+
+    Raises:
+        InvalidRequest: The file is invalid or ambiguous, or an option does not apply to it.
+    """
+    if row_format == "csv":
+        return open_delimited(file, options)
+    check_no_csv_options(options)
+    if row_format == "json":
+        return open_json(file, options.encoding)
+    if row_format == "jsonl":
+        return open_json_lines(file, options.encoding)
+    if options.encoding is not None:
+        raise InvalidRequest("--encoding does not apply to Parquet files.")
+    from tidings.inputs.rows.parquet import open_parquet  # noqa: PLC0415 -- an optional extra
+
+    return open_parquet(file)
+
+
+def check_no_csv_options(options: RowOptions) -> None:
+    """Raise InvalidRequest if an option is set that applies only to CSV."""
+    if options != RowOptions(options.encoding, schema_types=options.schema_types):
+        raise InvalidRequest(
+            "--delimiter, --decimal, --skip-lines, --skip-footer, --columns and --type apply only "
+            "to CSV. Add --format csv."
+        )

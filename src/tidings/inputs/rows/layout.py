@@ -1,0 +1,160 @@
+"""Splits CSV text into cells, and finds the delimiter and the header from a sample.
+
+Spreadsheets and export tools put titles above a table, and choose the delimiter by locale. Where a
+sample allows two readings, the error names the option that decides.
+"""
+
+import csv
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from tidings.errors import InvalidRequest
+from tidings.inputs.lines import LINE_BYTES_MAX
+
+DELIMITERS = ",;\t|"
+
+TITLE_ROWS_MAX = 30
+"""The most non-empty rows above a header that is found automatically."""
+
+_SEP_LINE = re.compile(r'"?sep=(.)"?\s*', re.IGNORECASE)
+"""The line with which a file tells Excel its delimiter."""
+
+_DATA = re.compile(r"[+-]?[0-9.,]*[0-9]|[0-9]{4}-[0-9]{2}-[0-9]{2}.*|true|false", re.IGNORECASE)
+
+
+class Cells(NamedTuple):
+    """A row of a CSV file."""
+
+    line: int
+    """The number of its first line."""
+    cells: list[str]
+
+    @property
+    def filled(self) -> int:
+        """The number of cells that are not blank."""
+        return sum(bool(cell.strip()) for cell in self.cells)
+
+    @property
+    def width(self) -> int:
+        """The number of cells up to the last one that is not blank."""
+        return max((n for n, cell in enumerate(self.cells, 1) if cell.strip()), default=0)
+
+    @property
+    def has_data(self) -> bool:
+        """Whether a cell is a number, date or boolean, which is unlikely in a header."""
+        return any(_DATA.fullmatch(cell.strip()) for cell in self.cells)
+
+
+class Dialect(NamedTuple):
+    """How cells are separated."""
+
+    delimiter: str
+    is_spaced: bool = False
+    """Whether a space follows each delimiter."""
+
+
+def split_rows(lines: Iterable[str], dialect: Dialect, first_line: int = 1) -> Iterator[Cells]:
+    """Yield the rows that are not blank. Lines must include their line breaks.
+
+    Raises:
+        InvalidRequest: The quotes of a row are unbalanced.
+    """
+    csv.field_size_limit(max(csv.field_size_limit(), LINE_BYTES_MAX))
+    reader = csv.reader(
+        lines, delimiter=dialect.delimiter, skipinitialspace=dialect.is_spaced, strict=True
+    )
+    line = first_line
+    try:
+        for cells in reader:
+            if "".join(cells).strip():
+                yield Cells(line, cells)
+            line = first_line + reader.line_num
+    except csv.Error as error:
+        raise InvalidRequest(
+            f"line {line} has invalid quoting ({error}). Close each quoted cell, and double the "
+            'quotes inside it ("").'
+        ) from error
+
+
+def sample_rows(sample: Sequence[str], dialect: Dialect, first_line: int = 1) -> list[Cells]:
+    """Return the rows of a sample up to the first error: the sample may end inside a cell."""
+    rows: list[Cells] = []
+    with suppress(InvalidRequest):
+        rows.extend(split_rows(sample, dialect, first_line))
+    return rows
+
+
+def declared_delimiter(line: str) -> str | None:
+    """Return the delimiter that a `sep=` line declares, or None for any other line."""
+    match = _SEP_LINE.fullmatch(line)
+    return match[1] if match else None
+
+
+def detect_dialect(sample: Sequence[str], delimiter: str | None = None) -> Dialect:
+    """Return the dialect that splits the most rows of a sample into the same number of cells.
+
+    Raises:
+        InvalidRequest: Two delimiters fit equally well.
+    """
+    dialects = [_with_spacing(sample, candidate) for candidate in delimiter or DELIMITERS]
+    scores = {dialect: _score(sample_rows(sample, dialect)) for dialect in dialects}
+    best, *others = sorted(dialects, key=scores.__getitem__, reverse=True)
+    if others and scores[best] == scores[others[0]] != (0, 0):
+        raise InvalidRequest(
+            f"both {best.delimiter!r} and {others[0].delimiter!r} could be the delimiter. Choose "
+            "one with --delimiter."
+        )
+    return best
+
+
+def _with_spacing(sample: Sequence[str], delimiter: str) -> Dialect:
+    """Assume a space after each delimiter if most rows have one."""
+    rows = [row.cells for row in sample_rows(sample, Dialect(delimiter)) if len(row.cells) > 1]
+    spaced = sum(all(cell[:1] in ("", " ") for cell in row[1:]) and row[1] != "" for row in rows)
+    return Dialect(delimiter, delimiter != " " and 2 * spaced > len(rows))
+
+
+def _score(rows: Sequence[Cells]) -> tuple[int, int]:
+    """Return how many rows have the most common number of cells above one, and that number."""
+    counts = Counter(len(row.cells) for row in rows if len(row.cells) > 1)
+    return max(((count, width) for width, count in counts.items()), default=(0, 0))
+
+
+def find_header(rows: Sequence[Cells]) -> Cells:
+    """Return the header among the first rows: the first row, unless that is clearly a title.
+
+    Raises:
+        InvalidRequest: No row looks like a header.
+    """
+    width = max(Counter(row.width for row in rows).items(), key=lambda item: item[::-1])[0]
+    for index, row in enumerate(rows[: TITLE_ROWS_MAX + 1]):
+        if _is_title(row, width):
+            continue
+        if index and _is_header_below_titles(row, rows[index - 1], rows[index + 1 :]):
+            return row
+        break
+    first = rows[0]
+    if first.has_data or (first.filled == 1 and width > 2):
+        raise InvalidRequest(
+            f"line {first.line} does not look like a header. Name the columns with --columns, or "
+            f"give the number of lines above the header with --skip-lines ({first.line - 1} if "
+            "this is the header)."
+        )
+    return first
+
+
+def _is_title(row: Cells, width: int) -> bool:
+    """Whether a row is too sparse for a header: a title, a comment, or a label with its value."""
+    is_comment = row.cells[0].startswith("#") and len(row.cells) < width
+    return row.filled < width and (is_comment or row.filled <= (2 if width > 3 else 1))
+
+
+def _is_header_below_titles(row: Cells, title: Cells, body: Sequence[Cells]) -> bool:
+    """Require evidence, because a wrong guess would turn a row of data into the header."""
+    if row.has_data:
+        return False
+    follows_gap = row.line > title.line + 1
+    return follows_gap or (bool(body) and all(later.has_data for later in body))

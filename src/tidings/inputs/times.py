@@ -1,0 +1,48 @@
+"""Points in time: `2026-01-31`, `2026-01-31T12:00`, `2026-01-31 12:00:00+01:00`."""
+
+import re
+from datetime import UTC, datetime, timedelta, tzinfo
+
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+EPOCH_MS_MIN = 10**11
+"""The smallest number that is read as milliseconds since the epoch. It is in March 1973."""
+
+_EPOCH_S_MIN = 10**9
+
+_DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}(?:[Tt _]|\Z)|[0-9]{8}T")
+
+
+def read_time(text: str, zone: tzinfo | None = None) -> datetime | None:
+    """Parse an ISO 8601 date or time and return it in UTC, or None if the string is not one.
+
+    A time without an offset is in `zone`, which defaults to the local time zone.
+    """
+    text = text.strip()
+    if not _DATE.match(text):
+        return None
+    try:
+        return in_utc(datetime.fromisoformat(text), zone)
+    except (ValueError, OverflowError, OSError):
+        return None
+
+
+def in_utc(time: datetime, zone: tzinfo | None = None) -> datetime:
+    """Convert a time to UTC. A naive time is in `zone`, which defaults to the local time zone."""
+    return (time.replace(tzinfo=zone) if time.tzinfo is None else time).astimezone(UTC)
+
+
+def epoch_ms(time: datetime) -> int:
+    """Return the milliseconds since the epoch."""
+    return (time - EPOCH) // timedelta(milliseconds=1)
+
+
+def epoch_seconds_hint(number: int) -> str:
+    """Return advice if a number looks like seconds since the epoch, or else an empty string."""
+    if not _EPOCH_S_MIN <= number < 10 * _EPOCH_S_MIN:
+        return ""
+    time = EPOCH + timedelta(seconds=number)
+    return (
+        f"{number} looks like a time in seconds. Use milliseconds ({number}000) or ISO 8601 "
+        f"({time:%Y-%m-%dT%H:%M:%SZ})."
+    )

@@ -1,0 +1,70 @@
+"""Formats the records that a filter selects, for the page or for a download."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Generic, TypeVar
+
+import msgspec
+
+from tidings.client.consuming import Consumed
+from tidings.client.record_filter import RecordFilter
+from tidings.client.record_lines import json_of
+from tidings.data.schemas.decoding import schema_header
+from tidings.services.console.content import PREVIEW_CHARACTERS, shown
+from tidings.services.console.registered import Schemas
+
+Line = dict[str, object]
+"""A line of a streamed response."""
+
+T = TypeVar("T")
+
+
+class View(Generic[T]):
+    """A filter for `Browsing` that formats the matching records."""
+
+    def __init__(
+        self, selection: RecordFilter, schemas: Schemas, render: Callable[[Consumed, Schemas], T]
+    ) -> None:
+        self.selection = selection
+        self._schemas = schemas
+        self._render = render
+
+    def may_keep(self, records: bytes | memoryview) -> bool:
+        """See `Filter`."""
+        return self.selection.may_keep(records)
+
+    def keep(self, record: Consumed) -> T | None:
+        """See `Filter`."""
+        return None if self.selection.keep(record) is None else self._render(record, self._schemas)
+
+
+def for_page(record: Consumed, schemas: Schemas, characters: int = PREVIEW_CHARACTERS) -> Line:
+    """Return a record for the page."""
+    fields = record.fields
+    show = partial(shown, characters=characters, decode=schemas.decode)
+    key, value = (
+        partial(schemas.decode, header=schema_header(fields.headers, part))
+        for part in ("key", "value")
+    )
+    return {
+        "partition": record.partition,
+        "offset": record.offset,
+        "time_ms": fields.timestamp_ms,
+        "key": show(fields.key, decode=key)._asdict(),
+        "value": show(fields.value, decode=value)._asdict(),
+        "headers": [[name, show(value)._asdict()] for name, value in fields.headers],
+        "transaction": record.transaction,
+    }
+
+
+def for_file(record: Consumed, schemas: Schemas) -> bytes:
+    """Return a record as the line that `tidings consume --json --decode` prints."""
+
+    def decoded(part: str, data: bytes | None) -> object:
+        registered = schemas.decode(
+            data, schema_header(record.fields.headers, part), is_exact=False
+        )
+        return msgspec.Raw(registered.text) if registered and registered.text else data
+
+    key, value = decoded("key", record.fields.key), decoded("value", record.fields.value)
+    return msgspec.json.encode(json_of(record, key, value)) + b"\n"

@@ -1,0 +1,186 @@
+"""`tidings produce` with data files and schemas, and `tidings schemas`."""
+
+import json
+import subprocess
+
+import pytest
+from click.testing import CliRunner
+from confluent_kafka.schema_registry import SchemaRegistryClient
+from confluent_kafka.schema_registry.avro import AvroDeserializer
+from confluent_kafka.serialization import SerializationContext
+
+from tidings.cli import main
+
+pytestmark = pytest.mark.real
+
+ORDER = {
+    "type": "record",
+    "name": "Order",
+    "fields": [
+        {"name": "id", "type": "long"},
+        {"name": "zip", "type": "string"},
+        {"name": "note", "type": "string"},
+        {
+            "name": "total",
+            "type": {"type": "bytes", "logicalType": "decimal", "precision": 30, "scale": 2},
+        },
+        {"name": "score", "type": "double", "default": "NaN"},
+    ],
+}
+SHOP = """syntax = "proto3"; package shop;
+message Order { int64 id = 1; message Line { string sku = 1; } }
+message Refund { int64 id = 1; string zip = 2; }
+"""
+
+
+@pytest.fixture
+def kafka(shared):
+    shared.reset()
+    return shared
+
+
+@pytest.fixture
+def write(tmp_path):
+    def write_file(name: str, text: str) -> str:
+        (tmp_path / name).write_text(text, encoding="utf-8")
+        return str(tmp_path / name)
+
+    return write_file
+
+
+@pytest.fixture
+def schemas(kafka):
+    def run_schemas(*arguments: str, status: int = 0):
+        url = ["--schema-registry", kafka.schema_registry_url]
+        result = CliRunner().invoke(main, ["schemas", *url, *arguments])
+        assert result.exit_code == status, result.output
+        return result
+
+    return run_schemas
+
+
+def stored(kafka, topic="orders"):
+    return [(record.key, record.value) for record in kafka.records(topic)]
+
+
+def test_rows_become_records_with_a_key_field(run, kafka, write) -> None:
+    text = "id;total\n007;1,5\n8;2\n"
+    expected = [(b"007", b'{"id":"007","total":1.5}'), (b"8", b'{"id":"8","total":2}')]
+    result = run("produce", "orders", "--file", write("orders.CSV", text), "--key", "id")
+    assert result.stderr == "Columns: id (string), total (number)\n2 records acknowledged\n"
+    assert stored(kafka) == expected
+    run("produce", "piped", "--format", "csv", "--key", "id", given=text)
+    assert stored(kafka, "piped") == expected
+
+
+def test_file_is_sent_whole_or_as_lines_on_request(run, kafka, write) -> None:
+    file = write("orders.csv", "a\rb\n")
+    run("produce", "orders", "--file", file, "--format", "whole", "--key", "k")
+    run("produce", "orders", "--file", file, "--format", "lines")
+    assert stored(kafka) == [(b"k", b"a\rb\n"), (None, b"a"), (None, b"b")]
+
+
+@pytest.mark.parametrize(
+    ("last_line", "options", "message"),
+    [
+        ('{"ID": 2}', ["--key", "id"], "line 3: there is no field 'id'. The fields are: ID"),
+        ('{"id": null}', ["--key", "id"], "line 3: the field 'id' is empty"),
+        (json.dumps("x" * 2000), [], "line 3 has about 2,018 bytes, but max.message.bytes"),
+        ("{}", ["--partition", "1"], "orders has no partition 1"),
+        ("{}", ["--delimiter", ";"], "apply only to CSV"),
+    ],
+    ids=lambda value: str(value)[:20],
+)
+def test_nothing_is_sent_from_a_file_with_a_problem(
+    run, kafka, write, *, last_line, options, message
+):
+    kafka.create_topic("orders", configs={"max.message.bytes": "1000"})
+    file = write("orders.jsonl", '{"id": 1}\n\n' + last_line)
+    assert message in run("produce", "orders", "--file", file, *options, status=1).stderr
+    assert stored(kafka) == []
+
+
+def test_batches_shrink_to_the_limit_of_the_topic_and_stop_at_a_failure(run, kafka) -> None:
+    kafka.create_topic("orders", configs={"max.message.bytes": "1000"})
+    lines = [f"{number:0100}" for number in range(50)]
+    result = run("produce", "orders", given="\n".join([*lines, "x" * 2000, "after\n"]), status=1)
+    assert "50 records acknowledged" in result.stderr
+    assert "line 51: " in result.stderr
+    assert [value.decode() for _, value in stored(kafka)] == lines
+
+
+def test_partition_and_repeated_headers_apply_to_all_records(run, kafka) -> None:
+    kafka.create_topic("orders", partitions=3)
+    run("produce", "orders", "--partition", "2", "--header", "h=1", "--header", "h=2", given="a")
+    (record,) = kafka.records("orders")
+    assert (record.partition, record.headers) == (2, (("h", b"1"), ("h", b"2")))
+
+
+@pytest.mark.parametrize("line", ['{"id": 1}', '{"key": "a"}', '{"value": 1, "header": []}'])
+def test_line_that_would_lose_content_is_rejected(run, kafka, line) -> None:
+    kafka.create_topic("orders")
+    assert "--format jsonl" in run("produce", "orders", "--json", given=line, status=1).stderr
+    assert stored(kafka) == []
+
+
+def test_output_of_kcat_is_produced_unchanged(run, kafka) -> None:
+    lines = [
+        {"key": "a", "value": "two apples", "headers": [["h", "1"], ["n", None]], "timestamp": 5},
+        {"key": "a", "value": None},
+    ]
+    run("produce", "orders", "--json", given="\n".join(map(json.dumps, lines)))
+    command = ["kcat", "-C", "-J", "-e", "-q", "-b", kafka.bootstrap_servers, "-t", "orders"]
+    run("produce", "copy", "--json", given=subprocess.check_output(command))
+    assert run("consume", "copy", "--json").stdout == run("consume", "orders", "--json").stdout
+    assert stored(kafka, "copy") == [(b"a", b"two apples"), (b"a", None)]
+
+
+def test_csv_is_produced_with_an_avro_schema(run, kafka, write, schemas) -> None:
+    schemas("register", "orders-value", write("order.avsc", json.dumps(ORDER)))
+    file = write("orders.csv", "id,zip,note,total\n1,10115,,12345678901234567890.25\n")
+    run("produce", "orders", "--file", file, "--schema", "orders-value@1")
+    with SchemaRegistryClient({"url": kafka.schema_registry_url}) as registry:
+        context = SerializationContext("orders", "value")
+        order = AvroDeserializer(registry)(stored(kafka)[0][1], context)
+    assert list(map(str, order.values())) == ["1", "10115", "", "12345678901234567890.25", "nan"]
+    # Filters see the decoded record, also without --decode.
+    for options in ["--where", "value.total > 1e19"], ["--grep", '"zip": "10115"']:
+        assert run("consume", "orders", "--format", "%o", *options).stdout == "0"
+    refused = run("produce", "orders", "--schema", "order-value", given="{}", status=1)
+    assert "Did you mean orders-value?" in refused.stderr
+    refused = run("produce", "orders", "--schema", "orders-value", given='{"id": "x"}', status=1)
+    assert "line 1: the value does not fit its schema" in refused.stderr
+
+
+def test_protobuf_message_is_chosen_by_name(run, kafka, write, schemas) -> None:
+    schemas("register", "shop", write("shop.proto", SHOP))
+    command = ["produce", "orders", "--schema", "shop"]
+    assert "shop.Order, shop.Refund" in run(*command, given='{"id": 7}', status=1).stderr
+    run(*command, "--message", "Refund", "--format", "csv", given="id,zip\n7,1\n")
+    run(*command, "--message", "shop.Order.Line", given='{"sku": "a"}')
+    payloads = [value[5:] for _, value in stored(kafka)]
+    assert payloads == [b"\x02\x02" + b"\x08\x07\x12\x011", b"\x04\x00\x00" + b"\x0a\x01a"]
+
+
+def test_key_is_produced_with_a_json_schema(run, kafka, write, schemas) -> None:
+    schemas("register", "keys", write("key.json", '{"type": "string"}'), "--type", "json")
+    run("produce", "orders", "--key-schema", "keys", "--key-separator", ":", given="12:v")
+    assert stored(kafka)[0][0][5:] == b'"12"'
+
+
+def test_schemas_are_registered_checked_shown_and_deleted(write, schemas) -> None:
+    first = write("first.json", json.dumps(ORDER))
+    extended = {**ORDER, "fields": [*ORDER["fields"], {"name": "more", "type": "int"}]}
+    second = write("second.avsc", json.dumps(extended))
+    assert "does not exist" in schemas("check", "a/b", first).stderr
+    for _ in range(2):
+        assert schemas("register", "a/b", first).stdout == "registered a/b version 1, id 1\n"
+    assert schemas("list").stdout.split()[4:] == ["a/b", "1", "1", "AVRO"]
+    assert json.loads(schemas("show", "a/b").stdout) == ORDER
+    assert "more" in schemas("check", "a/b", second, status=1).stdout
+    assert "409" in schemas("register", "a/b", second, status=1).stderr
+    assert "--type" in schemas("register", "c", write("s.json", '"string"'), status=2).stderr
+    assert "--yes" in schemas("delete", "a/b", "--permanent", status=1).stderr
+    schemas("delete", "a/b")
+    schemas("delete", "a/b", "--permanent", "--yes")
+    assert "40401" in schemas("show", "a/b", status=1).stderr

@@ -1,0 +1,230 @@
+"""Data files as spreadsheets and export tools save them."""
+
+import io
+import json
+from datetime import date
+from decimal import Decimal
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from tidings.errors import InvalidRequest
+from tidings.inputs.lines import read_lines
+from tidings.inputs.rows.formats import detect_format, open_rows
+from tidings.inputs.rows.model import RowOptions, field_of
+
+CLEAN = """\
+id,zip,name,total,paid,account
+1,01067,Jörg,1234.5,true,12345678901234567890
+2,10115,"Brown, ""Bob""
+Jr.",-7.25,false,2
+3,80331,,,TRUE,3
+"""
+EXPECTED = r"""
+{"id":1,"zip":"01067","name":"Jörg","total":1234.5,"paid":true,"account":"12345678901234567890"}
+{"id":2,"zip":"10115","name":"Brown, \"Bob\"\nJr.","total":-7.25,"paid":false,"account":"2"}
+{"id":3,"zip":"80331","name":null,"total":null,"paid":true,"account":"3"}
+""".strip().splitlines()
+
+
+def with_delimiter(delimiter: str) -> str:
+    return CLEAN.replace(",", delimiter).replace(f"Brown{delimiter}", "Brown,")
+
+
+GERMAN = with_delimiter(";").replace("1234.5", "1.234,5").replace("7.25", "7,25")
+
+
+def opened(data, row_format="csv", **options):
+    data = data.encode() if isinstance(data, str) else data
+    return open_rows(io.BytesIO(data), row_format, RowOptions(**options))
+
+
+def documents(data, row_format="csv", **options) -> list[str]:
+    return [row.document.decode() for row in opened(data, row_format, **options).rows()]
+
+
+VARIANTS = {
+    "clean": CLEAN,
+    "crlf": CLEAN.replace("\n", "\r\n"),
+    "cr": CLEAN.replace("\n", "\r"),
+    "bom": CLEAN.encode("utf-8-sig"),
+    "utf-16 with tabs": with_delimiter("\t").encode("utf-16"),
+    "semicolons": with_delimiter(";"),
+    "pipes": with_delimiter("|"),
+    "spaces": with_delimiter(", "),
+    "decimal commas": GERMAN,
+    "thousands": CLEAN.replace("1234.5", '"1,234.5"'),
+    "sep line": "sep=;\n" + GERMAN,
+    "title": "Orders in May\n\n" + CLEAN,
+    "padded title": "Orders, May;;;;;\nExported;2026-06-01;;;;\n" + GERMAN,
+    "empty rows": CLEAN + ",,,,,\n  \n",
+    "no final newline": CLEAN.rstrip(),
+}
+
+
+@pytest.mark.parametrize("name", VARIANTS)
+def test_csv_variant_gives_the_same_records(name: str) -> None:
+    assert documents(VARIANTS[name]) == EXPECTED
+
+
+PROBLEMS = [
+    (CLEAN.encode("cp1252"), "line 2 is not UTF-8", {"encoding": "cp1252"}),
+    (CLEAN.encode("utf-16-le"), "--encoding utf-16-le", {"encoding": "utf-16-le"}),
+    (CLEAN + "Total,,,1227.25,,\n", "line 6 looks like a row of totals", {"skip_footer": 1}),
+    (CLEAN + "(3 rows)\n", "line 6 has 1 cells, but there are 6", {"skip_footer": 1}),
+    (
+        CLEAN.partition("\n")[2],
+        "line 1 does not look like a header",
+        {"columns": CLEAN.partition("\n")[0].split(",")},
+    ),
+    ("Order,Place,Customer,Sum,State,Bank\n" + CLEAN, "line 2 looks like a", {"skip_lines": 1}),
+]
+
+
+@pytest.mark.parametrize(("data", "message", "options"), PROBLEMS, ids=[p[1] for p in PROBLEMS])
+def test_csv_problem_is_named_and_an_option_solves_it(data, message, options) -> None:
+    with pytest.raises(InvalidRequest, match=message):
+        documents(data)
+    assert documents(data, **options) == EXPECTED
+
+
+@pytest.mark.parametrize(
+    ("data", "message"),
+    [
+        ("", "empty"),
+        ('a,b\nx,"open\ny,z\n', "line 2 has invalid quoting"),
+        ("a,b\nx,y,z\nx,y\nx,y\n", "line 2 has 3 cells"),
+        ("name\nSmith, John\nDoe, Jane\n", "line 2 has 2 cells"),
+        ("a,a\nx,y\n", "two columns are named 'a'"),
+        ("a,b\nx,y\na,b\n", "line 3 repeats the header"),
+        ("a,b;c\nx,y;z\n", "--delimiter"),
+        ("a;b\nx;1.234\ny;5\n", "column 'b' is ambiguous: line 2 has '1.234'"),
+        ('a,b\nx,"1,234"\n', "column 'b' is ambiguous"),
+    ],
+)
+def test_ambiguous_or_broken_csv_is_rejected(data: str, message: str) -> None:
+    with pytest.raises(InvalidRequest, match=message):
+        documents(data)
+
+
+@pytest.mark.parametrize(
+    ("cells", "options", "values"),
+    [
+        (["1.234", "5"], {"decimal": ","}, [1234, 5]),
+        (["1.234", "5"], {"decimal": "."}, [1.234, 5]),
+        (["1.234", "0.5"], {}, [1.234, 0.5]),
+        (["1\u00a0234,5", "\u22122"], {}, [1234.5, -2]),
+        (["1e-05", ".5"], {}, [1e-05, 0.5]),
+        (["12e345", "7"], {}, ["12e345", "7"]),
+        (["+4917612345", "7"], {}, ["+4917612345", "7"]),
+        (["192.168.100.200", "10.100.100.100"], {}, ["192.168.100.200", "10.100.100.100"]),
+        (["7", "8"], {"types": {"b": "string"}}, ["7", "8"]),
+        (["007", "+8"], {"types": {"b": "number"}}, [7, 8]),
+    ],
+)
+def test_type_of_a_column_follows_from_all_its_cells(cells, options, values) -> None:
+    data = "a;b\n" + "".join(f"x;{cell}\n" for cell in cells)
+    assert [json.loads(row)["b"] for row in documents(data, **options)] == values
+
+
+def test_late_cell_decides_the_type_and_is_reported() -> None:
+    file = opened("a,b\n" + "x,1\n" * 1000 + "x,n/a\n")
+    assert next(file.rows()).document == b'{"a":"x","b":"1"}'
+    assert file.notes == [
+        "Column 'b' is sent as strings, because line 1002 has 'n/a'.",
+        "Columns: a (string), b (string)",
+    ]
+
+
+def test_id_that_a_spreadsheet_rounded_is_reported() -> None:
+    assert "a spreadsheet has rounded it" in opened("a,id\nx,1.23457E+18\n").notes[0]
+
+
+def test_unnamed_index_column_is_kept() -> None:
+    assert documents(",a\n0,x\n1,y\n") == ['{"column1":0,"a":"x"}', '{"column1":1,"a":"y"}']
+
+
+ROWS = ['{"id":123456789012345678901234567890,"total":1.10}', '{"id":2,"name":"a  ü"}']
+
+
+@pytest.mark.parametrize(
+    ("data", "row_format"),
+    [
+        (f"[\r\n  {ROWS[0]},\r\n  {ROWS[1].replace(':', ': ')}\r\n]".encode("utf-16"), "json"),
+        ("\n".join(ROWS).replace(",", ",\n "), "json"),
+        ("\ufeff" + "\r\n\r\n".join(ROWS), "jsonl"),
+    ],
+)
+def test_json_rows_keep_their_digits(data, row_format) -> None:
+    assert documents(data, row_format) == ROWS
+
+
+@pytest.mark.parametrize(
+    ("data", "row_format", "message"),
+    [
+        ('[\n{"a": 1},\n{"a": NaN}]', "json", "line 3"),
+        ('[\n{"a": 1},\n]', "json", "line 3"),
+        ('[\n{"a": 1}', "json", "line 2: expected ',' or ']'"),
+        ('{"a": 1}\n{"a": 1} x\n', "jsonl", "line 2 is not a JSON document"),
+        ('[\n"ö"]'.encode("cp1252"), "json", "line 2 is not UTF-8"),
+        (b"PAR1 and no more", "parquet", "cannot read the Parquet file"),
+    ],
+)
+def test_invalid_file_is_rejected_with_its_line(data, row_format, message) -> None:
+    with pytest.raises(InvalidRequest, match=message):
+        documents(data, row_format)
+
+
+def test_parquet_values_lose_nothing() -> None:
+    columns = {
+        "id": pa.array([2**63 - 1, None]),
+        "small": pa.array([0.1, float("nan")], pa.float32()),
+        "price": pa.array([Decimal("12345678901234567.80"), None]),
+        "at": pa.array([1_700_000_000_123_456_789, 0], pa.timestamp("ns", "Europe/Berlin")),
+        "day": pa.array([date(2026, 1, 31), None]),
+        "data": pa.array([b"\xff", None]),
+        "kind": pa.array(["a", "a"]).dictionary_encode(),
+        "tags": pa.array([[("k", 1.0)], None], pa.map_(pa.string(), pa.float64())),
+        "lines": pa.array([[{"n": 1}], []]),
+    }
+    file = io.BytesIO()
+    pq.write_table(pa.table(columns), file)
+    assert detect_format("part-0", io.BytesIO(file.getvalue())) == "parquet"
+    full, sparse = documents(file.getvalue(), "parquet")
+    assert full == (
+        '{"id":9223372036854775807,"small":0.1,"price":12345678901234567.80,'
+        '"at":"2023-11-14T22:13:20.123456789Z","day":"2026-01-31","data":"/w==","kind":"a",'
+        '"tags":{"k":1.0},"lines":[{"n":1}]}'
+    )
+    assert sparse == (
+        '{"id":null,"small":"NaN","price":null,"at":"1970-01-01T00:00:00Z","day":null,'
+        '"data":null,"kind":"a","tags":null,"lines":[]}'
+    )
+
+
+def test_workbook_is_recognized_whatever_its_name() -> None:
+    with pytest.raises(InvalidRequest, match="save the sheet as CSV"):
+        detect_format("orders.csv", io.BytesIO(b"PK\x03\x04"))
+
+
+def test_field_is_found_by_its_exact_name_or_its_path() -> None:
+    assert field_of(b'{"a.b": 1, "a": {"b": 2}}', "a.b") == b"1"
+    assert field_of(b'{"a": {"b": 2.50}}', "a.b") == b"2.50"
+
+
+class Trickle(io.RawIOBase):
+    """A pipe that delivers one byte at a time."""
+
+    def __init__(self, data: bytes) -> None:
+        self._data = io.BytesIO(data)
+
+    def read(self, _size=-1) -> bytes:
+        return self._data.read(1)
+
+
+@pytest.mark.parametrize("stream", [io.BytesIO, Trickle])
+def test_lines_end_with_lf_cr_or_both_and_nothing_else(stream) -> None:
+    chunks = read_lines(stream(b"one\r\ntwo\r\r\nf\x0b\x0c\x1c\x85\nlast"))
+    lines = [line for chunk in chunks for line in chunk]
+    assert lines == list(enumerate([b"one", b"two", b"", b"f\x0b\x0c\x1c\x85", b"last"], 1))
