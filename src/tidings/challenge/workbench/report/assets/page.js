@@ -191,7 +191,7 @@ async function update() {
   const wanted = found.filter((message) => isWanted(message, text));
   const notes = [`${wanted.length.toLocaleString()} messages`];
   if (wanted.length > SHOWN_MAX) notes.push(`the first ${SHOWN_MAX} are drawn`);
-  if (missing) notes.push(`about ${missing.toLocaleString()} from this period are not in this report`);
+  if (missing) notes.push(`about ${missing.toLocaleString()} in this period are not included`);
   byId("diagram-note").textContent = `${notes.join("; ")}.`;
   draw(wanted.slice(0, SHOWN_MAX));
 }
