@@ -285,7 +285,7 @@ async def test_request_takes_the_short_way_again_once_none_waits_that_it_could_o
 
             task = tasks.create_task(waiting())
             await asyncio.sleep(1)
-            faults.go_on()
+            faults.resume()
             assert faults.request_handler.begin(broker, PEER, pending) is None
             await task
             await faults.request_handler.answer(broker, PEER, pending, ANSWER_BYTES_MAX)

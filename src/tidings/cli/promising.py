@@ -1,4 +1,4 @@
-"""The options that say what an application promises, and `tidings check` for its histories."""
+"""The options that state an application's promise, and `tidings check` for its histories."""
 
 from collections.abc import Callable, Sequence
 from functools import wraps
@@ -11,16 +11,15 @@ from tidings.cli.output import say, say_text
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history import Event, What, load_events
 from tidings.testing.trouble.promises import Promise, judge, promise, promise_of_json
+from tidings.testing.trouble.promises.judge import topics_with
 from tidings.testing.trouble.report import write_report
 
 KEPT = 0
 BROKEN = 1
 
-_TOPICS_SHOWN = 10
-
 
 def promise_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add `--source`, `--sink` and what goes with them; the command gets them as `promised`."""
+    """Add `--source`, `--sink` and related options. The command receives them as `promised`."""
 
     @wraps(command)
     def with_promise(
@@ -57,17 +56,19 @@ def promise_options(command: Callable[..., Any]) -> Callable[..., Any]:
     options = [
         click.option("--source", metavar="TOPIC", help="The topic that the application reads."),
         click.option(
-            "--sink", metavar="TOPIC", help="The topic with an output for each record of --source."
+            "--sink",
+            metavar="TOPIC",
+            help="The topic that must get an output for each source record.",
         ),
         click.option(
             "--key",
             multiple=True,
-            help="What a record and its output have in common: a field of their JSON values, or "
-            "header:NAME; can be repeated. Default: the records' keys.",
+            help="What links a record to its output: a field of their JSON values, or header:NAME. "
+            "Can be repeated. Default: the record key.",
         ),
         click.option("--sink-key", multiple=True, help="The same for --sink, if it differs there."),
-        click.option("--once", is_flag=True, help="Each record has exactly one output."),
-        click.option("--any-order", is_flag=True, help="Outputs may come in another order."),
+        click.option("--once", is_flag=True, help="Require exactly one output for each record."),
+        click.option("--any-order", is_flag=True, help="Allow outputs to be reordered."),
         click.option(
             "--group",
             help="The application's consumer group. Default: the only one that commits offsets.",
@@ -75,8 +76,7 @@ def promise_options(command: Callable[..., Any]) -> Callable[..., Any]:
         click.option(
             "--any-offsets",
             is_flag=True,
-            help="Offsets may be committed before the output: several applications work one after "
-            "the other.",
+            help="Allow offsets to be committed before the output, as in a chain of applications.",
         ),
     ]
     for option in reversed(options):
@@ -85,7 +85,7 @@ def promise_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def refuse(path: Path, owner: str, options: dict[str, bool]) -> None:
-    """Raise InvalidRequest for an option that was given and is for other histories than this."""
+    """Raise InvalidRequest if an option was given that does not apply to this history."""
     for name, is_given in options.items():
         if is_given:
             raise InvalidRequest(f"{name} is for histories of {owner}, which {path} is not")
@@ -100,14 +100,14 @@ def check_application(path: Path, promised: Promise | None, report: Path | None)
     events = load_events(path)
     promises = [promised] if promised else []
     if not promises:
-        promises = [promise_of_json(each.promise) for each in events if each.what is What.EXPECTED]
+        promises = [
+            promise_of_json(event.promise) for event in events if event.what is What.EXPECTED
+        ]
     if not promises:
-        raise InvalidRequest(
-            f"{path} does not say what the application promises: add --source and --sink"
-        )
-    for each in promises:
-        _check_source(path, each.source, events)
-    verdicts = [judge(each, events) for each in promises]
+        raise InvalidRequest(f"{path} contains no promise: add --source and --sink")
+    for stated in promises:
+        _check_source(path, stated.source, events)
+    verdicts = [judge(stated, events) for stated in promises]
     for verdict in verdicts:
         say_text(str(verdict))
     if report is not None:
@@ -117,8 +117,7 @@ def check_application(path: Path, promised: Promise | None, report: Path | None)
 
 
 def _check_source(path: Path, source: str, events: Sequence[Event]) -> None:
-    """Raise InvalidRequest if no record of the source was written: its name may be wrong."""
-    topics = sorted({event.topic: None for event in events if event.what is What.PRODUCED})
-    if source not in topics:
-        there = f"it has those of {', '.join(topics[:_TOPICS_SHOWN])}" if topics else "it has none"
-        raise InvalidRequest(f"{path} has no records of {source}; {there}")
+    """Raise InvalidRequest if the source has no records, since its name may be misspelled."""
+    if not any(event.what is What.PRODUCED and event.topic == source for event in events):
+        topics = ", ".join(topics_with(What.PRODUCED, events)) or "none"
+        raise InvalidRequest(f"{path} has no records of {source}; topics with records: {topics}")

@@ -7,7 +7,7 @@ cause. `security` has users and the settings of their clients; `authority` issue
 certificates and tokens.
 
 **Tests of applications.** `trouble` injects the faults of real clusters, from a seed.
-`judging` waits for an application, and judges what it promised.
+`judging` waits for an application and judges its promises.
 
 **Tests of stores**: the suites in `contract`.
 
@@ -36,21 +36,21 @@ def broker(
     advertised_host: str | None = None,
     security: "Security | str | None" = None,
 ) -> "AbstractContextManager[RunningBroker]":
-    """Run a real broker in this process, for Kafka's clients, until the block ends.
+    """Run a real Kafka-compatible broker in this process until the block ends.
 
-    It has a thread and an event loop of its own, so that many can run side by side. It keeps
-    everything in memory, or in the folder `data`, and records of any age.
+    It has its own thread and event loop, so several can run side by side. It stores its data in
+    memory, or in the folder `data`, and never deletes records by age.
 
     Args:
-        data: A data folder, as `tidings serve` has one.
+        data: A data folder, as for `tidings serve`.
         partitions: The partition count of topics that are created without one.
-        auto_create_topics: Whether a topic is created when a client asks for it.
-        port: The port to listen on; 0 takes a free one.
+        auto_create_topics: Whether a topic is created when a client requests it.
+        port: The port to listen on; 0 picks a free one.
         node_id: The broker's id, as clients see it.
         host: The address to listen on. With `"0.0.0.0"`, containers can connect as well.
         advertised_host: The name by which clients reach the broker, if that is not `host`.
         security: `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`, or a `tidings.testing.security.Security`
-            that also names the users. `RunningBroker.client` says how to connect.
+            that also names the users. `RunningBroker.client` returns client settings.
 
     Raises:
         Unavailable: Another process has the folder open, or it cannot be used.

@@ -1,6 +1,6 @@
-"""Runs a broker in its own thread. It can restart at its address, with or without its data.
+"""Runs a broker in its own thread. It can restart at the same address, with or without its data.
 
-Each start is called a life.
+The time from one start to the next is called a life.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ from tidings.testing.trouble.injector import Trouble
 if TYPE_CHECKING:
     from tidings.testing.trouble.promises import Promise
 
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 """How long a test waits for its broker before it fails."""
 
 T = TypeVar("T")
@@ -69,7 +69,7 @@ class BrokerThread:
         """Records what clients do, from the first call of `record` to the next reset."""
         self.idle_timeout_s: float | None = None
         self.promises: list[Promise] = []
-        """What is expected of the application until then."""
+        """The promises made since the last reset."""
         self._is_ended = False
         self._failure: BaseException | None = None
         # Done when clients can connect.
@@ -80,7 +80,7 @@ class BrokerThread:
         self._quarantine = Quarantine(self.faults.request_handler)
         # The broker that answers them instead.
         self._substitute: Broker | None = None
-        # That of this life, and those of earlier lives that have connections.
+        # The current server, and earlier ones that still have connections.
         self._servers: list[Server] = []
         self._registry: RegistryOfLives | None = None
         # Set before `_begun` is done.
@@ -98,10 +98,10 @@ class BrokerThread:
             Unavailable: Another process has the data folder open, or it cannot be used.
         """
         self._thread.start()
-        self._begun.result(PATIENCE_S)
+        self._begun.result(TIMEOUT_S)
 
     def begin_again(self, *, forgets: bool, shuts_out: bool) -> None:
-        """End this life at once and begin the next, with or without what is stored.
+        """End this life at once and begin the next, with or without the stored data.
 
         The connections of this life are cut, or kept away from the next life.
         """
@@ -110,7 +110,7 @@ class BrokerThread:
         self._forgets = forgets
         self._shuts_out = shuts_out
         self._loop.call_soon_threadsafe(self._life_ends.set)
-        self._begun.result(PATIENCE_S)
+        self._begun.result(TIMEOUT_S)
 
     def stop(self) -> None:
         """Stop the broker; raise Unavailable if it has failed before."""
@@ -120,21 +120,21 @@ class BrokerThread:
             # A broker that fails closes its loop a moment before its thread ends.
             with suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._life_ends.set)
-            self._thread.join(PATIENCE_S)
+            self._thread.join(TIMEOUT_S)
         self._check()
 
     def call(self, ask: Callable[[EmbeddedLog], Coroutine[Any, Any, T]]) -> T:
         """Call the broker's log in its thread, and wait for the result."""
         self._check()
-        return asyncio.run_coroutine_threadsafe(ask(self._log), self._loop).result(PATIENCE_S)
+        return asyncio.run_coroutine_threadsafe(ask(self._log), self._loop).result(TIMEOUT_S)
 
     def ask(self, ask: Callable[[Broker], Coroutine[Any, Any, T]]) -> T:
         """Call the broker in its thread, and wait for the result."""
         self._check()
-        return asyncio.run_coroutine_threadsafe(ask(self._broker), self._loop).result(PATIENCE_S)
+        return asyncio.run_coroutine_threadsafe(ask(self._broker), self._loop).result(TIMEOUT_S)
 
     def record(self) -> Recorder:
-        """Begin to record what clients do, or go on; return the recorder."""
+        """Start recording what clients do, unless that has begun; return the recorder."""
         if self.recorder is None:
             recorder = Recorder(self._loop.time)
 
@@ -183,8 +183,8 @@ class BrokerThread:
 
         async def begin(_log: EmbeddedLog) -> int:
             if self._registry is None:
-                host, told = self._settings.host, self._settings.advertised_host
-                names = [] if told is None else [told]
+                host, advertised = self._settings.host, self._settings.advertised_host
+                names = [] if advertised is None else [advertised]
                 self._registry = RegistryOfLives(host, names, lambda: self._broker, self._requests)
             return self._registry.port
 
@@ -256,7 +256,7 @@ class BrokerThread:
                 await self._shut_out(server, stack)
             else:
                 await server.stop()
-            for idle in [each for each in self._servers if not each.connections.count]:
+            for idle in [old for old in self._servers if not old.connections.count]:
                 await idle.stop()
                 self._servers.remove(idle)
 
@@ -270,16 +270,16 @@ class BrokerThread:
         self._quarantine.end_life(self._substitute)
         if server.connections.count:
             logger.warning(
-                "%d connections of clients from before the reset are kept away from the broker; "
-                "close the clients, or let them stay with reset(keep_clients=True)",
+                "%d client connections from before the reset were isolated from the broker; "
+                "close the clients, or let them reconnect with reset(keep_clients=True)",
                 server.connections.count,
             )
 
     def _for_substitute(self) -> BrokerSettings:
         """Return the settings of the broker that answers clients of earlier tests.
 
-        They take it for their own. It creates missing topics, because some clients request those
-        again without a pause, and it keeps few of their records.
+        To them it looks like their own. It creates missing topics, because some clients request
+        those again without a pause, and it retains few records.
         """
         return replace(
             self._settings,
@@ -290,7 +290,7 @@ class BrokerThread:
 
     @staticmethod
     def _working(storage: Storage, settings: BrokerSettings) -> AbstractAsyncContextManager[Broker]:
-        # How long requests hold the loop is not measured: threads of the test hold it as well.
+        # Loop blocking is not measured, because the test's threads block the loop too.
         return working(storage, Nobody(settings), Runtime(now_s=lambda: 0.0))
 
     @asynccontextmanager

@@ -1,7 +1,6 @@
-"""The faults of a test broker. Each happens to the next requests of an API.
+"""Faults that a test injects into the next requests of an API.
 
-They stand between the connections and the handlers, in the place of
-`tidings.kafka.server.request_handler.answer`, and only in brokers that tests start.
+They wrap the broker's request handler, and exist only in test brokers.
 """
 
 import asyncio
@@ -33,19 +32,19 @@ class Kind(Enum):
     """What happens to a request."""
 
     DELAY = auto()
-    """The broker carries it out, and responds late."""
+    """The broker executes it, and responds late."""
     ERROR = auto()
-    """The broker responds with an error code, and does not carry it out."""
+    """The broker responds with an error code, without executing it."""
     DROP = auto()
-    """The broker does not carry it out, nor respond to anything on its connection again."""
+    """The broker ignores it, and all later requests on its connection."""
     CUT = auto()
-    """The broker cuts the connection, and does not carry it out."""
+    """The broker cuts the connection, without executing it."""
     CUT_BEFORE_REPLY = auto()
-    """The broker carries it out, and cuts the connection before it responds."""
+    """The broker executes it, and cuts the connection before it responds."""
 
 
 class Fault:
-    """A fault of the next requests of an API. The end of its `with` block ends it early."""
+    """A fault for the next requests of an API. Leaving its `with` block ends it early."""
 
     def __init__(
         self,
@@ -60,7 +59,7 @@ class Fault:
         """Prepare a fault; `end` removes it from the broker.
 
         Raises:
-            InvalidRequest: There is no such API, or it has no answer with an error.
+            InvalidRequest: The API is unknown, or cannot be given an error code.
         """
         self.kind = kind
         self.module = module_of(api)
@@ -75,19 +74,19 @@ class Fault:
 
     @property
     def hits(self) -> int:
-        """How often it has happened."""
+        """The number of requests that it has hit."""
         return self._hits
 
     def wait(self, hits: int = 1, *, timeout_s: float = 10.0) -> None:
-        """Wait until it has happened this often.
+        """Wait until it has hit this many requests.
 
         Raises:
-            TimeoutError: It has not, in time.
+            TimeoutError: Fewer requests arrived in time.
         """
         with self._changed:
             if not self._changed.wait_for(lambda: self._hits >= hits, timeout_s):
                 raise TimeoutError(
-                    f"{self._hits} requests of {self.module} came in {timeout_s} s, not {hits}"
+                    f"expected {hits} {self.module} requests within {timeout_s} s, got {self._hits}"
                 )
 
     def end(self) -> None:
@@ -117,15 +116,15 @@ class Faults:
 
     def __init__(self) -> None:
         self.inner = REQUEST_HANDLER
-        """Carries out the requests that no fault prevents."""
+        """Executes the requests that no fault blocks."""
         # The faults that may still happen, the oldest first.
         self._waiting: dict[Fault, None] = {}
         # The connections that get no more responses.
         self._silent: list[Peer] = []
-        self._going = asyncio.Event()
-        self._going.set()
+        self._unpaused = asyncio.Event()
+        self._unpaused.set()
         # Requests in `_answer`.
-        self._under_way = 0
+        self._in_progress = 0
 
     def add(self, fault: Fault) -> None:
         """Add a fault."""
@@ -137,17 +136,17 @@ class Faults:
 
     def pause(self) -> None:
         """Hold back all requests."""
-        self._going.clear()
+        self._unpaused.clear()
 
-    def go_on(self) -> None:
-        """Carry out the requests that were held back."""
-        self._going.set()
+    def resume(self) -> None:
+        """Execute the requests that were held back."""
+        self._unpaused.set()
 
     def clear(self) -> None:
         """Remove all faults."""
         self._waiting.clear()
         self._silent.clear()
-        self.go_on()
+        self.resume()
 
     @property
     def request_handler(self) -> RequestHandler:
@@ -156,10 +155,12 @@ class Faults:
 
     def _begin(self, broker: Broker, peer: Peer, pending: Pending) -> Begun | None:
         """Leave a request to `_answer` if a fault may hit it, or if it could overtake another."""
-        is_calm = not (self._waiting or self._silent or self._under_way) and self._going.is_set()
-        begun = self.inner.begin(broker, peer, pending) if is_calm else None
+        is_idle = (
+            not (self._waiting or self._silent or self._in_progress) and self._unpaused.is_set()
+        )
+        begun = self.inner.begin(broker, peer, pending) if is_idle else None
         if begun is None:
-            self._under_way += 1
+            self._in_progress += 1
         return begun
 
     async def _answer(
@@ -168,14 +169,14 @@ class Faults:
         try:
             return await self._answer_or_fail(broker, peer, pending, answer_bytes_max)
         finally:
-            self._under_way -= 1
+            self._in_progress -= 1
 
     async def _answer_or_fail(
         self, broker: Broker, peer: Peer, pending: Pending, answer_bytes_max: int
     ) -> Buffers:
         if any(peer is silent for silent in self._silent):
-            await _nothing()
-        await self._going.wait()
+            await _never_respond()
+        await self._unpaused.wait()
         fault = self._take(pending.api.module)
         if fault is None:
             return await self.inner.answer(broker, peer, pending, answer_bytes_max)
@@ -185,10 +186,10 @@ class Faults:
         fault.hit()
         match fault.kind:
             case Kind.CUT | Kind.CUT_BEFORE_REPLY:
-                raise InvalidRequest("a test wants the connection cut")
+                raise InvalidRequest("a test's fault closed the connection")
             case Kind.DROP:
                 self._silent.append(peer)
-                return await _nothing()
+                return await _never_respond()
             case Kind.ERROR:
                 return refuse(broker, pending, fault.code)
             case Kind.DELAY:
@@ -197,7 +198,7 @@ class Faults:
                 return buffers
 
     def _take(self, module: str) -> Fault | None:
-        """Return the oldest fault of an API, and use it up by one."""
+        """Return the oldest fault of an API, and count one use."""
         fault = next((fault for fault in self._waiting if fault.module == module), None)
         if fault is not None:
             fault.times_left -= 1
@@ -210,16 +211,18 @@ def module_of(api: str) -> str:
     """Return the module of an API by Kafka's name, such as Produce or OffsetCommit.
 
     Raises:
-        InvalidRequest: There is no such API here.
+        InvalidRequest: The API is unknown.
     """
     module = _MODULES.get(api.replace("_", "").lower())
     if module is None:
-        raise InvalidRequest(f"there is no API {api!r} here: say Produce, Fetch, OffsetCommit, …")
+        raise InvalidRequest(
+            f"unknown API {api!r}: use a name such as Produce, Fetch or OffsetCommit"
+        )
     return module
 
 
 def code_of_name(name: str) -> ErrorCode:
-    """Return an error code from Kafka's name of it, such as NOT_LEADER_OR_FOLLOWER.
+    """Return an error code by its Kafka name, such as NOT_LEADER_OR_FOLLOWER.
 
     Raises:
         InvalidRequest: There is no such code.
@@ -228,11 +231,11 @@ def code_of_name(name: str) -> ErrorCode:
         return ErrorCode[name.lower()]
     except KeyError:
         raise InvalidRequest(
-            f"Kafka has no error {name!r}: NOT_LEADER_OR_FOLLOWER is one"
+            f"unknown Kafka error {name!r}: use a name such as NOT_LEADER_OR_FOLLOWER"
         ) from None
 
 
-async def _nothing() -> Buffers:
+async def _never_respond() -> Buffers:
     """Wait until the connection is gone."""
     silence: asyncio.Future[Buffers] = asyncio.get_running_loop().create_future()
     return await silence

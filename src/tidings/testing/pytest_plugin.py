@@ -1,6 +1,6 @@
-"""The fixtures that pytest finds where Tidings is installed; see docs/testing-your-app.md.
+"""The pytest fixtures that Tidings installs; see docs/testing-your-app.md.
 
-Every run of pytest loads this module, so it imports nothing before a test needs a broker.
+Every pytest session loads this module, so it imports nothing before a test needs a broker.
 """
 
 from collections.abc import Iterator
@@ -34,13 +34,13 @@ def fresh_kafka(kafka_broker: "RunningBroker") -> "Iterator[RunningBroker]":
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
-    """Judge what a test expected of its application, once the test has passed."""
+    """Judge the promises of a test after it has passed."""
     yield
-    brokers = {id(each): each for each in getattr(item, "funcargs", {}).values()}
+    brokers = {id(value): value for value in getattr(item, "funcargs", {}).values()}
     for broker in brokers.values():
         if type(broker).__module__ == "tidings.testing.real_broker":
             try:
                 broker.judge()
             except AssertionError as broken:
-                # The test itself has no line that is to blame.
+                # No line of the test is at fault, so a traceback would not help.
                 raise pytest.fail.Exception(str(broken), pytrace=False) from None

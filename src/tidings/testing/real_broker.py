@@ -1,4 +1,4 @@
-"""The object that a test gets from `tidings.testing.broker`, to control its broker."""
+"""`RunningBroker`, the handle through which a test controls its broker."""
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
@@ -59,9 +59,9 @@ def running_broker(
         advertised_host=advertised_host,
         num_partitions=partitions,
         auto_create_topics=auto_create_topics,
-        # Tests write old records, use short session time-outs, and wait for partitions and for
-        # topics to be compacted. The first rebalance of a group waits a moment: kafka-python joins
-        # before it knows its topics, assigns no partitions, and may then not look for minutes.
+        # Tests write old records, use short session timeouts, and wait for assignments and for
+        # compaction. A group's first rebalance waits briefly, because kafka-python joins before it
+        # has metadata, assigns no partitions, and may not check again for minutes.
         retention_ms=-1,
         compaction_interval_ms=200,
         group_session_timeout_min_ms=1,
@@ -73,7 +73,7 @@ def running_broker(
     with ExitStack() as stack:
         secure = None
         if security is not None:
-            # Imported late: most tests do without it.
+            # Imported late: most tests do not need it.
             from tidings.testing.security import SecureBroker  # noqa: PLC0415
 
             secure = SecureBroker(security, reachable)
@@ -95,20 +95,20 @@ async def _set_password(broker: Broker, user: str, password: str) -> None:
 def _check(port: int, node_id: int) -> None:
     """Raise InvalidRequest for a port or node id that is out of range."""
     if not 0 <= port < 2**16:
-        raise InvalidRequest(f"port={port} is out of range: 0 to 65535, where 0 takes a free port")
+        raise InvalidRequest(f"port={port} is out of range: 0 to 65535, where 0 picks a free port")
     if not 0 <= node_id <= _NODE_ID_MAX:
         raise InvalidRequest(f"node_id={node_id} is out of range: 0 to {_NODE_ID_MAX}")
 
 
 def _reachable(host: str) -> str:
-    """Return where this process reaches a broker that listens on `host`."""
+    """Return the address at which this process reaches a broker that listens on `host`."""
     return {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104 -- nobody listens here
 
 
 class RunningBroker:
     """A running broker. Its methods may be called from any thread, and block for a moment.
 
-    `api` is Kafka's name of a kind of request: Produce, Fetch, OffsetCommit, JoinGroup, ….
+    `api` is the name of a Kafka API: Produce, Fetch, OffsetCommit, JoinGroup, ….
     """
 
     def __init__(
@@ -140,9 +140,9 @@ class RunningBroker:
     # Security -----------------------------------------------------------------------------------
 
     def client(self, user: str | None = None, *, password: str | None = None) -> "ClientSettings":
-        """Return how a user connects, for each library; `password` may be a wrong one.
+        """Return a user's client settings for each library. Pass `password` to use a wrong one.
 
-        Without a user, the client shows no certificate, which is only possible with `SSL`.
+        Without a user, the client presents no certificate, which is only possible with `SSL`.
 
         Raises:
             InvalidRequest: The broker has no security, or a login is needed.
@@ -150,7 +150,7 @@ class RunningBroker:
         return self._security.client(self.bootstrap_servers, user, password)
 
     def set_password(self, user: str, password: str) -> None:
-        """Create a user, or change the password. Clients that are connected stay."""
+        """Create a user, or change the password. Existing connections stay open."""
         self._thread.ask(lambda broker: _set_password(broker, user, password))
         self._security.note_password(user, password)
 
@@ -163,9 +163,9 @@ class RunningBroker:
         group: str | None = None,
         transactional_id: str | None = None,
     ) -> None:
-        """Let a user do something: `READ`, `WRITE`, or another operation of Kafka's ACLs.
+        """Allow a user an ACL operation, such as `READ` or `WRITE`.
 
-        Without a topic, group or transactional id, the right is to the cluster; `*` is all.
+        Without a topic, group or transactional id, the resource is the cluster. `*` matches all.
         """
         resource = {"topic": topic, "group": group, "transactional_id": transactional_id}
         self._change_right(Permission.ALLOW, user, operation, resource)
@@ -179,7 +179,7 @@ class RunningBroker:
         group: str | None = None,
         transactional_id: str | None = None,
     ) -> None:
-        """Take a right from a user at once, also while its clients are connected; see `allow`."""
+        """Deny an operation at once, even to connected clients; see `allow`."""
         resource = {"topic": topic, "group": group, "transactional_id": transactional_id}
         self._change_right(Permission.DENY, user, operation, resource)
 
@@ -197,7 +197,7 @@ class RunningBroker:
 
     @contextmanager
     def expired_certificate(self) -> Iterator[None]:
-        """Show an expired certificate to clients that connect, until the block ends."""
+        """Present an expired certificate to new connections, until the block ends."""
         self._security.replace_certificate(expired=True)
         self._thread.renew_certificate()
         try:
@@ -208,7 +208,7 @@ class RunningBroker:
 
     @contextmanager
     def expired_tokens(self) -> Iterator[None]:
-        """Give expired tokens to clients that log in by OAUTHBEARER, until the block ends."""
+        """Give expired tokens to clients that log in with OAUTHBEARER, until the block ends."""
         self._security.expire_tokens(expired=True)
         try:
             yield
@@ -229,7 +229,7 @@ class RunningBroker:
         """Create a topic, unless it exists.
 
         Raises:
-            InvalidRequest: The name, the number of partitions or a config is refused.
+            InvalidRequest: The name, the number of partitions or a config is invalid.
         """
         self._thread.call(lambda log: log.create_topic(topic, partitions, configs=configs))
 
@@ -240,7 +240,7 @@ class RunningBroker:
 
         Raises:
             UnknownTopicOrPartition: There is no such topic or partition.
-            InvalidRequest: The topic does not take one of them.
+            InvalidRequest: The topic rejects one of the records.
         """
         appended = self._thread.call(
             lambda log: log.append_many(topic, records, partition=partition)
@@ -252,16 +252,16 @@ class RunningBroker:
     def records(self, topic: str, *, committed: bool = True) -> list[Record]:
         """Return all records of a topic without a client, by partition and offset.
 
-        A topic that does not exist has none. With `committed=False` also those of transactions that
-        are open or aborted.
+        A topic that does not exist has none. `committed=False` includes the records of open and
+        aborted transactions.
         """
 
         async def read(log: EmbeddedLog) -> list[Record]:
             try:
-                found = [record async for record in log.read(topic, committed=committed)]
+                records = [record async for record in log.read(topic, committed=committed)]
             except UnknownTopicOrPartition:
                 return []
-            return sorted(found, key=lambda record: (record.partition, record.offset))
+            return sorted(records, key=lambda record: (record.partition, record.offset))
 
         return self._thread.call(read)
 
@@ -270,7 +270,7 @@ class RunningBroker:
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
-            InvalidRequest: The query is wrong, or the extra `sql` is not installed.
+            InvalidRequest: The query is invalid, or the extra `sql` is not installed.
         """
 
         async def ask(log: EmbeddedLog) -> list[dict[str, Any]]:
@@ -280,7 +280,7 @@ class RunningBroker:
         return self._thread.call(ask)
 
     def committed(self, group: str, topic: str) -> dict[int, int]:
-        """Return a group's committed offset of each partition: the next one that it reads.
+        """Return a group's committed offsets by partition. Each is the next offset to read.
 
         It is empty if there is no such topic.
         """
@@ -294,16 +294,16 @@ class RunningBroker:
         return self._thread.call(read)
 
     def transactions(self) -> dict[str, str]:
-        """Return the state of each transactional id, by Kafka's names.
+        """Return the state of each transactional id.
 
-        Empty, Ongoing, CompleteCommit or CompleteAbort.
+        The states have Kafka's names: Empty, Ongoing, CompleteCommit or CompleteAbort.
         """
         return self._thread.call(lambda log: log.transactional_ids())
 
     # What an application does ------------------------------------------------------------------
 
     def record(self) -> Recorder:
-        """Begin to record what clients do, until the next reset; return the recorder."""
+        """Start recording what clients do, until the next reset; return the recorder."""
         return self._thread.record()
 
     def history(self) -> Sequence[Event]:
@@ -325,26 +325,26 @@ class RunningBroker:
     ) -> None:
         """Expect an application to write an output for each record of a topic.
 
-        `judge` finds out whether it did. With pytest it is called when the test has passed. Call
-        this before the application starts, so that its commits are judged too.
+        `judge` checks the promise; pytest calls it after the test has passed. Call `expect` before
+        the application starts, so that its commits are judged too.
 
         Args:
             source: The topic that the application reads.
             sink: The topic that it writes.
-            key: What a record and its output have in common: a field of their JSON values,
-                `header:NAME`, or several of these; None: the records' keys.
-            sink_key: The same for the sink, if it has other names there.
-            once: Whether there is exactly one output of each record, and not at least one.
-            ordered: Whether outputs of the same key come in the order of their records.
-            group: The application's consumer group; None: the only one that commits offsets.
-            offsets: Whether offsets are committed only after the output. Say no if several
-                applications work one after the other between the two topics.
+            key: What links a record to its output: a field of their JSON values, `header:NAME`,
+                or several of these. Default: the record key.
+            sink_key: The same for the sink, if the names differ there.
+            once: Require exactly one output for each record, instead of at least one.
+            ordered: Require outputs with the same key to be in the order of their records.
+            group: The application's consumer group. Default: the only one that commits offsets.
+            offsets: Require offsets to be committed only after the output. Pass False for a chain
+                of applications between the two topics.
             idle_timeout_s: How long `judge` waits for an application that makes no progress.
 
         Raises:
-            InvalidRequest: It cannot be judged.
+            InvalidRequest: The arguments are invalid.
         """
-        # Imported late: most tests do without it.
+        # Imported late: most tests do not need it.
         from tidings.testing.trouble.promises import promise  # noqa: PLC0415
 
         promised = promise(
@@ -400,10 +400,10 @@ class RunningBroker:
     def reset(self, *, keep_clients: bool = False) -> None:
         """Become a new, empty broker at the same address: no topics, groups, producers, faults.
 
-        Clients that are connected are shut out: they stay connected to another broker, so
-        that a consumer that an earlier test forgot to close takes no records of the next test. With
-        `keep_clients` their connections are cut, and they can come back: for an application that
-        runs through several tests. In memory a reset takes a few milliseconds.
+        Connected clients are moved to a separate broker, so that a consumer that an earlier test
+        left open cannot take the next test's records. With `keep_clients` they are disconnected and
+        may reconnect, which suits an application that runs across several tests. In memory, a reset
+        takes a few milliseconds.
         """
         self._thread.begin_again(forgets=True, shuts_out=not keep_clients)
 
@@ -484,11 +484,11 @@ class RunningBroker:
     # Faults -------------------------------------------------------------------------------------
 
     def delay(self, api: str, seconds: float, *, times: int = 1) -> Fault:
-        """Carry out the next requests of an API, and respond this much later."""
+        """Execute the next requests of an API, and delay their responses."""
         return self._begin(Fault(Kind.DELAY, api, times, self._end, seconds=seconds))
 
     def fail(self, api: str, error: str, *, times: int = 1) -> Fault:
-        """Respond to the next requests with an error of Kafka's, by name; do not carry them out."""
+        """Reject the next requests with a Kafka error, given by name, without executing them."""
         code = code_of_name(error)
         return self._begin(Fault(Kind.ERROR, api, times, self._end, code=code))
 
@@ -497,11 +497,11 @@ class RunningBroker:
         return self._begin(Fault(Kind.DROP, api, times, self._end))
 
     def cut(self, api: str, *, times: int = 1) -> Fault:
-        """Cut the connections of the next requests before they are carried out."""
+        """Cut the connections of the next requests before they are executed."""
         return self._begin(Fault(Kind.CUT, api, times, self._end))
 
     def cut_before_reply(self, api: str, *, times: int = 1) -> Fault:
-        """Carry out the next requests, and cut their connections instead of responding."""
+        """Execute the next requests, and cut their connections instead of responding."""
         return self._begin(Fault(Kind.CUT_BEFORE_REPLY, api, times, self._end))
 
     @contextmanager
@@ -512,11 +512,11 @@ class RunningBroker:
         try:
             yield
         finally:
-            self._thread.do(faults.go_on)
+            self._thread.do(faults.resume)
 
     @contextmanager
     def full_disk(self) -> Iterator[None]:
-        """Refuse new data, as with a full disk, until the block ends. Reads go on."""
+        """Refuse new data, as with a full disk, until the block ends. Reads continue."""
         self._thread.disk.is_full = True
         try:
             yield

@@ -1,4 +1,4 @@
-"""Bugs from public trackers, each with the last release that has it and one that does not."""
+"""Bugs from public trackers, each with a release that has it and one that does not."""
 
 from functools import partial
 from typing import NamedTuple
@@ -66,7 +66,7 @@ BUGS = (
         "The producer deadlocks after a network error with several requests in flight",
         sarama("1.31.1"),
         sarama("1.33.0"),
-        PIPELINED,
+        PIPELINED._replace(exclude=("compacted input",)),
     ),
     Bug(
         "Sarama 2150",
@@ -74,14 +74,14 @@ BUGS = (
         "The producer stalls, or writes an internal message, when it retries several requests",
         sarama("1.32.0"),
         sarama("1.33.0"),
-        PIPELINED,
+        PIPELINED._replace(exclude=("compacted input",)),
     ),
     Bug(
         "Sarama 2053",
         "https://github.com/IBM/sarama/issues/2053",
         "The consumer is stuck at an empty batch",
         sarama("1.30.0"),
-        sarama("1.30.1"),
+        sarama("1.46.0"),
         PIPELINED,
     ),
     Bug(

@@ -52,7 +52,9 @@ def test_check_tells_histories_apart_by_their_content(path):
 
 def test_check_names_the_topics_if_the_source_has_no_records(path):
     output = _check(path, "--source", "ordres", "--sink", SINK)[1]
-    assert "has no records of ordres; it has those of invoices, orders" in " ".join(output.split())
+    assert "has no records of ordres; topics with records: invoices, orders" in " ".join(
+        output.split()
+    )
 
 
 def test_check_names_the_line_that_is_no_event(path):

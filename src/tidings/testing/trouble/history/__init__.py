@@ -1,8 +1,7 @@
-"""What an application did with its topics, as a broker saw it.
+"""The history of a run: what clients did, as the broker saw it.
 
-A history is a list of `events`. `recorder` makes them from the requests of clients and their
-answers, which `requests` reads. `stored` adds records of which no request told. `files` writes and
-reads events as JSON lines.
+A history is a list of `events`. `recorder` collects them, `requests` derives them from requests and
+responses, and `stored` adds facts from the log. `files` saves and loads them as JSON lines.
 """
 
 from tidings.testing.trouble.history.events import Content, Event, What

@@ -1,4 +1,4 @@
-"""Histories in files: one event a line, the oldest first."""
+"""History files: one JSON event per line, the oldest first."""
 
 import gzip
 import os
@@ -16,7 +16,7 @@ from tidings.testing.trouble.history.events import Event
 from tidings.types import Json
 
 LINE_BYTES_MAX = 256 * 1024 * 1024
-"""The longest line that is read: all records of a large Produce request are in one."""
+"""The longest valid line. One line holds all records of a batch."""
 
 _GZIP = b"\x1f\x8b"
 _DECODER = msgspec.json.Decoder(Event)
@@ -33,11 +33,11 @@ def save_events(path: str | os.PathLike[str], events: Iterable[Event]) -> None:
         with Path(path).open("wb") as file:
             file.writelines(encode(event) + b"\n" for event in events)
     except OSError as error:
-        raise InvalidRequest(f"{path} cannot be written: {error}") from error
+        raise InvalidRequest(f"cannot write {path}: {error}") from error
 
 
 def is_application_history(path: Path) -> bool:
-    """Whether the first line of a file is an event of ours. A file that cannot be read has none."""
+    """Whether a file is readable and starts with an application event."""
     try:
         with _open(path) as file:
             first = next((line for line in file if not line.isspace()), b"")
@@ -51,7 +51,7 @@ def load_events(path: str | os.PathLike[str]) -> list[Event]:
     """Return the events in a file. Blank lines are skipped.
 
     Raises:
-        InvalidRequest: It cannot be read, or a line is not an event; names file and line.
+        InvalidRequest: The file is unreadable, or a line is not an event.
     """
     events: list[Event] = []
     number = 0
@@ -60,11 +60,13 @@ def load_events(path: str | os.PathLike[str]) -> list[Event]:
             while line := file.readline(LINE_BYTES_MAX + 1):
                 number += 1
                 if len(line) > LINE_BYTES_MAX:
-                    raise InvalidRequest(f"{path}, line {number}: longer than {LINE_BYTES_MAX}")
+                    raise InvalidRequest(
+                        f"{path}, line {number}: too long (limit: {LINE_BYTES_MAX:,} bytes)"
+                    )
                 if not line.isspace():
                     events.append(_event(line))
     except (OSError, EOFError, zlib.error) as error:
-        raise InvalidRequest(f"{path} cannot be read: {error}") from error
+        raise InvalidRequest(f"cannot read {path}: {error}") from error
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise InvalidRequest(
             f"{path}, line {number}: not an event of an application's history: {error}. Correct "
@@ -74,7 +76,7 @@ def load_events(path: str | os.PathLike[str]) -> list[Event]:
 
 
 def _event(line: bytes) -> Event:
-    """Return the event in a line. Keys and values that are no text, such as 7, become JSON."""
+    """Decode a line. Keys and values that are not strings, such as 7, are converted to JSON."""
     try:
         return _DECODER.decode(line)
     except msgspec.ValidationError:
@@ -95,7 +97,7 @@ def _data(value: Json) -> Json:
 
 @contextmanager
 def _open(path: Path) -> Iterator[BinaryIO]:
-    """Open a file for reading, as editors and shells save it; it may be compressed with gzip."""
+    """Open a file as UTF-8, whatever its byte-order mark says, and decompress gzip."""
     with path.open("rb") as file:
         is_compressed = file.read(len(_GZIP)) == _GZIP
         file.seek(0)

@@ -1,8 +1,8 @@
-"""The key of a record: what an input and its output have in common.
+"""Extracts the key that links an input to its output.
 
-Values of keys are compared as text, because an application that copies the number 7 of a field into
-a record's key writes "7". A null and a missing value are the same: no key. Records without a key
-are not told apart, so only their number counts.
+Keys are compared as strings, because an application that copies the number 7 from a field into a
+record key writes "7". A null value and a missing value both mean "no key". Records without a key
+cannot be told apart, so only their number counts.
 """
 
 from typing import Any
@@ -16,10 +16,10 @@ HEADER = "header:"
 FIELD = "field:"
 
 SHOWN_CHARS_MAX = 80
-"""How much of a key people are told."""
+"""Reports truncate each part of a key to this length."""
 
 Key = tuple[str | None, ...]
-"""The text of each part; None for one that is null or missing."""
+"""The parts of a key. A part that is null or missing is None."""
 
 
 def key_of(content: Content, names: tuple[str, ...]) -> Key:
@@ -38,12 +38,12 @@ def key_of(content: Content, names: tuple[str, ...]) -> Key:
 
 
 def is_missing(key: Key) -> bool:
-    """Whether a record has no key at all."""
+    """Whether all parts of a key are missing."""
     return all(part is None for part in key)
 
 
 def fields_of(content: Content) -> dict[str, Any]:
-    """Return the fields of a record's value; none if it is no JSON object."""
+    """Return the fields of a record's value; empty unless that is a JSON object."""
     if not isinstance(content.value, str) or not content.value.lstrip().startswith("{"):
         return {}
     try:
@@ -54,16 +54,16 @@ def fields_of(content: Content) -> dict[str, Any]:
 
 
 def describe_key(names: tuple[str, ...], key: Key) -> str:
-    """Return a key for people, such as `order_id 7`."""
+    """Format a key for a report, as in `order_id 7`."""
     parts = []
     for name, part in zip(names, key, strict=True):
-        named = "key" if name == RECORD_KEY else name.removeprefix(HEADER).removeprefix(FIELD)
-        parts.append(f"no {named}" if part is None else f"{named} {part:.{SHOWN_CHARS_MAX}}")
+        label = "key" if name == RECORD_KEY else name.removeprefix(HEADER).removeprefix(FIELD)
+        parts.append(f"no {label}" if part is None else f"{label} {part:.{SHOWN_CHARS_MAX}}")
     return ", ".join(parts)
 
 
 def text_of(value: object) -> str | None:
-    """Return a value of JSON as text, the same for equal values."""
+    """Return the canonical string of a JSON value: equal values have equal strings."""
     if value is None or isinstance(value, str):
         return value
     if isinstance(value, float) and value.is_integer():
@@ -72,7 +72,7 @@ def text_of(value: object) -> str | None:
 
 
 def _field(fields: dict[str, Any], name: str) -> str | None:
-    """Return a field; in `customer.id` the dot leads into an object, unless a field is so named."""
+    """Look up a field. `customer.id` is a path, unless a field has exactly that name."""
     if name in fields:
         return text_of(fields[name])
     value: Any = fields
@@ -84,10 +84,8 @@ def _field(fields: dict[str, Any], name: str) -> str | None:
 
 
 def _header(content: Content, name: str) -> str | None:
-    """Return the last header of a name, as Kafka's clients do."""
-    return next(
-        (_text_of_data(value) for each, value in reversed(content.headers) if each == name), None
-    )
+    """Return the last header with a name, as Kafka's clients do."""
+    return _text_of_data(dict(content.headers).get(name))
 
 
 def _text_of_data(data: Data) -> str | None:

@@ -1,4 +1,4 @@
-"""What an application promises: each record of a source has its output in a sink."""
+"""The promise of an application: each record of a source topic has an output in a sink topic."""
 
 from collections.abc import Sequence
 
@@ -8,33 +8,33 @@ from tidings.errors import InvalidRequest
 from tidings.types import Json
 
 RECORD_KEY = ""
-"""In the place of a key: the record's own."""
+"""The key name that stands for the Kafka record key."""
 
 
 class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """That an application writes an output for every input."""
+    """An application's promise to write an output for every input."""
 
     source: str
-    """The topic that it reads."""
+    """The input topic."""
     sink: str
-    """The topic that it writes."""
+    """The output topic."""
     key: tuple[str, ...] = (RECORD_KEY,)
-    """What an input and its output have in common: fields of JSON values, `header:NAME`, or
-    `RECORD_KEY`. Several count together."""
+    """What links an input to its output: fields of JSON values, `header:NAME`, or `RECORD_KEY`.
+    Several names form a composite key."""
     sink_key: tuple[str, ...] = ()
-    """The same for the sink, if it has other names there."""
+    """The same for the sink, if the names differ there."""
     once: bool = False
-    """Whether there is exactly one output of each input, and not at least one."""
+    """Whether there is exactly one output for each input, instead of at least one."""
     ordered: bool = True
-    """Whether outputs of the same key come in the order of their inputs."""
+    """Whether outputs with the same key must be in the order of their inputs."""
     group: str = ""
-    """The consumer group of the application. Empty: the only one that commits offsets."""
+    """The application's consumer group. If empty, the only group that commits offsets."""
     offsets: bool = True
-    """Whether offsets of the source are committed after the output, and only then."""
+    """Whether source offsets may be committed only after the output was written."""
 
     @property
     def keys_of_sink(self) -> tuple[str, ...]:
-        """What identifies an output."""
+        """The key names that apply to the sink."""
         return self.sink_key or self.key
 
 
@@ -49,19 +49,19 @@ def promise(
     group: str | None = None,
     offsets: bool = True,
 ) -> Promise:
-    """Return a promise from what a person says.
+    """Validate a user's arguments, and return the promise.
 
     Raises:
-        InvalidRequest: It cannot be judged.
+        InvalidRequest: The arguments are invalid.
     """
     if not source or not sink:
         raise InvalidRequest("a promise needs the names of a source and a sink")
     if source == sink:
-        raise InvalidRequest(f"{source} is both source and sink: outputs would be inputs again")
+        raise InvalidRequest(f"{source} is both source and sink: name two different topics")
     keys = _names(key) or (RECORD_KEY,)
     names = _names(sink_key)
     if names and len(names) != len(keys):
-        raise InvalidRequest(f"key has {len(keys)} names and sink_key {len(names)}")
+        raise InvalidRequest(f"key has {len(keys)} names, but sink_key has {len(names)}")
     return Promise(
         source=source,
         sink=sink,
@@ -74,19 +74,19 @@ def promise(
     )
 
 
-def promise_of_json(told: dict[str, Json]) -> Promise:
-    """Return a promise from a history.
+def promise_of_json(fields: dict[str, Json]) -> Promise:
+    """Decode a promise from a history.
 
     Raises:
-        InvalidRequest: It is none.
+        InvalidRequest: It is invalid.
     """
     try:
-        return msgspec.convert(told, Promise)
+        return msgspec.convert(fields, Promise)
     except msgspec.ValidationError as error:
-        raise InvalidRequest(f"not a promise: {error}") from error
+        raise InvalidRequest(f"invalid promise: {error}") from error
 
 
-def _names(told: str | Sequence[str] | None) -> tuple[str, ...]:
-    if told is None:
+def _names(names: str | Sequence[str] | None) -> tuple[str, ...]:
+    if names is None:
         return ()
-    return (told,) if isinstance(told, str) else tuple(told)
+    return (names,) if isinstance(names, str) else tuple(names)

@@ -1,8 +1,7 @@
-"""A page about one run of an application: what it promised, what broke, and all that happened.
+"""The HTML report of one run: the verdicts, their violations, and a timeline of all events.
 
-`page` puts it together from the parts of `tidings.challenge.workbench.report`. `stories` finds the
-events that explain a broken promise, and `telling` puts events into words. `packing` packs events
-into the page, where `assets/lanes.js` draws them.
+`page` assembles it. `stories` selects the events that explain a violation, and `sentences`
+describes events. `packing` embeds the events in the page, where `assets/lanes.js` draws them.
 """
 
 from tidings.testing.trouble.report.page import render_report, write_report

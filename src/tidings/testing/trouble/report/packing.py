@@ -1,4 +1,4 @@
-"""Packs the events of a run into a page: base64 of gzip of JSON, which the browser unpacks."""
+"""Embeds the events of a run in a page, as gzipped JSON in base64."""
 
 import gzip
 from base64 import b64encode
@@ -10,21 +10,20 @@ from tidings.testing.trouble.history.events import Event, is_empty_fetch
 from tidings.testing.trouble.report.sentences import mark, what, who
 
 EVENTS_MAX = 200_000
-"""How many events a page has. If there are more, the last ones are left out, but for those of
-stories."""
+"""The most events in a page. Later ones are omitted, unless a story needs them."""
 
 _COMPRESSION = 6
 
 
 class Packed(msgspec.Struct):
-    """The events of a page. Names are written once; events have their indexes."""
+    """The events of a page. Names are stored once, and events refer to them by index."""
 
     kinds: list[str]
     lanes: list[str]
     """Clients and partitions."""
     events: list[tuple[int, float, int, int, int, str, str]]
-    """Of each: index in the history, seconds, kind, lane of who did it, lane of the partition or
-    -1, offsets, and what happened."""
+    """For each: its index in the history, its time, its type, the actor's lane, the partition's
+    lane or -1, its offsets, and its description."""
 
 
 class _Names:
@@ -36,16 +35,16 @@ class _Names:
 
 
 def pack(events: Sequence[Event], needed: Iterable[int]) -> tuple[str, int]:
-    """Return events for a page, and how many they are.
+    """Return the packed events, and their number.
 
-    Waits for records are left out, unless they are among the `needed` ones.
+    Empty fetches are omitted, unless their indexes are in `needed`.
     """
-    must = dict.fromkeys(needed)
+    required = dict.fromkeys(needed)
     kinds, lanes = _Names(), _Names()
     rows = []
     room = EVENTS_MAX
     for index, event in enumerate(events):
-        if index not in must:
+        if index not in required:
             if room <= 0 or is_empty_fetch(event):
                 continue
             room -= 1

@@ -1,4 +1,4 @@
-"""Puts the page together: the verdicts, a story for each broken promise, then all events."""
+"""Assembles the page: the verdicts, a story for each violation, and the timeline."""
 
 from collections.abc import Iterator, Sequence
 from importlib.resources import files
@@ -14,7 +14,7 @@ from tidings.web.document import document
 from tidings.web.markup import Markup, join, tag
 
 STORIES_MAX = 12
-"""How many broken promises of a kind have a story; the others are only named."""
+"""The most violations of one kind that get a story. The others are only counted."""
 
 _COLORS = {
     "wrote": "c1",
@@ -38,21 +38,21 @@ def write_report(
     try:
         path.write_text(render_report(events, verdicts, summary), encoding="utf-8")
     except OSError as error:
-        raise InvalidRequest(f"{path} cannot be written: {error}") from error
+        raise InvalidRequest(f"cannot write {path}: {error}") from error
 
 
 def render_report(events: Sequence[Event], verdicts: Sequence[Verdict], summary: str = "") -> str:
     """Return a self-contained HTML page. `summary` has the seed and the replay command."""
-    told = _told(verdicts)
-    stories = {id(broken): story_of(broken, events) for broken in told}
+    featured = _featured(verdicts)
+    stories = {id(violation): story_of(violation, events) for violation in featured}
     packed, count = pack(events, [index for story in stories.values() for index in story])
-    broken_parts = [_promise(verdict, events, stories) for verdict in verdicts]
+    sections = [_promise(verdict, events, stories) for verdict in verdicts]
     return document(
         _title(verdicts),
         _head(events, verdicts),
         *([tag("section", tag("pre", summary, id="summary"))] if summary else []),
-        *(tag("section", part) for part in broken_parts if part),
-        tag("section", tag("h2", "All that happened"), _timeline(len(events), count)),
+        *(tag("section", part) for part in sections if part),
+        tag("section", tag("h2", "Timeline"), _timeline(len(events), count)),
         tag("style", Markup(_asset("lanes.css"))),
         tag("script", Markup(packed), type="text/plain", id="packed-events"),
         script=_asset("lanes.js"),
@@ -63,27 +63,27 @@ def _asset(name: str) -> str:
     return (files("tidings.testing.trouble.report") / "assets" / name).read_text(encoding="utf-8")
 
 
-def _told(verdicts: Sequence[Verdict]) -> list[Violation]:
-    """Return the broken promises that have a story."""
-    told = []
+def _featured(verdicts: Sequence[Verdict]) -> list[Violation]:
+    """Return the violations that get a story."""
+    featured = []
     for verdict in verdicts:
         for kind in verdict.counts:
-            told += [each for each in verdict.violations if each.kind is kind][:STORIES_MAX]
-    return told
+            featured += [item for item in verdict.violations if item.kind is kind][:STORIES_MAX]
+    return featured
 
 
 def _title(verdicts: Sequence[Verdict]) -> str:
     if not verdicts:
         return "what happened"
-    return "promise kept" if all(each.is_kept for each in verdicts) else "promise broken"
+    return "promise kept" if all(verdict.is_kept for verdict in verdicts) else "promise broken"
 
 
 def _head(events: Sequence[Event], verdicts: Sequence[Verdict]) -> Markup:
     troubles = sum(event.what is What.TROUBLE for event in events)
     tiles = [
         (f"{len(events):,}", "events"),
-        (f"{troubles:,}", "events of trouble"),
-        (f"{events[-1].at if events else 0:.1f} s", "of run"),
+        (f"{troubles:,}", "trouble events"),
+        (f"{events[-1].at if events else 0:.1f} s", "duration"),
     ]
     if verdicts:
         tiles[:1] = [
@@ -93,7 +93,10 @@ def _head(events: Sequence[Event], verdicts: Sequence[Verdict]) -> Markup:
     return tag(
         "header",
         tag("p", "Tidings trouble", class_="brand"),
-        tag("h1", ", ".join(f"{each.source} → {each.sink}" for each in verdicts) or "One run"),
+        tag(
+            "h1",
+            ", ".join(f"{verdict.source} → {verdict.sink}" for verdict in verdicts) or "One run",
+        ),
         *([_verdict(verdicts)] if verdicts else []),
         *(
             tag("p", f"Not judged: {note}.", class_="note")
@@ -111,11 +114,11 @@ def _head(events: Sequence[Event], verdicts: Sequence[Verdict]) -> Markup:
 def _verdict(verdicts: Sequence[Verdict]) -> Markup:
     is_kept = all(verdict.is_kept for verdict in verdicts)
     counts = [(kind.value, n) for verdict in verdicts for kind, n in verdict.counts.items()]
-    said = ", ".join(f"{count:,} {name}" for name, count in counts)
+    summary = ", ".join(f"{count:,} {name}" for name, count in counts)
     return tag(
         "div",
         tag("strong", "Kept" if is_kept else "Broken", id="verdict"),
-        tag("span", said or "every input has its output"),
+        tag("span", summary or "every input has its output"),
         class_=f"verdict {'valid' if is_kept else 'invalid'}",
     )
 
@@ -123,14 +126,14 @@ def _verdict(verdicts: Sequence[Verdict]) -> Markup:
 def _promise(verdict: Verdict, events: Sequence[Event], stories: dict[int, list[int]]) -> Markup:
     blocks: list[Markup] = []
     for kind, count in verdict.counts.items():
-        found = [each for each in verdict.violations if each.kind is kind]
-        told = [each for each in found if id(each) in stories]
-        left = count - len(told)
+        violations = [item for item in verdict.violations if item.kind is kind]
+        featured = [item for item in violations if id(item) in stories]
+        left = count - len(featured)
         blocks += [
             tag("h2", f"{kind.value.capitalize()}: {count:,}"),
             *(
-                _story(each, events, stories[id(each)], is_open=not blocks and not place)
-                for place, each in enumerate(told)
+                _story(item, events, stories[id(item)], is_open=not blocks and not place)
+                for place, item in enumerate(featured)
             ),
             *([tag("p", f"{left:,} more.", class_="dim")] if left else []),
         ]
@@ -138,7 +141,7 @@ def _promise(verdict: Verdict, events: Sequence[Event], stories: dict[int, list[
 
 
 def _story(
-    broken: Violation, events: Sequence[Event], story: list[int], *, is_open: bool
+    violation: Violation, events: Sequence[Event], story: list[int], *, is_open: bool
 ) -> Markup:
     steps = [
         tag(
@@ -147,18 +150,18 @@ def _story(
             " ",
             tag("b", who(events[index])),
             f" {what(events[index])}",
-            class_="proof" if index in broken.events else None,
+            class_="proof" if index in violation.events else None,
         )
         for index in story
     ]
     return tag(
         "details",
-        tag("summary", broken.sentence),
+        tag("summary", violation.sentence),
         tag(
             "div",
             class_="lanes story-lanes",
             data_events=" ".join(map(str, story)),
-            data_proof=" ".join(map(str, broken.events)),
+            data_proof=" ".join(map(str, violation.events)),
         ),
         tag("ol", *steps, class_="steps"),
         class_="story",
@@ -167,14 +170,14 @@ def _story(
 
 
 def _legend() -> Iterator[Markup]:
-    """Yield the colours that `lanes.js` gives to events."""
+    """Yield the colors that `lanes.js` uses."""
     for name, color in _COLORS.items():
         yield tag("span", tag("span", class_=f"key {color}"), name, class_="entry")
 
 
 def _timeline(total: int, count: int) -> Markup:
     left = total - count
-    waits = f" {left:,} more are not here, most of them waits for records." if left else ""
+    waits = f" {left:,} more are omitted, mostly empty fetches." if left else ""
     return join(
         tag("p", f"Each event has a column.{waits}"),
         tag("canvas", id="overview", height=44),
@@ -184,5 +187,5 @@ def _timeline(total: int, count: int) -> Markup:
         tag("p", class_="dim", id="span", role="status"),
         tag("p", *_legend(), class_="legend"),
         tag("div", class_="lanes", id="timeline", tabindex=0, aria_label="events by lane"),
-        tag("p", "Choose an event to read it.", id="chosen", aria_live="polite"),
+        tag("p", "Select an event to see its details.", id="chosen", aria_live="polite"),
     )

@@ -1,21 +1,21 @@
-"""Puts events into words, for people."""
+"""Describes events in sentences."""
 
 from tidings.testing.trouble.history.events import Binary, Content, Data, Event, What
 
 CONTENT_CHARS_MAX = 80
 CONTENTS_MAX = 3
-"""How many records of a batch are shown."""
+"""The most records of a batch that are shown."""
 
 
 def who(event: Event) -> str:
-    """Return who did it, by client id."""
+    """Return the actor of an event, usually a client id."""
     if event.what is What.TROUBLE:
         return "trouble"
     return event.client or "the test"
 
 
 def what(event: Event) -> str:
-    """Return what it did, as the rest of a sentence."""
+    """Return the rest of the sentence that starts with the actor."""
     place = f"{event.topic}/{event.partition}"
     match event.what:
         case What.PRODUCED:
@@ -42,7 +42,7 @@ def what(event: Event) -> str:
             verb = event.what.value.removeprefix("transaction ")
             return f"{verb} the transaction {event.transaction}{_words(event)}"
         case What.REFUSED:
-            return f"was refused: {event.words}"
+            return f"got an error: {event.words}"
         case What.TROUBLE:
             return event.words or event.kind
         case What.WITHDRAWN:
@@ -50,18 +50,18 @@ def what(event: Event) -> str:
         case What.COMPACTED:
             return f"{event.topic} is compacted"
         case What.EXPECTED:
-            return "said what it expects"
+            return "stated its promise"
 
 
 def offsets(event: Event) -> str:
-    """Return the offsets of an event."""
+    """Describe the offsets of an event."""
     if event.first == event.last:
         return f"offset {event.first}"
     return f"offsets {event.first} to {event.last}"
 
 
 def mark(event: Event) -> str:
-    """Return the offsets in the fewest characters; nothing for an event without any."""
+    """Return a short label with the event's offsets; empty if it has none."""
     if event.first < 0 or event.what is What.TROUBLE:
         return ""
     return str(event.first) if event.first >= event.last else f"{event.first}-{event.last}"
@@ -76,7 +76,7 @@ def _words(event: Event) -> str:
 
 
 def _contents(event: Event) -> str:
-    shown = [_content(each) for each in event.records[:CONTENTS_MAX]]
+    shown = [_content(record) for record in event.records[:CONTENTS_MAX]]
     left = len(event.records) - len(shown)
     return ", ".join(shown) + (f" and {left} more" if left else "")
 

@@ -1,7 +1,7 @@
-"""Finds the events that explain a broken promise.
+"""Selects the events that explain a violation.
 
-Those are the proof, and what happened to the records concerned: who received them, which commit
-went past them, who joined or left meanwhile, and the trouble in between.
+A story has the proof, and what happened to the records concerned: who received them, which commit
+passed them, who joined or left meanwhile, and the trouble in between.
 """
 
 from collections.abc import Sequence
@@ -10,49 +10,49 @@ from tidings.testing.trouble.history.events import Event, What
 from tidings.testing.trouble.promises import Violation
 
 EVENTS_MAX = 24
-"""How many events a story has; those nearest to the proof are kept."""
+"""The most events in a story. Those nearest to the proof are kept."""
 
 _MARGIN_S = 1.0
-"""How long before the first and after the last event of the records trouble still matters."""
+"""Context events are included up to this long before and after the records' own events."""
 
-_AROUND = {What.JOINED, What.LEFT, What.TROUBLE, What.REFUSED, What.RESTARTED}
+_CONTEXT = {What.JOINED, What.LEFT, What.TROUBLE, What.REFUSED, What.RESTARTED}
 
 
 def story_of(violation: Violation, events: Sequence[Event]) -> list[int]:
     """Return the indexes of the events to show, in order."""
-    places = dict.fromkeys(violation.locations)
+    locations = dict.fromkeys(violation.locations)
     passed: set[tuple[str, str, int]] = set()
-    found = dict.fromkeys(violation.events)
+    related = dict.fromkeys(violation.events)
     for index, event in enumerate(events):
         if event.what is What.FETCHED:
-            if _has_one_of(event, places):
-                found[index] = None
+            if _has_one_of(event, locations):
+                related[index] = None
         elif event.what is What.COMMITTED:
             name = event.group, event.topic, event.partition
             is_past = any(
                 (topic, partition) == name[1:] and event.first > offset
-                for topic, partition, offset in places
+                for topic, partition, offset in locations
             )
             if is_past and name not in passed:
                 passed.add(name)
-                found[index] = None
-    begin_s = min(events[index].at for index in found) - _MARGIN_S
-    end_s = max(events[index].at for index in found) + _MARGIN_S
-    around = [
+                related[index] = None
+    begin_s = min(events[index].at for index in related) - _MARGIN_S
+    end_s = max(events[index].at for index in related) + _MARGIN_S
+    context = [
         index
         for index, event in enumerate(events)
-        if event.what in _AROUND and begin_s <= event.at <= end_s and index not in found
+        if event.what in _CONTEXT and begin_s <= event.at <= end_s and index not in related
     ]
     middle = violation.events[len(violation.events) // 2]
-    around.sort(key=lambda index: (events[index].what is not What.TROUBLE, abs(index - middle)))
-    kept = sorted(found, key=lambda index: (index not in violation.events, abs(index - middle)))
-    return sorted((kept + around)[:EVENTS_MAX])
+    context.sort(key=lambda index: (events[index].what is not What.TROUBLE, abs(index - middle)))
+    kept = sorted(related, key=lambda index: (index not in violation.events, abs(index - middle)))
+    return sorted((kept + context)[:EVENTS_MAX])
 
 
-def _has_one_of(event: Event, places: dict[tuple[str, int, int], None]) -> bool:
+def _has_one_of(event: Event, locations: dict[tuple[str, int, int], None]) -> bool:
     return any(
         topic == event.topic
         and partition == event.partition
         and event.first <= offset <= event.last
-        for topic, partition, offset in places
+        for topic, partition, offset in locations
     )
