@@ -40,7 +40,8 @@ def call(address: str, module: str, version: int, client_id: str = "app", **valu
             if not size:
                 raise EOFError
             response = file.read(int.from_bytes(size))
-    cursor = Cursor(response, 4 + is_flexible(module, version))
+    has_tags = is_flexible(module, version) and module != "api_versions"
+    cursor = Cursor(response, 4 + has_tags)
     return reader_of(response_class(module, version))(cursor)
 
 

@@ -15,6 +15,7 @@ from tidings.testing.trouble.input_writer import Input
 from tidings.testing.trouble.kinds import INPUT_KINDS, KIND_NAMES
 from tidings.testing.trouble.moments import At
 from tidings.testing.trouble.plan import BASELINE, Plan, read_plan
+from tidings.testing.trouble.scope import Scope
 from tidings.testing.trouble.seeds import choose_seeds
 
 pytestmark = pytest.mark.real
@@ -47,7 +48,7 @@ def kafka() -> Iterator[RunningBroker]:
 
 
 def restart(kafka: RunningBroker) -> None:
-    kafka.begin_trouble(Plan(1))
+    kafka.begin_trouble(Plan(1), scope=Scope(triggers_known_bugs=True))
     kafka.reset()
 
 
@@ -141,7 +142,7 @@ def test_transaction_that_timed_out_cannot_commit(kafka: RunningBroker) -> None:
 
 @pytest.mark.parametrize(
     "layout",
-    [layout for count in (1, 3) for layout in combinations(INPUT_KINDS, count)],
+    [layout for count in (1, 4) for layout in combinations(INPUT_KINDS, count)],
     ids=lambda layout: " + ".join(kind.name for kind in layout),
 )
 def test_every_input_layout_has_the_same_committed_records(kafka, layout) -> None:

@@ -22,7 +22,12 @@ from tidings.protocol.batches.record_batch import (
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, encode_batch
 from tidings.protocol.batches.walk import read_record
 from tidings.testing.trouble.kinds import Kind
-from tidings.testing.trouble.kinds.inputs import AbortedInput, CompactedInput, TransactionalInput
+from tidings.testing.trouble.kinds.inputs import (
+    AbortedInput,
+    CompactedInput,
+    EmptyBatches,
+    TransactionalInput,
+)
 from tidings.testing.trouble.transaction_writer import TransactionWriter
 from tidings.topics.transactions.markers import marker
 from tidings.types import TopicPartition
@@ -89,6 +94,7 @@ class _PartitionWriter:
         self._is_transactional = TransactionalInput in kinds
         self._has_aborts = AbortedInput in kinds
         self._is_compacted = CompactedInput in kinds
+        self._has_empty_batches = EmptyBatches in kinds
 
     async def write(self, batches: Sequence[Sequence[RecordFields]]) -> None:
         for index, records in enumerate(batches):
@@ -103,7 +109,7 @@ class _PartitionWriter:
                 await self._append(_encode(records, NO_PRODUCER, has_gaps=has_gaps))
             if self._has_aborts and (index == 0 or is_last):
                 await self._write_transaction(records if is_last else (), is_commit=False)
-            if has_gaps and index % 2 == 1:
+            if self._has_empty_batches and index % 2 == 0 and not is_last:
                 await self._write_empty_batches(records[-1].timestamp_ms)
 
     async def _write_transaction(

@@ -66,7 +66,7 @@ BUGS = (
         "The producer deadlocks after a network error with several requests in flight",
         sarama("1.31.1"),
         sarama("1.33.0"),
-        PIPELINED._replace(exclude=("compacted input",)),
+        PIPELINED,
     ),
     Bug(
         "Sarama 2150",
@@ -74,7 +74,7 @@ BUGS = (
         "The producer stalls, or writes an internal message, when it retries several requests",
         sarama("1.32.0"),
         sarama("1.33.0"),
-        PIPELINED._replace(exclude=("compacted input",)),
+        PIPELINED,
     ),
     Bug(
         "Sarama 2053",
@@ -82,7 +82,7 @@ BUGS = (
         "The consumer is stuck at an empty batch",
         sarama("1.30.0"),
         sarama("1.46.0"),
-        PIPELINED,
+        PIPELINED._replace(known_bugs=True),
     ),
     Bug(
         "Sarama 3150",
@@ -90,7 +90,7 @@ BUGS = (
         "The consumer is stuck at an empty batch that spans several offsets",
         sarama("1.45.2"),
         sarama("1.46.0"),
-        PIPELINED,
+        PIPELINED._replace(known_bugs=True),
     ),
     Bug(
         "Sarama 3574",

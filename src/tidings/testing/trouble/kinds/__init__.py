@@ -44,6 +44,7 @@ INPUT_KINDS: tuple[Kind, ...] = (
     inputs.TransactionalInput(),
     inputs.AbortedInput(),
     inputs.CompactedInput(),
+    inputs.EmptyBatches(),
 )
 
 KINDS: tuple[Kind, ...] = (

@@ -34,7 +34,21 @@ class AbortedInput(_Layout):
 
 
 class CompactedInput(_Layout):
-    """Compaction has removed other records, leaving offset gaps and empty batches."""
+    """Compaction has removed other records, leaving offset gaps within and between batches."""
 
     name = "compacted input"
-    description = "had the offset gaps and empty batches that compaction leaves"
+    description = "had the offset gaps that compaction leaves"
+
+
+class EmptyBatches(CompactedInput):
+    """Compaction has emptied batches, but keeps them because they are their producers' last.
+
+    KafkaJS and kafka-go cannot read past one, whatever the application does, so this is opt-in.
+    """
+
+    name = "empty batches"
+    description = "had the empty batches that compaction leaves"
+
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
+        """See `Kind`."""
+        return cluster.scope.triggers_known_bugs and super().fits(cluster, moment)
