@@ -151,14 +151,18 @@ class Faults:
     @property
     def request_handler(self) -> RequestHandler:
         """The broker's request handler, with faults."""
-        return RequestHandler(self._answer, self._begin)
+        return RequestHandler(self._answer, self._begin, self._allows_rounds)
+
+    @property
+    def _is_idle(self) -> bool:
+        return not (self._waiting or self._silent or self._in_progress) and self._unpaused.is_set()
+
+    def _allows_rounds(self, broker: Broker, peer: Peer) -> bool:
+        return self._is_idle and self.inner.allows_rounds(broker, peer)
 
     def _begin(self, broker: Broker, peer: Peer, pending: Pending) -> Begun | None:
         """Leave a request to `_answer` if a fault may hit it, or if it could overtake another."""
-        is_idle = (
-            not (self._waiting or self._silent or self._in_progress) and self._unpaused.is_set()
-        )
-        begun = self.inner.begin(broker, peer, pending) if is_idle else None
+        begun = self.inner.begin(broker, peer, pending) if self._is_idle else None
         if begun is None:
             self._in_progress += 1
         return begun

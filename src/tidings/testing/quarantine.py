@@ -40,7 +40,14 @@ class Quarantine:
     @property
     def request_handler(self) -> RequestHandler:
         """What answers the requests of all connections."""
-        return RequestHandler(self._answer, self._begin)
+        return RequestHandler(self._answer, self._begin, self._allows_rounds)
+
+    def _allows_rounds(self, broker: Broker, peer: Peer) -> bool:
+        return (
+            broker is self._present
+            and not any(peer is stray for stray in self._strays)
+            and self._handler.allows_rounds(broker, peer)
+        )
 
     def begin_life(self, broker: Broker) -> None:
         """Let a broker answer the connections that are made to it."""
@@ -49,6 +56,7 @@ class Quarantine:
     def end_life(self, substitute: Broker) -> None:
         """Let another broker answer from now on, also the requests that are still open."""
         if self._present is not None:
+            self._present.deadlines.give_up()
             for stored in self._present.log.state.groups.values():
                 members = document_of(stored).members
                 self._former_members |= dict.fromkeys(member.member_id for member in members)

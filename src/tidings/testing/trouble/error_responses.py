@@ -129,11 +129,11 @@ def refuse(broker: Broker, pending: Pending, code: ErrorCode) -> Buffers:
 
 def note_rejected_batches(broker: Broker, pending: Pending, body: Entity, code: ErrorCode) -> None:
     """Keep an idempotent producer's later batches from overtaking those of a rejected request."""
-    if pending.api.module == "produce" and code in PASSING:
+    if pending.api.module == "produce":
         for topic in body.topic_data:
             name = named_topic(broker.log.state, topic, "name")
             for partition in topic.partition_data:
-                note_refused(broker, name, partition)
+                note_refused(broker, name, partition, may_skip=code not in PASSING)
 
 
 def error_response(pending: Pending, body: Entity, code: ErrorCode) -> Buffers:

@@ -288,7 +288,10 @@ class Trouble:
     @property
     def request_handler(self) -> RequestHandler:
         """The broker's request handler, with trouble."""
-        return RequestHandler(self._answer, self._begin)
+        return RequestHandler(self._answer, self._begin, self._allows_rounds)
+
+    def _allows_rounds(self, broker: Broker, peer: Peer) -> bool:
+        return not self._is_active and self._inner.allows_rounds(broker, peer)
 
     def _begin(self, broker: Broker, peer: Peer, pending: Pending) -> Begun | None:
         return None if self._is_active else self._inner.begin(broker, peer, pending)
