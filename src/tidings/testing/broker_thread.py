@@ -249,6 +249,7 @@ class BrokerThread:
             self._log, self._broker = EmbeddedLog(broker.log, broker.clock, Lifetime()), broker
             self._begun.set_result(None)
             await self._life_ends.wait()
+            self.trouble.detach()
             server.stop_accepting()
             await asyncio.sleep(0)
             server.stop_listening()

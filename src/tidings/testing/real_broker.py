@@ -444,8 +444,8 @@ class RunningBroker:
         if recorder is not None:
             recorder.note(*self._thread.call(lambda log: stored_events(log, recorder.events)))
 
-    def allow_restarts(self, shut_down: "ShutDown") -> None:
-        """Let trouble end the application's process with `shut_down`, until the next reset.
+    def allow_restarts(self, shut_down: "ShutDown | None") -> None:
+        """Let trouble end the application's process with `shut_down`; None revokes that.
 
         Afterwards call `expire_clients`, and start the application again.
         """

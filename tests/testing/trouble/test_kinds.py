@@ -200,6 +200,18 @@ def test_fault_of_a_test_counts_even_if_trouble_came_first(kafka: RunningBroker)
     assert kafka.trouble()
 
 
+def test_producer_that_outlives_a_reset_accepts_the_lower_epoch(kafka: RunningBroker) -> None:
+    producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "log_level": 0})
+    with forced(kind_named("new leader")):
+        for plan in (Plan(1), BASELINE):
+            kafka.begin_trouble(plan)
+            kafka.reset(keep_clients=True)
+            kafka.create_topic("orders")
+            producer.produce("orders", b"apples")
+            assert producer.flush(TIMEOUT_S) == 0
+            assert len(kafka.records("orders")) == 1
+
+
 def write_three(kafka: RunningBroker, plan: Plan) -> list:
     """Run a program that only produces; return its events."""
     kafka.begin_trouble(plan)

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Mapping, Sequence
 from enum import Enum
+from functools import partial
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, NamedTuple
 
@@ -170,14 +171,11 @@ class _Supervisor:
         self._output = output
         self._started_s = time.perf_counter()
         self._is_restarting = task.input is not None and task.may_restart
-        self._process: Process | None = None
-        self._shutdown: tuple[Process, Shutdown] | None = None
+        self._interrupted: set[Process] = set()
         self.timed_out_after_s: float | None = None
 
     def run(self, path: Path) -> Result:
         """Run the command, and restart it as often as needed."""
-        if self._is_restarting:
-            self._broker.allow_restarts(self._shut_down)
         exits = futile_exits = 0
         was_killed = False
         for restarts in range(RESTARTS_MAX + 1):
@@ -229,26 +227,26 @@ class _Supervisor:
         if self._recorder is not None:
             self._recorder.note(Event(at=self._recorder.now(), what=What.RESTARTED, words=words))
 
-    def _shut_down(self, how: Shutdown) -> None:
-        """End the current process on behalf of trouble. Runs in the broker's thread."""
-        process = self._process
-        if process is not None:
-            self._shutdown = process, how
-            if how is Shutdown.KILL:
-                process.kill()
-            else:
-                process.terminate()
+    def _shut_down(self, process: Process, how: Shutdown) -> None:
+        """End a process on behalf of trouble. Runs in the broker's thread."""
+        self._interrupted.add(process)
+        if how is Shutdown.KILL:
+            process.kill()
+        else:
+            process.terminate()
 
     def _run_once(self, path: Path) -> tuple[End, int | None, bool]:
         """Run one process; return its end, its exit status, and whether it stopped gracefully."""
         address = self._broker.bootstrap_servers
         variables = dict.fromkeys(self._task.variables, address)
-        process = self._process = Process(self._task.command, variables, self._output)
+        process = Process(self._task.command, variables, self._output)
         try:
+            if self._is_restarting:
+                self._broker.allow_restarts(partial(self._shut_down, process))
             end, status = self._watch(process, path)
+            # Trouble must not interrupt the stop: after the last one, nothing restarts the process.
+            self._broker.allow_restarts(None)
         finally:
-            # From here on trouble must not interrupt the process: nothing would restart it.
-            self._process = None
             is_graceful = process.stop(self._task.stop_timeout_s)
         deadline_s = time.perf_counter() + DISCONNECT_TIMEOUT_S
         while self._broker.has_clients() and time.perf_counter() < deadline_s:
@@ -261,7 +259,7 @@ class _Supervisor:
         waiter, connected_s = None, None
         while time.perf_counter() - self._started_s < self._task.time_limit_s:
             status = process.wait(POLL_S)
-            if self._shutdown is not None and self._shutdown[0] is process:
+            if process in self._interrupted:
                 return End.SHUT_DOWN, None
             if status is not None:
                 return End.EXITED, status

@@ -233,14 +233,12 @@ class Trouble:
 
     def reset(self) -> None:
         """Start the same run again, without the recorder."""
-        self._run.cluster.close()
         self._run = _Run(self._run.setup, self._disconnect_node)
         self._inner = REQUEST_HANDLER
 
     def attach(self, broker: Broker, first: Listening) -> Sequence[Listening]:
         """Prepare a broker before clients connect; return its listeners, starting with `first`."""
         cluster = self._run.cluster
-        cluster.close()
         cluster.broker = broker
         if self._run.setup.plan is None:
             return [first]
@@ -250,8 +248,12 @@ class Trouble:
         broker.brokers = cluster.nodes
         return listeners
 
-    def allow_restarts(self, shut_down: ShutDown) -> None:
-        """Let the trouble of this run end the application's process."""
+    def detach(self) -> None:
+        """End the trouble in progress, before the broker stops."""
+        self._run.cluster.close()
+
+    def allow_restarts(self, shut_down: ShutDown | None) -> None:
+        """Let the trouble of this run end the application's process. None revokes that."""
         self._run.cluster.shut_down = shut_down
 
     @property

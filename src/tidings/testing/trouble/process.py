@@ -47,6 +47,7 @@ class Process:
             raise InvalidRequest(f"cannot run {command[0]}: {error.strerror}") from error
         # Many applications treat a second SIGTERM as a request to exit at once.
         self._sigterm = threading.Lock()
+        self._is_stopped = False
 
     def wait(self, timeout_s: float) -> int | None:
         """Return the exit status; None if the main process still runs after the timeout."""
@@ -61,7 +62,8 @@ class Process:
 
     def kill(self) -> None:
         """Kill all processes. Thread-safe."""
-        self._signal_group(is_forced=True)
+        if not self._is_stopped:  # The system may reuse the id of a group that has ended.
+            self._signal_group(is_forced=True)
 
     def stop(self, timeout_s: float) -> bool:
         """Stop all processes; return whether they exited within the grace period."""
@@ -78,6 +80,7 @@ class Process:
             if not is_graceful:
                 self.kill()
                 self._main.wait()
+            self._is_stopped = True
         return is_graceful
 
     def _signal_group(self, *, is_forced: bool) -> None:

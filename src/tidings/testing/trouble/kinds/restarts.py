@@ -37,9 +37,10 @@ class KilledApplication(_Restart):
 
     async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
         """See `RequestKind`."""
-        assert exchange.cluster.shut_down is not None, "see fits"
+        shut_down = exchange.cluster.shut_down
+        assert shut_down is not None, "see fits"
         await exchange.proceed()
-        exchange.cluster.shut_down(Shutdown.KILL)
+        shut_down(Shutdown.KILL)
         exchange.disconnect()
 
 
