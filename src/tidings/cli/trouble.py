@@ -11,13 +11,14 @@ import click
 from click.decorators import FC
 
 from tidings.cli.asking import INTERRUPTED
-from tidings.cli.lines import LineReader, read_separator, split_at
 from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
 from tidings.cli.output import say
 from tidings.cli.promising import promise_options
 from tidings.cli.settings.values import FilePath, Value
 from tidings.cli.trouble_session import Session
 from tidings.errors import InvalidRequest, TidingsError
+from tidings.inputs.lines import read_lines, split_line
+from tidings.inputs.text import read_separator
 from tidings.testing import broker
 from tidings.testing.trouble.commands import VARIABLES, CommandRunner, Task
 from tidings.testing.trouble.history.events import content_of
@@ -209,10 +210,10 @@ def _read_input(
     Raises:
         InvalidRequest: The file has no records, or a line has no key.
     """
-    split = split_at(read_separator(separator) if separator else None)
+    split_at = read_separator(separator) if separator else None
 
     def parse(number: int, line: bytes) -> tuple[bytes | None, bytes] | None:
-        record = split(number, line)
+        record = split_line(number, line, split_at)
         if record is None or key_field is None:
             return record
         (key,) = key_of(content_of(None, line, ()), (f"{FIELD}{key_field}",))
@@ -221,7 +222,7 @@ def _read_input(
         return key.encode(), line
 
     with path.open("rb") as file:
-        records = [record for chunk in LineReader(file, parse).read() for record in chunk]
+        records = [r for lines in read_lines(file) for line in lines if (r := parse(*line))]
     if not records:
         raise InvalidRequest(f"--input: {path} has no records")
     return records
