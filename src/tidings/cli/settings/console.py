@@ -16,6 +16,7 @@ from tidings.kafka.server.listening import Listening
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.parts import WebPart
 from tidings.services.registry.web_part import BrokerRegistry
+from tidings.web.limits import UPLOAD_BYTES_MAX
 from tidings.web.serving import MakeApplication
 
 if TYPE_CHECKING:
@@ -147,6 +148,7 @@ def console_part(
             application,
             takes_any_port=not is_given(context, "console_port"),
             names=names_told(values),
+            body_bytes_max=UPLOAD_BYTES_MAX,
         )
     ]
 

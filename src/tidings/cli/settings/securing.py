@@ -144,7 +144,7 @@ def _first_users(file: Path | None) -> tuple[tuple[str, str], ...]:
     from tidings.kafka.security.users import NAME_CHARACTERS_MAX  # noqa: PLC0415
 
     users: dict[str, str] = {}
-    for number, line in enumerate(re.split(r"\r?\n", text), 1):
+    for number, line in enumerate(re.split(r"\r\n?|\n", text), 1):
         if not line.strip() or line.lstrip().startswith("#"):
             continue
         name, _, password = (part.strip() for part in line.partition(":"))

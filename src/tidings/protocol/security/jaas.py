@@ -39,7 +39,7 @@ def read_login_modules(text: str) -> list[LoginModule]:
     Raises:
         InvalidRequest: An entry is malformed. The message omits it, because it may hold passwords.
     """
-    modules = []
+    modules: list[LoginModule] = []
     section = entry = ""
     for match in _TOKEN.finditer(text + "\n;"):
         token = match[0]
