@@ -156,7 +156,9 @@ def test_key_sets_are_read_as_issuers_publish_them(tmp_path: Path) -> None:
     ],
 )
 def test_invalid_oauthbearer_message_is_refused(keys: Path, wrong: bytes) -> None:
-    assert take(TokenSettings(str(keys)), wrong) == ["not a valid OAUTHBEARER message"]
+    assert take(TokenSettings(str(keys)), wrong) == [
+        "its message is not a valid OAUTHBEARER message"
+    ]
 
 
 def test_owner_of_a_token_cannot_act_for_another(keys: Path) -> None:
