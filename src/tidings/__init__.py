@@ -10,6 +10,7 @@ with `core` and reaches its `stores` through `ports`.
 - `testing` has tools for testing applications, and `simulator` runs whole clusters from a seed.
 - `topics` has Kafka's rules for topics, `protocol` its wire format, and `storage` opens the stores.
 - `inputs` parses what users type, `web` serves HTTP, and `extras` detects optional dependencies.
+- `child_process` runs a module in another process.
 - `types`, `errors`, `clock` and `crc` are used by every layer.
 - `maelstrom` and `trouble` are documented aliases of modules in `challenge` and `testing`.
 """

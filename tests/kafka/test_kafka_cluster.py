@@ -4,15 +4,13 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
-from broker_in_memory import CLUSTER_ID, call, call_as
+from broker_in_memory import CLUSTER_ID, call
 from kio.schema.errors import ErrorCode
 from lone_broker import lone_broker
 from served import versions_of
 
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.cluster import PARTITIONS_PER_ANSWER_MAX
-from tidings.protocol.extensions import CATALOG_ENDPOINT
-from tidings.protocol.security.principal import Client
 from tidings.testing.loop import run
 from tidings.types import TopicPartition
 
@@ -52,35 +50,6 @@ def test_describe_cluster_of_controllers_is_refused(endpoint: int, code: ErrorCo
     async def scenario(broker: Broker) -> None:
         answer = await call(broker, "describe_cluster", 2, endpoint_type=endpoint)
         assert (answer.error_code, answer.brokers, answer.controller_id) == (code, (), -1)
-
-    with_topics(scenario)
-
-
-@pytest.mark.parametrize(
-    ("listens_on", "client", "told"),
-    [
-        ("127.0.0.1", "127.0.0.1", "127.0.0.1"),
-        ("127.0.0.1", "10.0.0.7", None),
-        ("0.0.0.0", "10.0.0.7", "broker.test"),
-        ("10.0.0.1", "10.0.0.7", "10.0.0.1"),
-    ],
-)
-def test_client_learns_of_a_catalog_that_it_can_reach(
-    listens_on: str, client: str, told: str | None
-) -> None:
-    """Else it would send a password to its own machine."""
-
-    async def scenario(broker: Broker) -> None:
-        broker.catalog = f"https://{listens_on}:8181"
-        answer = await call_as(
-            Client(client), broker, "describe_cluster", 1, endpoint_type=CATALOG_ENDPOINT
-        )
-        assert answer.endpoint_type == CATALOG_ENDPOINT
-        places = [(one.host, one.port, one.rack) for one in answer.brokers]
-        assert places == ([(told, 8181, "https")] if told else [])
-        broker.catalog = ""
-        answer = await call(broker, "describe_cluster", 1, endpoint_type=CATALOG_ENDPOINT)
-        assert not answer.brokers
 
     with_topics(scenario)
 

@@ -13,6 +13,8 @@ from tidings.kafka.server.listening import listen_as_told
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.parts import WebPart, listen_for, serving_parts
 from tidings.storage.standalone import new_memory
+from tidings.web import supervision
+from tidings.web.server import HttpServer
 
 pytestmark = pytest.mark.real
 
@@ -53,3 +55,41 @@ def test_port_in_use_is_an_error_only_if_it_was_requested() -> None:
         assert opened.socket.getsockname()[1] != port
         with pytest.raises(InvalidRequest, match="--page-port"):
             listen_for([part(), part(port)])
+
+
+def test_part_that_fails_restarts_and_the_broker_keeps_running(monkeypatch) -> None:
+    """Its background task fails first, then its HTTP server."""
+    monkeypatch.setattr(supervision, "RESTART_DELAY_S", 0)
+    run_server, failures = HttpServer.run, []
+
+    async def main() -> None:
+        restarted = asyncio.Event()
+
+        async def background(_broker, _address) -> None:
+            if not failures:
+                failures.append("background")
+                raise RuntimeError("a bug")
+            restarted.set()
+
+        async def run(server, listening, tls) -> None:
+            if "server" not in failures:
+                failures.append("server")
+                listening.close()
+                raise RuntimeError("another bug")
+            await run_server(server, listening, tls)
+
+        monkeypatch.setattr(HttpServer, "run", run)
+        settings = BrokerSettings(node_id=7, port=0)
+        parts = listen_for([part(beside=background)])
+        async with (
+            serving(new_memory(), settings, listen_as_told(settings)) as at_work,
+            serving_parts(parts, at_work.broker, at_work.listening) as addresses,
+        ):
+            await restarted.wait()
+            reader, writer = await asyncio.open_connection(*addresses["page"][:2])
+            writer.write(b"GET / HTTP/1.0\r\n\r\n")
+            assert (await reader.read()).endswith(b"node 7")
+            writer.close()
+
+    asyncio.run(main())
+    assert failures == ["background", "server"]

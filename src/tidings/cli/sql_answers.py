@@ -148,7 +148,7 @@ def _count(count: int, thing: str) -> str:
 def _tell(session: Session, rows: str, took_s: float) -> None:
     """Say what the query has looked at, and what is not in its columns."""
     read = [
-        f"{_count(table.records_read, 'record')} of {name}{' and its table' * table.is_after_table}"
+        f"{_count(table.records_read, 'record')} of {name}"
         for name, table in session.tables.items()
     ]
     if is_terminal():

@@ -3,7 +3,7 @@
 `tidings produce` calls `producing`, which gets the leader of a partition from `cluster` and sends
 the request over a `connection`.
 
-- `consuming` reads topics, `topic_source` and `catalog_tables` read them for queries, and `admin`
+- `consuming` reads topics, `topic_source` reads them for queries, and `admin`
   manages topics and groups.
 - `record_lines` has records as JSON.
 - `coordinated` asks the coordinators of groups from within another broker.

@@ -12,7 +12,6 @@ from tidings.client.connection import Connection, connect
 from tidings.client.coordinated import CheckedCoordinator, Coordinator
 from tidings.client.errors import BrokerRefused, check
 from tidings.client.security import OPEN, ClientSecurity
-from tidings.data.sql.source import Tables
 from tidings.errors import Unavailable, UnknownTopicOrPartition
 from tidings.protocol.wire.schema import Entity
 
@@ -45,8 +44,6 @@ class Cluster:
         self.security = security
         """The settings of all connections."""
         self._home = home
-        self.tables: Tables | None = None
-        """The Iceberg tables of topics, where these are not to be read from a broker's catalog."""
         self._connections: dict[Broker, Connection] = {}
         self._brokers: dict[int, Broker] = {}
 

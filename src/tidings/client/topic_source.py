@@ -7,11 +7,10 @@ from uuid import UUID
 from kio.schema.errors import ErrorCode
 
 from tidings.client import admin
-from tidings.client.catalog_tables import CatalogTables
 from tidings.client.cluster import Cluster
 from tidings.client.consuming import fetch
 from tidings.client.errors import BrokerRefused
-from tidings.data.sql.source import Part, TableFiles, Tables
+from tidings.data.sql.source import Part
 from tidings.errors import InvalidRequest
 
 
@@ -35,7 +34,6 @@ class ClusterSource:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._tables: Tables = cluster.tables or CatalogTables(cluster)
         self._leaders: dict[str, dict[int, int]] = {}
 
     async def topics(self) -> Sequence[str]:
@@ -85,14 +83,6 @@ class ClusterSource:
             self._cluster, topic, leaders, positions, committed=True, partition_bytes=size
         )
         return [Part(*each) for each in found]
-
-    async def table(self, topic: str) -> TableFiles | None:
-        """See `Source`."""
-        return await self._tables.table(topic)
-
-    async def file(self, topic: str, name: str, position: int) -> bytes | None:
-        """See `Source`."""
-        return await self._tables.file(topic, name, position)
 
 
 _PASSING = (

@@ -2,7 +2,7 @@
 
 `opening` has `tidings.open`, which returns the `EmbeddedLog` of `log`. For an append, `batches`
 turns records into Kafka's record batches. `reading` returns records one by one, `tables` as a
-table, and `topic_source` to queries, for which `log_tables` reads Iceberg tables.
+table, and `topic_source` to queries.
 `transaction` gathers changes that happen together. `records`
 has the types of records, and `arguments` checks the arguments of a program. `lifetime` handles
 calls that are in progress when the log closes.

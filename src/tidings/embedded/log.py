@@ -27,7 +27,7 @@ from tidings.errors import (
     TidingsError,
     UnknownTopicOrPartition,
 )
-from tidings.ports import BlobStore, Clock
+from tidings.ports import Clock
 from tidings.protocol.batches.partitioning import partition_of
 from tidings.protocol.batches.record_batch import Compression
 from tidings.topics.append_rules import rules_of
@@ -56,17 +56,11 @@ class EmbeddedLog:
         Indeterminate: The outcome is unknown.
     """
 
-    def __init__(
-        self, log: Log, clock: Clock, lifetime: Lifetime, blobs: BlobStore | None = None
-    ) -> None:
-        """Use a log of the engine, which has recovered and is the only one on its stores.
-
-        With its `blobs`, queries read the tables of topics.
-        """
+    def __init__(self, log: Log, clock: Clock, lifetime: Lifetime) -> None:
+        """Use a log of the engine, which has recovered and is the only one on its stores."""
         self._log = log
         self._clock = clock
         self._lifetime = lifetime
-        self._blobs = blobs
         # The next partition for records without keys, by topic.
         self._turns: defaultdict[str, int] = defaultdict(int)
 
@@ -442,7 +436,7 @@ class EmbeddedLog:
 
     def source(self) -> LogSource:
         """Return the topics for a session of `tidings.data.sql`, which can ask several queries."""
-        return LogSource(self._log, self._lifetime, self._blobs)
+        return LogSource(self._log, self._lifetime)
 
     async def _spots(
         self, topic: str, partition: int | None, at: Start | datetime

@@ -90,7 +90,7 @@ async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIt
             await log.barrier()
             lifetime = Lifetime()
             try:
-                yield EmbeddedLog(log, clock, lifetime, storage.blobs)
+                yield EmbeddedLog(log, clock, lifetime)
             except Exception as error:  # noqa: BLE001 -- it is raised below, but not in a group
                 failure = error
             finally:

@@ -2,13 +2,11 @@
 
 from collections.abc import Mapping, Sequence
 
-from tidings.data.sql.source import Part, TableFiles
+from tidings.data.sql.source import Part
 from tidings.embedded.lifetime import Lifetime
-from tidings.embedded.log_tables import LogTables
 from tidings.embedded.reading import committed_of
 from tidings.engine.log import Log
 from tidings.errors import UnknownTopicOrPartition
-from tidings.ports import BlobStore
 from tidings.protocol.batches.record_batch import add_stamped
 from tidings.topics.offsets_by_time import NOTHING, first_at
 from tidings.types import Offset, TopicPartition
@@ -17,11 +15,9 @@ from tidings.types import Offset, TopicPartition
 class LogSource:
     """Reads a log on its event loop."""
 
-    def __init__(self, log: Log, lifetime: Lifetime, blobs: BlobStore | None) -> None:
-        """Read a log; with its blobs also the tables of topics."""
+    def __init__(self, log: Log, lifetime: Lifetime) -> None:
         self._log = log
         self._lifetime = lifetime
-        self._tables = None if blobs is None else LogTables(log, blobs)
 
     async def topics(self) -> Sequence[str]:
         """See `Source`."""
@@ -54,14 +50,6 @@ class LogSource:
             await self._part(TopicPartition(topic, number), Offset(offset), size)
             for number, offset in positions.items()
         ]
-
-    async def table(self, topic: str) -> TableFiles | None:
-        """See `Source`."""
-        return None if self._tables is None else await self._tables.table(topic)
-
-    async def file(self, topic: str, name: str, position: int) -> bytes | None:
-        """See `Source`."""
-        return None if self._tables is None else await self._tables.file(topic, name, position)
 
     async def _part(self, name: TopicPartition, offset: Offset, size: int) -> Part:
         """Return batches as a broker sends them, without those that were deleted meanwhile."""

@@ -4,7 +4,6 @@
 - `batches` has the records in them.
 - `login` has the messages of a login by password.
 - `security` has principals, ACLs, certificates and TLS settings.
-- `extensions` has Tidings' additions to the protocol.
 - `schema_library` imports kio, the library that has Kafka's schemas.
 """
 

@@ -6,9 +6,11 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, closing
+from functools import partial
 from typing import TYPE_CHECKING
 
 from tidings.web.limits import BODY_BYTES_MAX
+from tidings.web.supervision import supervised
 from tidings.web.users import IsUser
 
 if TYPE_CHECKING:
@@ -49,26 +51,28 @@ async def serving(
         guard = Guard(make_application(), is_user, names, knows_logins=knows_logins)
         return HttpServer(guard, body_bytes_max)
 
-    async with asyncio.TaskGroup() as tasks:
-        server = tasks.create_task(_serve(listening, load, tls))
-        try:
+    host, port = listening.getsockname()[:2]
+    with closing(listening):
+        async with supervised(
+            f"the HTTP server on {host}:{port}", partial(_serve, listening, load, tls)
+        ):
             yield
-        finally:
-            server.cancel()
 
 
 async def _serve(
     listening: socket.socket, load: Callable[[], "HttpServer"], tls: ssl.SSLContext | None
 ) -> None:
-    with closing(listening):
-        await _first_client(listening)
-        try:
-            server = await asyncio.get_running_loop().run_in_executor(None, load)
-        except Exception:
-            host, port = listening.getsockname()[:2]
-            logger.exception("nothing answers HTTP on %s:%d: loading it failed", host, port)
-            return
-        await server.run(listening, tls)
+    await _first_client(listening)
+    try:
+        server = await asyncio.get_running_loop().run_in_executor(None, load)
+    except Exception:
+        host, port = listening.getsockname()[:2]
+        logger.exception("nothing answers HTTP on %s:%d: loading it failed", host, port)
+        listening.close()
+        return
+    # A server closes its socket, and its successor needs one too.
+    with listening.dup() as duplicate:
+        await server.run(duplicate, tls)
 
 
 async def _first_client(listening: socket.socket) -> None:

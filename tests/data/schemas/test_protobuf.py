@@ -5,8 +5,12 @@ import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from tidings.data.schemas import proto_compiler
+from tidings.data.schemas.catalog import Catalog
+from tidings.data.schemas.decoding import Decoder
 from tidings.data.schemas.parsed import InvalidSchema, Referenced, Source
 from tidings.data.schemas.protobuf import parse_all
+from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
+from tidings.errors import Unavailable
 
 LARGE = """
 syntax = "proto2";
@@ -290,6 +294,22 @@ def test_compiler_leaves_no_files(tmp_path, monkeypatch):
     job = proto_compiler.Job('syntax = "proto3"; message A {}', b"")
     for _ in range(2):
         assert isinstance(compiler.compile([job])[0], bytes)
-        assert list(tmp_path.iterdir())
-        compiler.end()
+        compiler.stop()
         assert not list(tmp_path.iterdir())
+
+
+def test_failure_of_the_compiler_is_not_remembered(monkeypatch):
+    catalog = Catalog()
+    schema = SchemaVersion(
+        "s", 1, 1, 'syntax = "proto3"; message Late { int64 id = 1; }', "PROTOBUF"
+    )
+    for record in catalog.records({Key(SCHEMA, "s", 1): schema}):
+        catalog.apply(*record)
+    decoder, record = Decoder(catalog), b"\0\0\0\0\1\0\x08\x07"
+    proto_compiler._compiler.stop()
+    with monkeypatch.context() as patch:
+        patch.setattr(proto_compiler, "TIMEOUT_S", 0)
+        with pytest.raises(Unavailable, match="protoc failed"):
+            decoder.read(record)
+        assert "protoc failed" in decoder.tell(record).reason
+    assert decoder.read(record).value == {"id": 7}

@@ -47,9 +47,10 @@ def noted(monkeypatch: pytest.MonkeyPatch) -> list[asyncio.subprocess.Process]:
     started: list[asyncio.subprocess.Process] = []
     start = apart._start
 
-    async def starting() -> asyncio.subprocess.Process:
-        started.append(await start())
-        return started[-1]
+    async def starting():
+        child = await start()
+        started.append(child.process)
+        return child
 
     monkeypatch.setattr(apart, "_start", starting)
     return started
@@ -146,7 +147,7 @@ def test_query_that_fails_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
             return await super().spans(topic)
 
     async def act(queries: Queries, log: EmbeddedLog) -> None:
-        source = Ending(log._log, log._lifetime, None)
+        source = Ending(log._log, log._lifetime)
         for question, reason in (
             (Question("select 1", time_zone="Mars/Base"), "no time zone Mars/Base"),
             (Question("from orders"), "ended with SIGTERM"),

@@ -11,7 +11,6 @@ from obtaining import needed
 
 SUITE = [
     "test_topics_as_tables.py",
-    "test_table_files.py",
     "test_apart.py::test_query_reaches_nothing_of_the_machine",
     "test_apart.py::test_large_answer_is_cut",
 ]

@@ -10,12 +10,13 @@ from pyiceberg.table.metadata import TableMetadataUtil
 
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import Headers, RecordFields, encode_batch
+from tidings.services.iceberg.addresses import Addresses
 from tidings.services.iceberg.format import Names, StoredBatch
 from tidings.services.iceberg.worker.maker import Addition, Merger, files_of, without_old
 from tidings.services.iceberg.worker.schemas import Schemas
-from tidings.services.iceberg.worker.table_io import Places, TableIO
+from tidings.services.iceberg.worker.table_io import TableIO
 
-PLACES = Places("s3://tidings/", ".avro")
+PLACES = Addresses("s3://tidings/", ".avro")
 
 NOW_MS = 1_700_000_000_000
 

@@ -3,6 +3,7 @@
 import asyncio
 import hmac
 import json
+import re
 from base64 import b64encode
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -30,10 +31,10 @@ from tidings.protocol.security.acls import (
     document,
 )
 from tidings.protocol.security.principal import Client
+from tidings.services.iceberg.addresses import name_in, origin_tag
 from tidings.services.iceberg.catalog.application import catalog_application
 from tidings.services.iceberg.catalog.objects import READS_MAX
 from tidings.services.iceberg.status import table_status
-from tidings.services.iceberg.worker.table_io import Places
 from tidings.storage.standalone import Alone
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.stores.s3 import S3BlobStore
@@ -45,7 +46,9 @@ from virtual_time import on_virtual_time
 
 TABLE = "/v1/namespaces/topics/tables/orders"
 FILE = "/tidings/table/a1/1"
+KEY_NAMES = ("access-key-id", "secret-access-key")
 CONTENT = b"0123456789"
+METADATA = {"location": "s3://tidings/table", "last-sequence-number": 7}
 
 
 class Answer(NamedTuple):
@@ -178,7 +181,7 @@ async def serving() -> AsyncIterator[Catalog]:
                 reserved_name(topic_id, origin): msgspec.msgpack.encode(ReservedFiles(0, [0, 1])),
             }
             await log.save_documents({**names, **reads("alice")})
-            await blobs.put(f"table/{origin}/0", b'{"format-version":2}')
+            await blobs.put(f"table/{origin}/0", json.dumps(METADATA).encode())
             await blobs.put(f"table/{origin}/1", CONTENT)
         yield Catalog(broker)
         running.cancel()
@@ -190,39 +193,13 @@ async def test_table_is_for_those_who_may_read_its_topic() -> None:
         assert (await catalog.ask(TABLE)).status == 401
         assert (await catalog.ask(TABLE, authorization=basic("alice", "no"))).status == 401
         loaded = await catalog.ask(TABLE, authorization=basic("alice"))
-        assert loaded.json["metadata"] == {"format-version": 2}
+        assert loaded.json["metadata"] == METADATA
         assert loaded.json["config"]["s3.endpoint"] == "http://tables.test"
         assert (await catalog.ask(TABLE, authorization=basic("carol"))).status == 403
         listed = "/v1/namespaces/topics/tables"
         for user, expected in (("alice", ["orders"]), ("admin", ["orders", "others"])):
             found = (await catalog.ask(listed, authorization=basic(user))).json["identifiers"]
             assert [each["name"] for each in found] == expected
-
-
-@on_virtual_time
-async def test_queries_of_our_own_read_what_their_user_may_read() -> None:
-    async with serving() as catalog:
-        catalog.broker.catalog = "http://tables.test"
-        file, alice = "/v1/queries/orders/table/a1/1?position=", basic("alice")
-        assert (await catalog.ask("/v1/queries")).body == b"c" * 22
-        assert (await catalog.ask(f"{file}0")).status == 401
-        assert (await catalog.ask(f"{file}7", authorization=alice)).body == CONTENT[7:]
-        assert (await catalog.ask(f"{file}10", authorization=alice)).body == b""
-        assert (await catalog.ask(f"{file}x", authorization=alice)).status == 400
-        assert (await catalog.ask(f"{file}0", authorization=basic("carol"))).status == 404
-        others = "/v1/queries/orders/table/b1/1?position=0"
-        assert (await catalog.ask(others, authorization=alice)).status == 404
-        assert (await catalog.ask("/v1/queries/orders", authorization=alice)).status == 404
-        log = catalog.broker.log
-        name, topic_id = table_name("orders"), log.state.topics["orders"].topic_id
-        known = TableDocument(topic_id, "table/a1/0", [3], data_files=["table/a1/1"])
-        version = log.state.shared.by_name[name].version
-        await log.save_documents({name: msgspec.msgpack.encode(known)}, versions={name: version})
-        for user, status in (("alice", 200), ("carol", 404)):
-            answer = await catalog.ask("/v1/queries/orders", authorization=basic(user))
-            assert answer.status == status
-            if status == 200:
-                assert answer.json == [topic_id.hex(), {"0": 3}, ["table/a1/1"]]
 
 
 @on_virtual_time
@@ -275,11 +252,55 @@ async def test_file_that_many_parts_are_wanted_of_is_read_a_few_times() -> None:
 
 
 @on_virtual_time
-async def test_key_expires() -> None:
+async def test_key_expires_at_the_announced_time_and_can_be_refreshed() -> None:
     async with serving() as catalog:
-        keys = await catalog.keys("alice")
-        await asyncio.sleep(3601)
+        config = (await catalog.ask(TABLE, authorization=basic("alice"))).json["config"]
+        keys = config["s3.access-key-id"], config["s3.secret-access-key"]
+        left_ms = int(config["s3.session-token-expires-at-ms"]) - catalog.broker.clock.now_ms()
+        await asyncio.sleep(left_ms / 1000 - 1)
+        assert (await catalog.file(keys)).status == 200
+        await asyncio.sleep(2)
         assert (await catalog.file(keys)).status == 403
+        refresh = "/" + config["client.refresh-credentials-endpoint"]
+        assert (await catalog.ask(refresh, authorization=basic("carol"))).status == 403
+        response = await catalog.ask(refresh, authorization=basic("alice"))
+        (credential,) = response.json["storage-credentials"]
+        keys = tuple(credential["config"][f"s3.{name}"] for name in KEY_NAMES)
+        assert (await catalog.file(keys)).body == CONTENT
+
+
+@on_virtual_time
+async def test_tables_that_share_a_folder_get_keys_for_distinct_prefixes() -> None:
+    async with serving() as catalog:
+        for topic, origin in (("orders", "a1"), ("others", "b1")):
+            path = TABLE.replace("orders", topic)
+            table = (await catalog.ask(path, authorization=basic("admin"))).json
+            tag = origin_tag(catalog.broker.log.state.topics[topic].topic_id)
+            prefixes = [credential["prefix"] for credential in table["storage-credentials"]]
+            assert prefixes == [f"s3://tidings/table/{tag}", f"s3://tidings/table/{origin}/"]
+
+
+@on_virtual_time
+async def test_metadata_file_has_the_name_that_the_specification_requires() -> None:
+    async with serving() as catalog:
+        address = (await catalog.ask(TABLE, authorization=basic("alice"))).json["metadata-location"]
+        assert re.fullmatch(r"s3://tidings/table/.*/00007-[0-9a-f-]{36}\.metadata\.json", address)
+        file = await catalog.file(await catalog.keys("alice"), address.removeprefix("s3:/"))
+        assert file.json == METADATA
+
+
+@on_virtual_time
+async def test_existence_checks_have_the_statuses_of_the_specification() -> None:
+    async with serving() as catalog:
+        for method, path, status in (
+            ("HEAD", TABLE, 204),
+            ("HEAD", f"{TABLE}2", 404),
+            ("HEAD", "/v1/namespaces/topics", 204),
+            ("GET", "/v1/namespaces?parent=topics", 200),
+            ("GET", "/v1/namespaces?parent=other", 404),
+        ):
+            response = await catalog.ask(path, method=method, authorization=basic("admin"))
+            assert response.status == status, path
 
 
 @on_virtual_time
@@ -305,7 +326,7 @@ def test_address_of_a_file_in_s3_is_where_the_file_is(url: str) -> None:
     folder = urlsplit(url).path.strip("/")
     key = f"{folder}/{store._key('table/a1/7')}".lstrip("/")
     assert f"{prefix}table/a1/7{suffix}" == f"s3://bucket/{key}"
-    assert Places(prefix, suffix).name(f"{prefix}table/a1/7{suffix}") == "table/a1/7"
+    assert name_in(f"{prefix}table/a1/7{suffix}") == "table/a1/7"
     # Spark reads no manifest with another name.
     assert suffix == ".avro"
 
@@ -313,7 +334,7 @@ def test_address_of_a_file_in_s3_is_where_the_file_is(url: str) -> None:
 def test_files_elsewhere_have_addresses_that_only_the_broker_knows() -> None:
     assert addresses_in("postgres://host/db") == addresses_in("") == ("s3://tidings/", ".avro")
     # As after a move from there to S3.
-    assert Places("s3://bucket/journal/", ".avro").name("s3://tidings/table/a1/7") == "table/a1/7"
+    assert name_in("s3://tidings/table/a1/7") == "table/a1/7"
 
 
 def test_readers_that_get_files_from_s3_learn_where_it_is() -> None:

@@ -1,6 +1,5 @@
 """What readers find in the table of a topic, through the broker's catalog."""
 
-import asyncio
 import json
 import re
 import subprocess
@@ -19,10 +18,6 @@ import polars
 import pytest
 from confluent_kafka import Producer
 from pyiceberg.table import Table
-
-from tidings.client.cluster import join
-from tidings.client.topic_source import ClusterSource
-from tidings.data.sql.opening import open_session
 
 pytestmark = pytest.mark.real
 
@@ -147,24 +142,6 @@ def test_duckdb_finds_the_committed_records_and_cannot_write(catalog: str) -> No
         assert answer == (ORDERS + 1, ORDERS + 1, sum(range(ORDERS)) / 2)
         with pytest.raises(duckdb.Error, match=re.escape("403")):
             connection.execute("INSERT INTO tidings.topics.orders (partition) VALUES (1)")
-
-
-def test_queries_of_our_own_read_the_table_and_then_the_rest(broker: dict[str, str]) -> None:
-    question = (
-        "select count(*) as n, count(distinct offset) as m, sum(value.total) as t from orders"
-    )
-
-    async def main() -> None:
-        host, port = broker["address"].split(":")
-        async with join((host, int(port))) as cluster:
-            session = await open_session(ClusterSource(cluster))
-            rows = await session.ask_soon(question, lambda rows: rows.read_all().to_pylist())
-            read = session.tables["orders"].records_read
-            session.close()
-        assert rows == [{"n": ORDERS + 1, "m": ORDERS + 1, "t": sum(range(ORDERS)) / 2}]
-        assert read == 0, "the table has them all"
-
-    asyncio.run(main())
 
 
 @pytest.mark.parametrize(

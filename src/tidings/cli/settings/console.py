@@ -3,6 +3,7 @@
 import logging
 import re
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
 import click
@@ -22,7 +23,6 @@ from tidings.web.serving import MakeApplication
 if TYPE_CHECKING:
     from starlette.types import ASGIApp
 
-    from tidings.client.cluster import Cluster
     from tidings.services.visitors import Visitor
 
 logger = logging.getLogger(__name__)
@@ -115,20 +115,14 @@ def console_part(
         def make() -> "ASGIApp":
             # Imported when the page is first opened.
             from tidings.services.console.application import console_application  # noqa: PLC0415
-            from tidings.services.iceberg.catalog.table_source import ReadableTables  # noqa: PLC0415
             from tidings.services.iceberg.status import table_status  # noqa: PLC0415
             from tidings.services.in_process import client_of, reach_inside  # noqa: PLC0415
-
-            async def reach(who: "Visitor") -> "Cluster":
-                cluster = await reach_inside(broker, listeners, who)
-                cluster.tables = ReadableTables(broker, client_of(who))
-                return cluster
 
             async def table_of(who: "Visitor", topic: str) -> object:
                 return table_status(broker, client_of(who), topic)
 
             return console_application(
-                reach,
+                partial(reach_inside, broker, listeners),
                 write_address(listeners[0].told.host, listeners[0].told.port),
                 metrics_url=_metrics_of(broker.settings),
                 knows_visitors=True,

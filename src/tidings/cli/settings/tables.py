@@ -14,6 +14,7 @@ from tidings.cli.settings.values import HOST, Integer
 from tidings.core.table_documents import EXTENSION
 from tidings.errors import InvalidRequest
 from tidings.kafka.web.parts import WebPart
+from tidings.services.iceberg.addresses import BROKER_ONLY
 
 PORT = 8181
 """The port that Iceberg's examples use for a REST catalog."""
@@ -47,9 +48,6 @@ TABLES_SETTINGS = [
         "credentials, instead of through the broker.",
     ),
 ]
-
-BROKER_ONLY = "s3://tidings/", EXTENSION
-"""The prefix and suffix of a file's URL in the virtual bucket that the catalog serves."""
 
 _JOURNAL = "journal"
 """The name of a cluster's journal, which is a folder of its bucket."""

@@ -6,11 +6,12 @@
 Protobuf also needs message indexes; see `varints`. They follow the id or the GUID.
 
 A record that cannot be decoded is not an error: it is returned with the reason, whatever a library
-raised. One record must never hide the others of its topic.
+raised. One record must never hide the others of its topic. A temporary failure is never remembered.
 """
 
 import struct
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import NamedTuple, TypeVar
 from uuid import UUID
 
@@ -20,6 +21,7 @@ from tidings.data.schemas.catalog import DEFAULT_CONTEXT, Catalog
 from tidings.data.schemas.formats import Parser
 from tidings.data.schemas.parsed import FarTime, ParsedSchema
 from tidings.data.schemas.topic_records import SchemaVersion
+from tidings.errors import Unavailable
 from tidings.types import Json
 
 _PREFIX = struct.Struct(">bi")
@@ -93,10 +95,11 @@ class Decoder:
 
     def prepare(self, schema: SchemaVersion) -> None:
         """Parse a schema. The first one of a format takes up to half a second."""
-        self._parse(schema)
+        with suppress(Unavailable):
+            self._parse(schema)
 
     def parsed(self, schema: SchemaVersion) -> ParsedSchema | None:
-        """Return a parsed schema; None if it cannot be parsed."""
+        """Return a parsed schema, or None if it is invalid. Raises Unavailable like `read`."""
         found = self._parse(schema)
         return None if isinstance(found, str) else found
 
@@ -105,11 +108,15 @@ class Decoder:
 
         `header` is what `schema_header` returns.
         """
-        found = None if data is None else self._framed(data, header)
+        found = None if data is None else self.unframe(data, header)
         return None if found is None else found[0]
 
     def read(self, data: bytes | None, header: bytes | None = None) -> Decoded | None:
-        """Return the value of a key or value; None if no known schema wrote it."""
+        """Decode a key or value. Return None if no known schema wrote it.
+
+        Raises:
+            Unavailable: Its schema cannot be parsed at the moment.
+        """
         found = self._attempt(data, header, lambda schema, payload: schema.decode(payload))
         return None if found is None else Decoded(*found)
 
@@ -121,7 +128,11 @@ class Decoder:
         With `for_change` it is as `encode` takes it, and unchanged text gives the same value. Types
         are then named where the value is not enough, and lines stay.
         """
-        found = self._attempt(data, header, _for_change if for_change else _one_line)
+        try:
+            found = self._attempt(data, header, _for_change if for_change else _one_line)
+        except Unavailable as error:
+            schema = self.schema_of(data, header)
+            return None if schema is None else Told("", schema, str(error))
         return None if found is None else Told(found[0] or "", *found[1:])
 
     def encode(self, subject: str, version: int, text: str, like: bytes | None = None) -> bytes:
@@ -154,7 +165,7 @@ class Decoder:
         read: Callable[[ParsedSchema, bytes], T],
     ) -> tuple[T | None, SchemaVersion, str] | None:
         """Return what `read` returns for a payload, with its schema, or why it failed."""
-        found = None if data is None else self._framed(data, header)
+        found = None if data is None else self.unframe(data, header)
         if found is None:
             return None
         schema, payload = found
@@ -166,7 +177,7 @@ class Decoder:
         except Exception as error:  # noqa: BLE001 -- the libraries raise more than anyone can list
             return None, schema, _reason(error)
 
-    def _framed(self, data: bytes, header: bytes | None) -> tuple[SchemaVersion, bytes] | None:
+    def unframe(self, data: bytes, header: bytes | None) -> tuple[SchemaVersion, bytes] | None:
         """Return the schema that wrote a key or value, and its payload."""
         schema, rest = None, data
         if header is not None and header[:1] == b"\1" and len(header) >= _GUID_BYTES:
@@ -189,7 +200,7 @@ class Decoder:
         if place not in self._parsed:
             try:
                 self._parsed[place] = self._parser.parse(schema)
-            except ImportError:
+            except (ImportError, MemoryError, OSError, Unavailable):
                 raise
             except Exception as error:  # noqa: BLE001 -- see `_attempt`
                 self._parsed[place] = f"its schema cannot be used: {_reason(error)}"

@@ -1,22 +1,17 @@
 """Runs queries of others in processes of their own, so that no query can hold up this one."""
 
 import asyncio
-import os
 import signal
-import sys
-from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncGenerator
-from contextlib import suppress
 
 import msgspec
 
+from tidings.child_process import Child, ChildExited, MessageTooLarge
 from tidings.data.sql.messages import (
-    LENGTH,
     MESSAGE_BYTES_MAX,
     TOO_LARGE,
     Answered,
     Done,
-    File,
     Method,
     OffsetsAt,
     Progress,
@@ -24,10 +19,8 @@ from tidings.data.sql.messages import (
     Read,
     Said,
     Spans,
-    Table,
     TopicId,
     Topics,
-    pack,
 )
 from tidings.data.sql.source import Source
 from tidings.errors import TidingsError, Unavailable
@@ -48,8 +41,7 @@ _TOO_LONG = (
 _OUT_OF_MEMORY = ("SIGABRT", "SIGKILL")
 """How a process ends that gets no more memory: by itself, or by the system."""
 
-_KEPT = ("PATH", "LD_LIBRARY_PATH", "SYSTEMROOT")
-"""The only variables that a child gets: others may hold secrets."""
+_MESSAGES: msgspec.msgpack.Decoder[Said] = msgspec.msgpack.Decoder(Said)
 
 
 class Queries:
@@ -58,7 +50,7 @@ class Queries:
     def __init__(self) -> None:
         self._running = 0
         self._is_preparing = False
-        self._spare: Process | None = None
+        self._spare: Child | None = None
         self._end_of_spare: asyncio.TimerHandle | None = None
 
     async def ask(
@@ -78,7 +70,7 @@ class Queries:
                 async for said in _talk(process, source, question):
                     yield said
             finally:
-                await _end(process)
+                await process.stop()
         finally:
             self._running -= 1
 
@@ -96,62 +88,42 @@ class Queries:
     def close(self) -> None:
         """End the process that waits for a query."""
         if (spare := self._take_spare()) is not None:
-            with suppress(ProcessLookupError):
-                spare.kill()
+            spare.kill()
 
-    def _take_spare(self) -> Process | None:
+    def _take_spare(self) -> Child | None:
         spare, self._spare = self._spare, None
         if self._end_of_spare is not None:
             self._end_of_spare.cancel()
-        return None if spare is None or spare.returncode is not None else spare
+        return None if spare is None or not spare.is_alive else spare
 
 
-async def _start() -> Process:
-    variables = {name: os.environ[name] for name in _KEPT if name in os.environ}
-    variables["PYTHONPATH"] = os.pathsep.join(filter(None, sys.path))
-    # -P: modules in the folder where this process runs are none of ours.
-    command = [sys.executable, "-P", "-m", "tidings.data.sql.child", str(os.getpid())]
-    return await asyncio.create_subprocess_exec(
-        *command, stdin=PIPE, stdout=PIPE, stderr=DEVNULL, env=variables
-    )
-
-
-async def _end(process: Process) -> None:
-    _kill(process)
-    await process.wait()
-
-
-def _kill(process: Process) -> None:
-    with suppress(ProcessLookupError):
-        process.kill()
+async def _start() -> Child:
+    return await Child.start("tidings.data.sql.child", is_silent=True)
 
 
 async def _talk(
-    process: Process, source: Source, question: Question
+    process: Child, source: Source, question: Question
 ) -> AsyncGenerator[Progress | Done, None]:
     """Answer a child until it is done."""
-    assert process.stdin is not None, "it is a pipe"
-    assert process.stdout is not None, "it is a pipe"
     loop = asyncio.get_running_loop()
     end_s = loop.time() + PATIENCE_S
     # Not `asyncio.timeout`, which would also end whoever asks for the next item.
-    at_end = loop.call_at(end_s, _kill, process)
+    at_end = loop.call_at(end_s, process.kill)
     try:
-        process.stdin.write(pack(question))
+        await process.send(question)
         while True:
-            said = await _hear(process.stdout)
+            said = await process.receive(_MESSAGES, MESSAGE_BYTES_MAX)
             if isinstance(said, Progress | Done):
                 yield said
             if isinstance(said, Done):
                 return
             if not isinstance(said, Progress):
-                process.stdin.write(pack(await _answered(source, said)))
-                await process.stdin.drain()
-    except _SaysTooMuch:
+                await process.send(await _answered(source, said))
+    except MessageTooLarge:
         yield Done(reason=TOO_LARGE)
-    except (asyncio.IncompleteReadError, ConnectionError):
+    except ChildExited:
         # It ends by itself. To kill it as well could take its status away from `wait`.
-        status = await process.wait()
+        status = await process.process.wait()
         yield Done(reason=_TOO_LONG if loop.time() >= end_s else _reason_of(status))
     finally:
         at_end.cancel()
@@ -163,24 +135,6 @@ def _reason_of(status: int) -> str:
     if how in _OUT_OF_MEMORY:
         return TOO_LARGE
     return f"the process of the query ended with {how}, without an answer"
-
-
-class _SaysTooMuch(Exception):
-    """A child sends a longer message than any answer has."""
-
-
-async def _hear(receiving: asyncio.StreamReader) -> Said:
-    """Return the next message of a child.
-
-    Raises:
-        IncompleteReadError: It has ended.
-        _SaysTooMuch: The message is too long.
-    """
-    (size,) = LENGTH.unpack(await receiving.readexactly(LENGTH.size))
-    if size > MESSAGE_BYTES_MAX:
-        raise _SaysTooMuch
-    said: Said = msgspec.msgpack.decode(await receiving.readexactly(size), type=Said)
-    return said
 
 
 async def _answered(source: Source, method: Method) -> Answered:
@@ -203,7 +157,3 @@ async def _call(source: Source, method: Method) -> object:
             return await source.offsets_at(topic, time_ms)
         case Read(topic, positions, size):
             return await source.read(topic, positions, size)
-        case Table(topic):
-            return await source.table(topic)
-        case File(topic, name, position):
-            return await source.file(topic, name, position)

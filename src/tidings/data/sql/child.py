@@ -6,37 +6,31 @@ limits of the process end what takes too much memory; the parent ends what takes
 
 import os
 import sys
-import threading
-import time
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
-from typing import Any, BinaryIO, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 import pyarrow as pa
 
+from tidings.child_process import Channel, connect_to_parent
 from tidings.data.columns.kinds import EXACT_MAX
 from tidings.data.sql.answers import as_json, rows_of
 from tidings.data.sql.messages import (
-    LENGTH,
-    NOTHING,
     TOO_LARGE,
     Answered,
     Done,
-    File,
     OffsetsAt,
     Progress,
     Question,
     Read,
     Spans,
-    Table,
     TopicId,
     Topics,
-    pack,
 )
 from tidings.data.sql.names import type_name
 from tidings.data.sql.session import Session
-from tidings.data.sql.source import Part, TableFiles
+from tidings.data.sql.source import Part
 from tidings.errors import InvalidRequest, TidingsError
 
 ROWS_MAX = 1000
@@ -54,9 +48,6 @@ MEMORY_BYTES_MAX = 4 * 1024**3
 CPU_S_MAX = 120
 """The most CPU time. The parent ends queries sooner, but may have been killed itself."""
 
-WATCH_PAUSE_S = 0.5
-"""How often to look whether the parent is still there."""
-
 NICENESS = 10
 """Brokers on this machine come first."""
 
@@ -68,43 +59,25 @@ CONFIG = {
     "threads": "1",
 }
 
+_RESPONSES = msgspec.msgpack.Decoder(Answered)
+
 T = TypeVar("T")
 
 
 class ParentReader:
     """Reads topics through the parent; see `Reader`."""
 
-    def __init__(self, receiving: BinaryIO, sending: BinaryIO) -> None:
-        self._receiving = receiving
-        self._sending = sending
+    def __init__(self, channel: Channel) -> None:
+        self._channel = channel
         self.progress: Callable[[], Progress] | None = None
-        """Returns what to tell before each read."""
+        """Returns what to report before each read."""
 
-    def receive(self, kind: type[T]) -> T:
-        """Return the next message. Without a parent, this process ends."""
-        size = self._receiving.read(LENGTH.size)
-        if len(size) < LENGTH.size:
-            os._exit(0)
-        return msgspec.msgpack.decode(self._receiving.read(LENGTH.unpack(size)[0]), type=kind)
-
-    def send(self, message: msgspec.Struct) -> None:
-        """Send a message."""
-        self._sending.write(pack(message))
-        self._sending.flush()
-
-    def _find(self, method: msgspec.Struct, kind: type[T]) -> T | None:
-        self.send(method)
-        answered = self.receive(Answered)
+    def _call(self, method: msgspec.Struct, result_type: type[T]) -> T:
+        self._channel.send(method)
+        answered = self._channel.receive(_RESPONSES)
         if answered.reason:
             raise InvalidRequest(answered.reason)
-        if answered.value == NOTHING:
-            return None
-        return msgspec.msgpack.decode(answered.value, type=kind)
-
-    def _call(self, method: msgspec.Struct, kind: type[T]) -> T:
-        found = self._find(method, kind)
-        assert found is not None, "only tables and files may be missing"
-        return found
+        return msgspec.msgpack.decode(answered.value, type=result_type)
 
     def topics(self) -> Sequence[str]:
         """See `Source`."""
@@ -125,29 +98,16 @@ class ParentReader:
     def read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
         """See `Source`."""
         if self.progress is not None:
-            self.send(self.progress())
+            self._channel.send(self.progress())
         return self._call(Read(topic, dict(positions), size), list[Part])
-
-    def table(self, topic: str) -> TableFiles | None:
-        """See `Source`."""
-        return self._find(Table(topic), TableFiles)
-
-    def file(self, topic: str, name: str, position: int) -> bytes | None:
-        """See `Source`."""
-        return self._find(File(topic, name, position), bytes)
 
 
 def main() -> None:
     """Run the query that the parent sends."""
-    reader = ParentReader(os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb"))
-    # Whatever a library prints is no message.
-    os.dup2(2, 1)
+    channel = connect_to_parent(niceness=NICENESS)
+    reader = ParentReader(channel)
     _limit()
-    if sys.platform != "win32":
-        # Windows keeps the id of a parent that has ended, and in a virtual environment the parent
-        # is a launcher. There the end of the pipe must do.
-        threading.Thread(target=_end_with, args=[int(sys.argv[1])], daemon=True).start()
-    question = reader.receive(Question)
+    question = channel.receive(msgspec.msgpack.Decoder(Question))
     try:
         done = Done(_answer(reader, question))
     except TidingsError as error:
@@ -156,15 +116,8 @@ def main() -> None:
         done = Done(reason=TOO_LARGE)
     except Exception as error:  # noqa: BLE001 -- nobody reads what this process prints
         done = Done(reason=f"the query failed: {type(error).__name__}: {error}")
-    reader.send(done)
+    channel.send(done)
     # What is left of the query needs no tidying.
-    os._exit(0)
-
-
-def _end_with(parent: int) -> None:
-    """End this process when its parent was killed, also in the middle of a query."""
-    while os.getppid() == parent:
-        time.sleep(WATCH_PAUSE_S)
     os._exit(0)
 
 
@@ -172,7 +125,6 @@ def _limit() -> None:
     if sys.platform != "win32":
         import resource  # noqa: PLC0415 -- Windows has none
 
-        os.nice(NICENESS)
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
         # DuckDB opens no files. If it did, it could write nothing.
         resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
@@ -196,7 +148,6 @@ def _answer(reader: ParentReader, question: Question) -> bytes:
     found = session.ask(question.query, _first_rows, batch_rows=ROWS_MAX)
     tables = session.tables.items()
     found["read"] = {name: table.records_read for name, table in tables}
-    found["in_tables"] = [name for name, table in tables if table.is_after_table]
     found["misfits"] = {name: table.misfits for name, table in tables if table.misfits}
     return msgspec.json.encode(found)
 

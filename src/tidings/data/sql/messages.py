@@ -1,14 +1,10 @@
 """What a process that runs a query says to the one that reads topics for it, and hears from it.
 
-Each message is its length in four bytes, and MessagePack. The child calls the methods of `Source`,
+The child calls the methods of `Source`,
 such as `Topics` and `Read`, and gets an `Answered` for each.
 """
 
-import struct
-
 import msgspec
-
-LENGTH = struct.Struct(">I")
 
 MESSAGE_BYTES_MAX = 64 * 1024 * 1024
 """A child that sends more is ended."""
@@ -66,20 +62,6 @@ class Read(msgspec.Struct, tag=True, frozen=True):
     size: int
 
 
-class Table(msgspec.Struct, tag=True, frozen=True):
-    """Calls `Source.table`."""
-
-    topic: str
-
-
-class File(msgspec.Struct, tag=True, frozen=True):
-    """Calls `Source.file`."""
-
-    topic: str
-    name: str
-    position: int
-
-
 class Progress(msgspec.Struct, tag=True, frozen=True):
     """How many records were read, of how many offsets."""
 
@@ -94,14 +76,8 @@ class Done(msgspec.Struct, tag=True, frozen=True):
     reason: str = ""
 
 
-Method = Topics | TopicId | Spans | OffsetsAt | Read | Table | File
+Method = Topics | TopicId | Spans | OffsetsAt | Read
 """What a child calls."""
 
 Said = Method | Progress | Done
 """What a child says."""
-
-
-def pack(message: msgspec.Struct) -> bytes:
-    """Return a message as it is sent."""
-    data = msgspec.msgpack.encode(message)
-    return LENGTH.pack(len(data)) + data

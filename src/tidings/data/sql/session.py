@@ -1,7 +1,6 @@
 """Runs queries: finds the topics that they name, and gives DuckDB a table for each."""
 
 import asyncio
-import json
 import re
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -22,7 +21,6 @@ from tidings.data.sql.names import fields_of, identifier, is_asked, quoted, with
 from tidings.data.sql.registered.columns import Registered
 from tidings.data.sql.source import Reader
 from tidings.data.sql.table import TopicTable, read_records
-from tidings.data.sql.table_files import FRACTION, PROTOCOL, TableFileSystem, rest_of, view_of
 from tidings.errors import (
     InvalidRequest,
     TidingsError,
@@ -39,7 +37,6 @@ STOP_PAUSE_S = 0.1
 ATTEMPTS_MAX = 1000
 """How often a query begins: again for each topic that it names, and when one needs more columns."""
 
-_FRACTION = re.compile(rf"Invalid Input Error: {FRACTION}(\[.*\])$")
 _SHOW = re.compile(r"\s*show\s+(all\s+)?(tables|topics)\s*;?\s*", re.IGNORECASE)
 
 _CHANGES = (
@@ -83,18 +80,14 @@ class Session:
             self._spill = tempfile.TemporaryDirectory(prefix="tidings-sql-")
             settings["temp_directory"] = self._spill.name
         self._connection = duck.connect(settings)
-        self._files = TableFileSystem(reader)
-        self._connection.register_filesystem(self._files)
         if time_zone is not None:
             self._set_time_zone(time_zone)
         if is_locked:
-            self._connection.execute(f"SET allowed_directories = ['{PROTOCOL}://']")
             # As an option of `connect`, this would allow a file named `:memory:`.
             self._connection.execute("SET enable_external_access = false")
             self._connection.execute("SET lock_configuration = true")
         self._registered: Registered | None = None
         self._topics: Sequence[str] | None = None
-        self._query = ""
 
     def _set_time_zone(self, name: str) -> None:
         text = name.replace("'", "''")
@@ -133,8 +126,7 @@ class Session:
             self._unregister(name)
         self.tables.clear()
         self._topics = self._registered = None
-        self._files.is_off = False
-        query = self._query = quoted(query, self.topics)
+        query = quoted(query, self.topics)
         looked_for: list[str] = []
         for _ in range(ATTEMPTS_MAX):
             try:
@@ -158,21 +150,11 @@ class Session:
             Exception: Why a topic cannot be read.
         """
         tables = self.tables.values()
-        if self._files.is_off and any(table.is_after_table for table in tables):
-            return True
         if any(table.was_made_again() for table in tables):
             return True
         for table in self.tables.values():
             if table.failure is not None:
                 raise table.failure from error
-        fraction = _FRACTION.match(str(error))
-        if fraction is not None:
-            name, *path = json.loads(fraction[1])
-            if name in self.tables and self.tables[name].take_fraction(path):
-                return True
-            # The topic has large whole numbers there, which no float has: read it alone.
-            was_off, self._files.is_off = self._files.is_off, True
-            return not was_off
         if duck.needs_object(error):
             return any(table.take_any_field() for table in tables)
         return self._find_field(error, looked_for)
@@ -293,32 +275,15 @@ class Session:
 
     def _register(self, name: str) -> None:
         """Give DuckDB a table, or give it again after its columns have changed."""
-        table = self.tables[name]
         self._unregister(name)
-        part = table.read_after(self._files, self._query)
-        if part is not None:
-            self._connection.register(rest_of(name), _Dataset(table))
-            try:
-                self._connection.execute(
-                    view_of(name, part, table.all_spans, table.schema, self._query)
-                )
-            except duckdb.Error:
-                # The records say the same, only slower.
-                self._files.is_off = True
-                self._unregister(name)
-                part = table.read_after(self._files, self._query)
-        if part is None:
-            self._connection.register(name, _Dataset(table))
-        elif "value" in self._query:
-            table.misfits += len(part.misfits)
+        self._connection.register(name, _Dataset(self.tables[name]))
 
     def _unregister(self, name: str) -> None:
         """Drop our views of a topic. A query may have made a table of the same name."""
         view = f"DROP VIEW IF EXISTS temp.main.{identifier(name)}"
         with suppress(duckdb.CatalogException):
             self._connection.execute(view)
-        for registered in (name, rest_of(name)):
-            self._connection.unregister(registered)
+        self._connection.unregister(name)
 
     def _find_field(self, error: duckdb.Error, looked_for: list[str]) -> bool:
         """If an error says that there is no such field, look for it in all records, once.

@@ -17,31 +17,7 @@ class Part(NamedTuple):
     """The base offsets of those whose transactions were aborted."""
 
 
-class TableFiles(NamedTuple):
-    """The Iceberg table of a topic."""
-
-    topic_id: str
-    """Of the topic that it was made of; see `Source.topic_id`."""
-    ends: Mapping[int, int]
-    """Of each partition the offset after the last record that the table has."""
-    names: Sequence[str]
-    """The names of its Parquet files."""
-
-
-class Tables(Protocol):
-    """The Iceberg tables that a user may read. Each method raises TidingsError if it fails."""
-
-    async def table(self, topic: str) -> TableFiles | None:
-        """Return the table of a topic; None if it has none that can be read from here."""
-
-    async def file(self, topic: str, name: str, position: int) -> bytes | None:
-        """Return the next part of a file of its table, which is empty at the end.
-
-        None if there is no such file: it was merged with others more than an hour ago.
-        """
-
-
-class Source(Tables, Protocol):
+class Source(Protocol):
     """The topics that a user may read. Each method raises TidingsError if it fails."""
 
     async def topics(self) -> Sequence[str]:
@@ -78,12 +54,6 @@ class Reader(Protocol):
     def read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
         """See `Source`."""
 
-    def table(self, topic: str) -> TableFiles | None:
-        """See `Source`."""
-
-    def file(self, topic: str, name: str, position: int) -> bytes | None:
-        """See `Source`."""
-
 
 class LoopReader:
     """Reads a source that lives on an event loop, from another thread."""
@@ -114,11 +84,3 @@ class LoopReader:
     def read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
         """See `Source`."""
         return self._wait(self._source.read(topic, positions, size))
-
-    def table(self, topic: str) -> TableFiles | None:
-        """See `Source`."""
-        return self._wait(self._source.table(topic))
-
-    def file(self, topic: str, name: str, position: int) -> bytes | None:
-        """See `Source`."""
-        return self._wait(self._source.file(topic, name, position))

@@ -1,21 +1,20 @@
 """A topic as a table that is read while DuckDB asks for it."""
 
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from tidings.data.columns.batches import RAW, TIME_MS_MAX, known_times, record_batches
 from tidings.data.columns.contents import Contents, as_text
-from tidings.data.columns.kinds import NOTHING, TEXT, grown, settled
+from tidings.data.columns.kinds import NOTHING, TEXT, settled
 from tidings.data.columns.objects import Fitted
 from tidings.data.sql.bounds import Bounds
 from tidings.data.sql.names import distinct, numbered
 from tidings.data.sql.reading import FIRST_BYTES, read_batches, stored_in
 from tidings.data.sql.registered.columns import Registered, RegisteredContents
 from tidings.data.sql.source import Reader
-from tidings.data.sql.table_files import TableFileSystem, TablePart, fraction_at
 from tidings.errors import InvalidRequest, TidingsError
 
 SAMPLED_PARTITIONS_MAX = 16
@@ -54,8 +53,7 @@ class TopicTable:
         """Why it could not be read."""
         self._reader = reader
         self._topic_id = reader.topic_id(topic)
-        self._all = {number: range(*span) for number, span in reader.spans(topic).items()}
-        self._spans = self._all
+        self._spans = {number: range(*span) for number, span in reader.spans(topic).items()}
         self._key = RegisteredContents("key", registered)
         self._value = RegisteredContents("value", registered)
         self._is_open = False
@@ -112,54 +110,6 @@ class TopicTable:
             return self._reader.topic_id(self.topic) != self._topic_id
         except TidingsError:
             return False  # It was deleted; all that was asked for has been read.
-
-    def read_after(self, files: TableFileSystem, query: str) -> TablePart | None:
-        """Read only records that the topic's table lacks from now on; return the table.
-
-        Without a table that gives a query the same answer, read all records, and return None.
-        """
-        found = files.part_of(self.topic, self._topic_id, self.schema, query)
-        if found is not None:
-            found = found._replace(misfits=self._still_there(found.misfits))
-            if self._takes_any(found.misfits):
-                found = None
-        ends = {} if found is None else found.ends
-        self._spans = {
-            number: range(max(span.start, min(ends.get(number, 0), span.stop)), span.stop)
-            for number, span in self._all.items()
-        }
-        return found
-
-    def _still_there(self, records: pa.RecordBatch) -> pa.RecordBatch:
-        """Return the records that the topic had when the query began."""
-        numbers, offsets = records["partition"], records["offset"]
-        found = pa.repeat(pa.scalar(value=False), len(records))
-        for number in numbers.unique().to_pylist():
-            span = self._all.get(number, range(0))
-            is_in = pc.and_(pc.greater_equal(offsets, span.start), pc.less(offsets, span.stop))
-            found = pc.or_(found, pc.and_(pc.equal(numbers, number), is_in))
-        return records.filter(found)
-
-    def _takes_any(self, misfits: pa.RecordBatch) -> bool:
-        """Whether a value has a place in a column here that the table has left out."""
-        fitted = self._value.column(misfits["value"], misfits["headers"])
-        return len(misfits) > 0 and bool(pc.any(fitted.fits).as_py())
-
-    @property
-    def is_after_table(self) -> bool:
-        """Whether older records are in the topic's table."""
-        return self._spans != self._all
-
-    @property
-    def all_spans(self) -> Mapping[int, range]:
-        """The offsets of each partition when the query began."""
-        return self._all
-
-    def take_fraction(self, path: Sequence[str]) -> bool:
-        """Take numbers for floats that seemed to be whole; return False if they are none."""
-        contents = self._key if path[0] == "key" else self._value
-        before, contents.kind = contents.kind, grown(contents.kind, fraction_at(path[1:]))
-        return bool(contents.kind != before)
 
     def take_any_field(self) -> bool:
         """Let a query ask for any field of no values; return False if there are some.

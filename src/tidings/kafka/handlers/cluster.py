@@ -1,17 +1,14 @@
 """DescribeCluster v0 to v2, DescribeTopicPartitions v0.
 
 DescribeCluster
-    v1  the client names the kind of endpoint, broker or controller (KIP-919); queries of our own
-        also ask for the catalog of tables
+    v1  the client names the kind of endpoint, broker or controller (KIP-919)
     v2  fenced brokers; there are none here (KIP-1073)
 
 DescribeTopicPartitions returns topics by name, a limited number of partitions at a time, with a
 cursor for the next request (KIP-966).
 """
 
-from ipaddress import ip_address
 from typing import Any, NamedTuple
-from urllib.parse import urlsplit
 
 from kio.schema.errors import ErrorCode
 
@@ -24,7 +21,6 @@ from tidings.kafka.handlers.metadata import (
     topic_operations,
 )
 from tidings.kafka.security.rights import DESCRIBE_TOPIC
-from tidings.protocol.extensions import CATALOG_ENDPOINT
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
@@ -36,16 +32,12 @@ PARTITIONS_PER_ANSWER_MAX = 2000
 _ENDPOINT_BROKER = 1
 _ENDPOINT_CONTROLLER = 2
 
-_EVERYWHERE = ("0.0.0.0", "::")  # noqa: S104 -- nothing listens here
-
 Values = dict[str, Any]
 
 
 async def describe_cluster(broker: Broker, context: Context, request: Entity) -> Values:
     """Return the cluster's id and its brokers."""
     endpoint_type = field(request, "endpoint_type", _ENDPOINT_BROKER)
-    if endpoint_type == CATALOG_ENDPOINT:
-        return _catalog(broker, context)
     if endpoint_type != _ENDPOINT_BROKER:
         return _wrong_endpoint(endpoint_type)
     return {
@@ -63,32 +55,6 @@ async def describe_cluster(broker: Broker, context: Context, request: Entity) ->
             else OPERATIONS_NOT_ASKED
         ),
     }
-
-
-def _catalog(broker: Broker, context: Context) -> Values:
-    """Return where the client finds the catalog of this broker, if it can reach it."""
-    address = urlsplit(broker.catalog)
-    host = address.hostname
-    if host in _EVERYWHERE:
-        host = context.listener.host
-    is_told = bool(host) and (not _is_here(str(host)) or _is_here(context.client.host))
-    place = {"broker_id": broker.settings.node_id, "host": host, "port": address.port}
-    return {
-        "error_code": ErrorCode.none,
-        "endpoint_type": CATALOG_ENDPOINT,
-        "cluster_id": broker.cluster_id,
-        "controller_id": -1,
-        "brokers": [{**place, "rack": address.scheme}] if is_told else [],
-        "cluster_authorized_operations": OPERATIONS_NOT_ASKED,
-    }
-
-
-def _is_here(host: str) -> bool:
-    """Whether only this machine reaches an address."""
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
 
 
 def _wrong_endpoint(endpoint_type: int) -> Values:

@@ -1,10 +1,10 @@
 """What a broker serves over HTTP beside its metrics, such as the console: each part on its port."""
 
-import asyncio
 import errno
 import socket
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from functools import partial
 from typing import NamedTuple
 
 from tidings.errors import InvalidRequest
@@ -13,6 +13,7 @@ from tidings.kafka.server.listening import Listening, listen, listen_or_advise, 
 from tidings.kafka.web.guard import WebAddress, protection_like
 from tidings.web.limits import BODY_BYTES_MAX
 from tidings.web.serving import MakeApplication, serving
+from tidings.web.supervision import supervised
 
 
 class WebPart(NamedTuple):
@@ -33,7 +34,7 @@ class WebPart(NamedTuple):
     names: Sequence[str] = ()
     """Host names under which browsers get answers, beside localhost and those of the broker."""
     beside: Callable[[Broker, WebAddress], Coroutine[None, None, None]] | None = None
-    """What runs as long as the broker, also before the first request; given the part's address."""
+    """A background task, given the part's address. It is restarted if it fails."""
     knows_logins: bool = False
     """Whether the application itself refuses whoever is no user; see `tidings.web.guard.Guard`."""
 
@@ -68,16 +69,6 @@ def _listen(part: WebPart) -> socket.socket:
 
 
 @asynccontextmanager
-async def _running(beside: Coroutine[None, None, None]) -> AsyncIterator[None]:
-    async with asyncio.TaskGroup() as tasks:
-        task = tasks.create_task(beside)
-        try:
-            yield
-        finally:
-            task.cancel()
-
-
-@asynccontextmanager
 async def serving_parts(
     parts: Sequence[ListeningPart], broker: Broker, listeners: Sequence[Listening]
 ) -> AsyncIterator[Mapping[str, WebAddress]]:
@@ -104,6 +95,7 @@ async def serving_parts(
             )
             address = WebAddress(host, port, guard.tls is not None)
             if part.beside is not None:
-                await stack.enter_async_context(_running(part.beside(broker, address)))
+                background = partial(part.beside, broker, address)
+                await stack.enter_async_context(supervised(f"the {part.name}", background))
             found[part.name] = address
         yield found

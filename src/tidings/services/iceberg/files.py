@@ -16,6 +16,7 @@ from tidings.core.table_documents import FOLDER, ReservedFiles, reserved_name
 from tidings.engine.log import Log
 from tidings.errors import Unavailable
 from tidings.ports import BlobStore, Clock
+from tidings.services.iceberg.addresses import origin_tag
 from tidings.services.iceberg.format import Names
 
 RESERVED_FILES = 64
@@ -84,7 +85,7 @@ class Files:
         now_ms = self._clock.now_ms()
         is_old = not 0 <= now_ms - self._reserved_ms < RESERVED_MS_MAX
         if is_old or self._next + FILES_MAX > RESERVED_FILES:
-            origin = f"{self._rng.getrandbits(64):016x}"
+            origin = f"{origin_tag(self._topic_id)}{self._rng.getrandbits(64):016x}"
             document = ReservedFiles(now_ms, list(range(RESERVED_FILES)))
             name = reserved_name(self._topic_id, origin)
             self._versions[name] = await self._log.save_documents(

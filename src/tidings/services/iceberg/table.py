@@ -14,6 +14,7 @@ If another writer has moved the offsets, a commit is given up, and never built a
 other one. If only the files were merged meanwhile, it is.
 """
 
+from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -36,6 +37,9 @@ from tidings.services.iceberg.format import LISTED_FILES_MAX, Addition, Change, 
 
 TRIES_MAX = 20
 """How often a change is built again because the table has changed."""
+
+OLD_METADATA_FILES_MAX = 100
+"""Replaced metadata files that are kept for readers, until `cleaning` deletes them."""
 
 
 class Known(NamedTuple):
@@ -81,7 +85,7 @@ async def read_newest(log: Log, blobs: BlobStore, topic: str, topic_id: bytes) -
         base = await blobs.get(known.document.metadata)
         if base is not None:
             return Loaded(known.document, known.version, base)
-        # The next commit deletes them.
+        # This broker may be far behind.
         await log.barrier()
         before, known = known, known_table(log, topic, topic_id)
         if known == before:
@@ -109,6 +113,7 @@ class Table:
         self._files = files
         self._format = format_
         self._topic = topic
+        self._replaced: deque[str] = deque()
         self.topic_id = log.state.topics[topic].topic_id
 
     async def append(self) -> bool:
@@ -233,8 +238,9 @@ class Table:
             await self._files.delete(change.metadata)
             return False
         if table.document is not None:
-            # Only brokers read metadata files, and they look for the newest one.
-            await self._files.delete(table.document.metadata)
+            self._replaced.append(table.document.metadata)
+        if len(self._replaced) > OLD_METADATA_FILES_MAX:
+            await self._files.delete(self._replaced.popleft())
         return True
 
     async def _save(self, table: Loaded, document: TableDocument) -> bool:

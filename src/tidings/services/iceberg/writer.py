@@ -173,6 +173,11 @@ class Writer:
             self.failures += 1
             self._paused_until_s[topic] = _now_s() + PAUSE_S
             logger.warning("the table of %s will be written later: %s", topic, error)
+        except Exception:
+            # One table must not hold up the others.
+            self.failures += 1
+            self._paused_until_s[topic] = _now_s() + PAUSE_S
+            logger.exception("the table of %s will be written later", topic)
 
     def _is_due(self, topic: str, known: Topic, document: TableDocument | None) -> bool:
         if document is not None and not behind(self._log.state, topic, document):

@@ -1,8 +1,6 @@
-"""What readers of tables talk to, over HTTP.
+"""The HTTP interface for readers of tables.
 
-`application` finds the handler. `tables` has Iceberg's REST catalog, and `objects` hands out the
-files as an object store does, to whoever signs with one of the `keys` that the catalog gave out;
-`signatures` checks that. `queries` hands the same files to `tidings sql` and the console, and
-`table_source` selects the tables that a client may read. `visitors` knows who asks. `part` puts it
-all into a broker.
+`application` routes requests. `tables` implements Iceberg's REST catalog. `objects` serves the
+files as S3 does, to requests that are signed with one of the catalog's `keys`; `signatures`
+verifies them. `visitors` authenticates users, and `part` adds the catalog to a broker.
 """

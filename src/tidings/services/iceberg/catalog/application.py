@@ -12,10 +12,17 @@ from starlette.routing import Route
 
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker
-from tidings.services.iceberg.catalog import queries
+from tidings.services.iceberg.addresses import Addresses
 from tidings.services.iceberg.catalog.keys import Keys
 from tidings.services.iceberg.catalog.objects import Objects
-from tidings.services.iceberg.catalog.tables import NAMESPACE, Refused, Tables, config, no_table
+from tidings.services.iceberg.catalog.tables import (
+    NAMESPACE,
+    LoadedTable,
+    Refused,
+    Tables,
+    config,
+    no_table,
+)
 from tidings.services.iceberg.catalog.visitors import NoUser, Visitors
 
 _ALL = ["GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OPTIONS"]
@@ -33,7 +40,7 @@ def catalog_application(
     """
     keys = Keys(broker.log, broker.clock, broker.rng)
     visitors = Visitors(keys)
-    tables = Tables(broker, keys, (prefix, suffix), is_direct=direct is not None)
+    tables = Tables(broker, keys, Addresses(prefix, suffix), is_direct=direct is not None)
 
     async def about(request: Request) -> Response:
         await visitors.client_of(request)
@@ -49,29 +56,36 @@ def catalog_application(
 
     async def namespaces(request: Request) -> Response:
         await visitors.client_of(request)
-        # None is inside another.
-        found = [] if request.query_params.get("parent") else [[NAMESPACE]]
-        return _json({"namespaces": found})
+        if parent := request.query_params.get("parent"):
+            _check_namespace(parent)
+        return _json({"namespaces": [] if parent else [[NAMESPACE]]})
 
     async def namespace(request: Request) -> Response:
         await visitors.client_of(request)
-        _check_namespace(request)
-        return _json({"namespace": [NAMESPACE], "properties": {}})
+        _check_namespace(request.path_params["namespace"])
+        return _found(request, {"namespace": [NAMESPACE], "properties": {}})
 
     async def listed(request: Request) -> Response:
         client = await visitors.client_of(request)
-        _check_namespace(request)
+        _check_namespace(request.path_params["namespace"])
         names = await tables.names(client)
         return _json({"identifiers": [{"namespace": [NAMESPACE], "name": each} for each in names]})
 
-    async def loaded(request: Request) -> Response:
+    async def load(request: Request) -> LoadedTable:
         client = await visitors.client_of(request)
         name = request.path_params["table"]
         if request.path_params["namespace"] != NAMESPACE:
             # Such as `orders.files`, which some readers first take for a table.
             raise no_table(name)
         endpoint = str(request.base_url).rstrip("/")
-        return _json(await tables.load(client, name, endpoint))
+        return await tables.load(client, name, endpoint)
+
+    async def loaded(request: Request) -> Response:
+        return _found(request, await load(request))
+
+    async def credentials(request: Request) -> Response:
+        # Iceberg's Java library accepts exactly one, and uses it for all files of the table.
+        return _json({"storage-credentials": (await load(request)).storage_credentials[:1]})
 
     async def reported(request: Request) -> Response:
         await visitors.client_of(request)
@@ -93,8 +107,8 @@ def catalog_application(
             Route(inside, namespace),
             Route(f"{inside}/tables", listed),
             Route(f"{inside}/tables/{{table}}", loaded),
+            Route(f"{inside}/tables/{{table}}/credentials", credentials),
             Route(f"{inside}/tables/{{table}}/metrics", reported, methods=["POST"]),
-            *queries.routes(broker, visitors),
             Route("/v1/{path:path}", other, methods=_ALL),
             Route("/{path:path}", Objects(broker, keys).answer, methods=_ALL),
         ],
@@ -102,8 +116,7 @@ def catalog_application(
     )
 
 
-def _check_namespace(request: Request) -> None:
-    name = request.path_params["namespace"]
+def _check_namespace(name: str) -> None:
     if name != NAMESPACE:
         text = f"There is no namespace {name!r}. All tables are in {NAMESPACE!r}."
         raise Refused(404, "NoSuchNamespaceException", text)
@@ -126,6 +139,11 @@ async def _explain(_request: Request, error: Exception) -> Response:
     return Response(
         msgspec.json.encode({"error": told}), status, headers, media_type="application/json"
     )
+
+
+def _found(request: Request, body: object) -> Response:
+    """Respond to a GET, or to a HEAD that only tests for existence."""
+    return Response(status_code=204) if request.method == "HEAD" else _json(body)
 
 
 def _json(body: object) -> Response:

@@ -21,6 +21,9 @@ SECRET_BYTES = 32
 KEY_MS = 60 * 60 * 1000
 """How long a key is valid."""
 
+CLOCK_SKEW_MS_MAX = 15 * 60 * 1000
+"""How far the clock of the broker that issued a key may be ahead."""
+
 
 class UserKey(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Stands for a user who has logged in."""
@@ -47,6 +50,7 @@ class Key(msgspec.Struct, frozen=True):
 
     key_id: str
     secret: str
+    expires_ms: int
 
 
 class Keys:
@@ -65,7 +69,7 @@ class Keys:
         """
         purpose = use(self._clock.now_ms() + KEY_MS, *parts)  # type: ignore[arg-type]  # by position
         key_id = urlsafe_b64encode(msgspec.msgpack.encode(purpose)).decode().rstrip("=")
-        return Key(key_id, _secret_of(key_id, await self._common_secret()))
+        return Key(key_id, _secret_of(key_id, await self._common_secret()), purpose.expires_ms)
 
     async def _common_secret(self) -> bytes:
         found = self._log.state.shared.by_name.get(SECRET)
@@ -91,7 +95,7 @@ class Keys:
             purpose = msgspec.msgpack.decode(urlsafe_b64decode(padded), type=use)
         except (ValueError, msgspec.DecodeError):
             return None
-        if not 0 < purpose.expires_ms - self._clock.now_ms() <= KEY_MS:
+        if not 0 < purpose.expires_ms - self._clock.now_ms() <= KEY_MS + CLOCK_SKEW_MS_MAX:
             return None
         return purpose, _secret_of(key_id, common.content)
 

@@ -1,7 +1,7 @@
-"""Hands out the files of tables as S3 does: GET and HEAD, with ranges.
+"""Serves table files as S3 does: GET and HEAD, with ranges.
 
-The last two parts of a path name the file, whatever bucket and folder stand before them. So an
-address stays valid when the files move to another store.
+The end of a path identifies the file, whatever bucket and folder precede it. So an address stays
+valid when the files move to another store.
 """
 
 import asyncio
@@ -13,11 +13,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from tidings.core.shared_documents import SharedDocument
-from tidings.core.table_documents import file_name, reserved_name
+from tidings.core.table_documents import reserved_name
 from tidings.errors import Unavailable
 from tidings.kafka.broker import Broker
 from tidings.kafka.security.rights import READ_TOPIC
 from tidings.protocol.security.principal import Client
+from tidings.services.iceberg.addresses import requested_file
 from tidings.services.iceberg.catalog.keys import Keys, TableKey
 from tidings.services.iceberg.catalog.signatures import Signed, is_right, signature_of
 
@@ -26,8 +27,6 @@ CACHE_BYTES_MAX = 64 * 1024 * 1024
 
 READS_MAX = 4
 """Files that are read at the same time. Readers ask for all of a table's at once."""
-
-_FILE = re.compile(r".*/([0-9a-f]+)/(\d{1,9})(\.avro)?")
 
 _RANGE = re.compile(r"bytes=(\d{0,18})-(\d{0,18})")
 
@@ -72,13 +71,14 @@ class Objects:
                 403, "AccessDenied", "Only the brokers write tables. Produce to the topic instead."
             )
         key = await self._key_of(request)
-        found = _FILE.fullmatch(request.url.path)
-        if found is None:
+        file = requested_file(request.url.path)
+        if file is None:
             raise _Refused(403, "AccessDenied", "This key opens the files of a table, by name.")
-        if await self._document(key.topic_id, found[1]) is None:
+        origin, name = file
+        if await self._document(key.topic_id, origin) is None:
             raise _no_file()
         try:
-            data = await self._read(file_name(found[1], int(found[2])))
+            data = await self._read(name)
         except Unavailable as error:
             raise _Refused(503, "ServiceUnavailable", str(error)) from error
         return _part(data, request)
@@ -98,9 +98,7 @@ class Objects:
         if opened is None or not is_right(
             signature, signed, opened[1], self._broker.clock.now_ms()
         ):
-            raise _Refused(
-                403, "SignatureDoesNotMatch", "The key is none of this cluster, or it has expired."
-            )
+            raise _Refused(403, "SignatureDoesNotMatch", "The key is invalid or has expired.")
         key = opened[0]
         host = request.client.host if request.client else ""
         client = Client(host, key.principal)
@@ -140,7 +138,7 @@ class Objects:
 
 
 def _no_file() -> _Refused:
-    return _Refused(404, "NoSuchKey", "There is no such file. It may have been merged: ask again.")
+    return _Refused(404, "NoSuchKey", "There is no such file. Load the table again.")
 
 
 def _part(data: bytes, request: Request) -> Response:

@@ -72,8 +72,12 @@ async def _write(around: tuple[str, str], broker: Broker, address: WebAddress) -
     process = WorkerProcess(log, broker.blobs.get, clock, around)
     is_preferred = partial(_is_preferred, broker)
     writer = Writer(log, broker.blobs, clock, process, is_preferred, rng=broker.rng)
-    broker.more_metrics.append(partial(families, log, clock, writer))
-    await writer.run()
+    metrics = partial(families, log, clock, writer)
+    broker.more_metrics.append(metrics)
+    try:
+        await writer.run()
+    finally:
+        broker.more_metrics.remove(metrics)
 
 
 async def _first_table(broker: Broker) -> None:

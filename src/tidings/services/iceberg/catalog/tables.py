@@ -1,4 +1,4 @@
-"""Iceberg's REST catalog, to read only.
+"""Iceberg's REST catalog, read-only.
 
 It has the one namespace `topics`, with the tables of topics.
 """
@@ -7,10 +7,11 @@ from collections.abc import Mapping
 
 import msgspec
 
-from tidings.core.table_documents import TABLES
+from tidings.core.table_documents import TABLES, reserved_name
 from tidings.kafka.broker import Broker
 from tidings.kafka.security.rights import READ_TOPIC
 from tidings.protocol.security.principal import Client
+from tidings.services.iceberg.addresses import Addresses, origin_tag
 from tidings.services.iceberg.catalog.keys import Keys, TableKey
 from tidings.services.iceberg.table import known_table, read_newest
 from tidings.types import Json
@@ -24,12 +25,16 @@ ENDPOINTS = (
     "GET /v1/{prefix}/namespaces/{namespace}/tables",
     "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}",
     "HEAD /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}/credentials",
     "POST /v1/{prefix}/namespaces/{namespace}/tables/{table}/metrics",
 )
-"""What readers may ask for. Those that heed it ask for nothing else."""
+"""The supported endpoints. Readers that honor this list request no others."""
 
 REGION = "us-east-1"
-"""Readers want one; nothing depends on it."""
+"""Readers require a region; nothing depends on it."""
+
+PREFIXES_MAX = 500
+"""The most origins that get credentials of their own. Beyond that, their whole folder does."""
 
 
 class Refused(Exception):
@@ -41,24 +46,37 @@ class Refused(Exception):
         self.kind = kind
 
 
+class Credential(msgspec.Struct):
+    """The keys for all files whose address begins with a prefix."""
+
+    prefix: str
+    config: Mapping[str, str]
+
+
 class LoadedTable(msgspec.Struct, rename="kebab"):
     """A table, as readers load it."""
 
     metadata_location: str
     metadata: msgspec.Raw
     config: Mapping[str, str]
+    storage_credentials: list[Credential]
+
+
+class _Summary(msgspec.Struct, rename="kebab"):
+    """The fields of a metadata file that the catalog needs."""
+
+    location: str
+    last_sequence_number: int
 
 
 class Tables:
     """The tables that a client may read."""
 
-    def __init__(
-        self, broker: Broker, keys: Keys, around: tuple[str, str], *, is_direct: bool
-    ) -> None:
-        """Take what is around the name of a file in its address; see `catalog_application`."""
+    def __init__(self, broker: Broker, keys: Keys, store: Addresses, *, is_direct: bool) -> None:
+        """With `is_direct`, readers get the files from S3 instead of the broker."""
         self._broker = broker
         self._keys = keys
-        self._around = around
+        self._store = store
         self._is_direct = is_direct
 
     async def names(self, client: Client) -> list[str]:
@@ -97,13 +115,40 @@ class Tables:
         table = await read_newest(self._broker.log, self._broker.blobs, name, topic_id)
         if table.document is None or table.base is None:
             raise no_table(name)
-        prefix, suffix = self._around
-        place = f"{prefix}{table.document.metadata}{suffix}"
-        config = {} if self._is_direct else await self._access(client, topic_id, endpoint)
-        return LoadedTable(place, msgspec.Raw(table.base), config)
+        metadata = msgspec.Raw(table.base)
+        if self._is_direct:
+            return LoadedTable(self._store.address(table.document.metadata), metadata, {}, [])
+        summary = msgspec.json.decode(table.base, type=_Summary)
+        addresses = self._store.at(summary.location)
+        config = await self._access(client, name, topic_id, endpoint)
+        return LoadedTable(
+            addresses.metadata_address(table.document.metadata, summary.last_sequence_number),
+            metadata,
+            config,
+            [Credential(prefix, config) for prefix in self._prefixes(addresses, topic_id)],
+        )
 
-    async def _access(self, client: Client, topic_id: bytes, endpoint: str) -> dict[str, str]:
-        """Return how a client gets the files of a table from this broker."""
+    def _prefixes(self, addresses: Addresses, topic_id: bytes) -> list[str]:
+        """Return prefixes that cover the addresses of a table's files, and of no other table's."""
+        tag, reserved = origin_tag(topic_id), reserved_name(topic_id, "")
+        # Earlier versions reserve origins without the tag, in the shared folder of their store.
+        untagged = [
+            name.removeprefix(reserved)
+            for name in self._broker.log.state.shared.by_name
+            if name.startswith(reserved) and not name.startswith(reserved + tag)
+        ]
+        folders = dict.fromkeys((addresses.location, self._store.location))
+        if len(untagged) > PREFIXES_MAX:
+            return [f"{folder}/" for folder in folders]
+        return [
+            f"{addresses.location}/{'' if topic_id.hex() in addresses.prefix else tag}",
+            *(f"{folder}/{origin}/" for origin in untagged for folder in folders),
+        ]
+
+    async def _access(
+        self, client: Client, name: str, topic_id: bytes, endpoint: str
+    ) -> dict[str, str]:
+        """Return the properties with which a client gets the files of a table from this broker."""
         key = await self._keys.make(TableKey, topic_id, client.principal)
         return {
             "s3.endpoint": endpoint,
@@ -112,6 +157,10 @@ class Tables:
             "s3.secret-access-key": key.secret,
             # Nobody checks it; Trino takes no keys without one.
             "s3.session-token": "none",
+            "s3.session-token-expires-at-ms": str(key.expires_ms),
+            "client.refresh-credentials-endpoint": (
+                f"v1/namespaces/{NAMESPACE}/tables/{name}/credentials"
+            ),
             "s3.region": REGION,
             "client.region": REGION,
         }

@@ -48,7 +48,7 @@ class Visitors:
             opened = await self._keys.open(key_id, UserKey)
             if opened is not None and compare_digest(opened[1].encode(), secret.encode()):
                 return Client(host, user(opened[0].user))
-            raise NoUser("The token is none of this cluster, or it has expired. Log in again.")
+            raise NoUser("The token is invalid or has expired. Log in again.")
         return Client(host, user((await self._logged_in(request, None)).name))
 
     async def log_in(self, request: Request) -> Token:

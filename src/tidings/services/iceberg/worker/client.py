@@ -2,15 +2,12 @@
 
 import asyncio
 import logging
-import os
-import sys
-from asyncio.subprocess import PIPE, Process
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import msgspec
 
+from tidings.child_process import Child, ChildExited, MessageTooLarge
 from tidings.data.schemas.topic_records import TOPIC as SCHEMAS
 from tidings.engine.log import Log
 from tidings.errors import Unavailable
@@ -30,8 +27,7 @@ PATIENCE_S = 1800.0
 """How long the process may take for an answer: a million records with a thousand fields take
 minutes, and it only gets the time that the broker leaves."""
 
-PIECE_BYTES = 1024 * 1024
-"""So much is written at once; a file is larger, and the broker has other things to do."""
+_MODULE = "tidings.services.iceberg.worker.process"
 
 T = TypeVar("T")
 
@@ -52,13 +48,14 @@ class WorkerProcess:
         self._read = read
         self._clock = clock
         self._around = around
-        self._process: Process | None = None
+        self._child: Child | None = None
         # What the process knows of the registry's topic.
         self._schema_topic = b""
         self._schema_offsets: Sequence[int] = ()
 
     async def addition(self, topic: str, topic_id: bytes, base: bytes | None) -> Addition:
         """See `TableFormat`."""
+        await self._discard_if_dead()
         await self._teach_schemas()
         await self._ask(frames.Begin(topic, topic_id, base), type(None))
         return _Addition(self)
@@ -116,76 +113,46 @@ class WorkerProcess:
             Unavailable: There is none.
         """
         try:
-            process = self._process or await self._start()
+            self._child = self._child or await Child.start(_MODULE, *self._around)
             async with asyncio.timeout(PATIENCE_S):
-                return msgspec.convert(await self._answer(process, question), kind)
-        except _Refused as error:
-            raise Unavailable(f"the files of a table could not be made: {error}") from error
-        except (OSError, EOFError, TimeoutError) as error:
+                response = await self._exchange(self._child, question)
+        except (ChildExited, MessageTooLarge, OSError) as error:
             await self.close()
-            reason = str(error) or type(error).__name__
-            raise Unavailable(f"the process that writes tables gave no answer: {reason}") from error
+            reason = str(error) or ("it timed out" if isinstance(error, OSError) else "it died")
+            raise Unavailable(f"the table worker process failed: {reason}") from error
         except BaseException:
-            # The answer would come for another question.
+            # The response would arrive for another request.
             await self.close()
             raise
+        if isinstance(response, frames.Failed):
+            raise Unavailable(f"the table files could not be created: {response.reason}")
+        return msgspec.convert(response.result, kind)
 
-    async def _answer(self, process: Process, question: frames.Question) -> Any:  # noqa: ANN401 -- see `_ask`
-        assert process.stdin is not None, "it has pipes"
+    async def _exchange(
+        self, child: Child, question: frames.Question
+    ) -> frames.Done | frames.Failed:
+        await child.send(question)
         while True:
-            message = memoryview(frames.encode(question))
-            for place in range(0, len(message), PIECE_BYTES):
-                process.stdin.write(message[place : place + PIECE_BYTES])
-                await process.stdin.drain()
-            match await _next(process):
-                case frames.Done(result):
-                    return result
-                case frames.Failed(reason):
-                    raise _Refused(reason)
+            match message := await child.receive(_ANSWERS, frames.MESSAGE_BYTES_MAX):
+                case frames.Said(level, text):
+                    logger.log(level, "%s", text)
                 case frames.Read(name):
-                    question = frames.File(await self._read(name))
+                    await child.send(frames.File(await self._read(name)))
+                case _:
+                    return message
 
-    async def _start(self) -> Process:
-        # -P: modules in the folder where this process runs are none of ours.
-        command = [
-            sys.executable,
-            "-P",
-            "-m",
-            "tidings.services.iceberg.worker.process",
-            *self._around,
-        ]
-        path = os.pathsep.join(filter(None, sys.path))
-        variables = {**os.environ, "PYTHONPATH": path, "PYTHONWARNINGS": "ignore"}
-        self._process = await asyncio.create_subprocess_exec(
-            *command, stdin=PIPE, stdout=PIPE, env=variables
-        )
-        return self._process
+    async def _discard_if_dead(self) -> None:
+        """Forget a process that died while it was idle, so that no commit fails because of it."""
+        if self._child is not None and not self._child.is_alive:
+            logger.warning("the table worker process died, and will restart")
+            await self.close()
 
     async def close(self) -> None:
-        """End the process, if it runs. The next question starts another one."""
-        process, self._process = self._process, None
+        """Stop the process, if it runs. The next request starts another one."""
+        child, self._child = self._child, None
         self._schema_offsets = ()
-        if process is not None:
-            with suppress(ProcessLookupError):
-                process.kill()
-            await process.wait()
-
-
-class _Refused(Exception):
-    """The process says that something failed."""
-
-
-async def _next(process: Process) -> frames.Read | frames.Done | frames.Failed:
-    """Return the next message of the child, and log what it says."""
-    assert process.stdout is not None, "it has pipes"
-    while True:
-        (size,) = frames.LENGTH.unpack(await process.stdout.readexactly(frames.LENGTH.size))
-        if size > frames.MESSAGE_BYTES_MAX:
-            raise EOFError(f"a message has {size} bytes")
-        answer = _ANSWERS.decode(await process.stdout.readexactly(size))
-        if not isinstance(answer, frames.Said):
-            return answer
-        logger.log(answer.level, "%s", answer.text)
+        if child is not None:
+            await child.stop()
 
 
 class _Addition:

@@ -1,18 +1,15 @@
 """What the broker and its child process say to each other.
 
 The broker asks, and the child answers with `Done` or `Failed`. Before that it may ask for files,
-and say something for the log. Each message has its length before it.
+and say something for the log.
 """
 
-import struct
 from collections.abc import Sequence
 from typing import Any
 
 import msgspec
 
 from tidings.services.iceberg.format import Names, StoredBatch
-
-LENGTH = struct.Struct(">Q")
 
 MESSAGE_BYTES_MAX = 1024 * 1024 * 1024
 """Far more than a commit or a merged file."""
@@ -122,9 +119,3 @@ class Failed(_Message, frozen=True):
 
 
 Answer = Read | Said | Done | Failed
-
-
-def encode(message: Question | Answer) -> bytes:
-    """Return a message as it is sent."""
-    body = msgspec.msgpack.encode(message)
-    return LENGTH.pack(len(body)) + body

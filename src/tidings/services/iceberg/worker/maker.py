@@ -11,6 +11,7 @@ from pyiceberg.manifest import DataFile, ManifestFile
 from pyiceberg.types import TimestamptzType
 
 from tidings.data.columns.batches import known_times
+from tidings.services.iceberg.addresses import Addresses, name_in
 from tidings.services.iceberg.format import LISTED_FILES_MAX, Change, Names, StoredBatch
 from tidings.services.iceberg.worker import manifests
 from tidings.services.iceberg.worker.columns import Column, Converted
@@ -27,7 +28,7 @@ from tidings.services.iceberg.worker.shapes import (
     storable,
     width_of,
 )
-from tidings.services.iceberg.worker.table_io import Places, TableIO
+from tidings.services.iceberg.worker.table_io import TableIO
 from tidings.services.iceberg.worker.types import Column as TypedColumn
 from tidings.services.iceberg.worker.types import evolved, shape_of
 
@@ -38,8 +39,6 @@ ROWS_BYTES_MAX = 128 * 1024 * 1024
 ROWS_AT_ONCE = 32 * 1024
 CELLS_AT_ONCE = 4 * 1024 * 1024
 """So many records get their types at once, and so many values with the empty ones."""
-
-TABLE_FOLDER = "table"
 
 MERGED_FILES_MIN = 16
 """So many files of a similar size become one."""
@@ -80,15 +79,15 @@ class Addition:
         base: bytes | None,
         schemas: Schemas,
         *,
-        places: Places,
+        places: Addresses,
         read: ReadFile,
     ) -> None:
         """Begin; `base` is the newest metadata, or None."""
         self._topic = topic
         self._topic_id = topic_id
-        self._places = places
         self._read = read
         metadata = Metadata.decode(base) if base else None
+        self._places = places.at(metadata.location) if metadata else places.of_new_table(topic_id)
         schema = self._schema = metadata.schema if metadata else None
         self._last_column_id = metadata.last_column_id if metadata else 0
         known = (
@@ -163,8 +162,7 @@ class Addition:
 
     def onto(self, base: bytes | None, names: Names, offsets: Sequence[int], now_ms: int) -> Change:
         """Return a table with these rows."""
-        # DuckDB uses the catalog's keys only for what is below this address.
-        location = f"{self._places.before}{TABLE_FOLDER}"
+        location = self._places.location
         metadata = (
             Metadata.decode(base)
             if base
@@ -195,11 +193,11 @@ class Addition:
 class Merger:
     """A larger file that replaces small ones."""
 
-    def __init__(self, base: bytes, names: Names, places: Places, read: ReadFile) -> None:
+    def __init__(self, base: bytes, names: Names, places: Addresses, read: ReadFile) -> None:
         """Merge some files of a table with this metadata."""
-        self._places = places
         self._read = read
         metadata = Metadata.decode(base)
+        places = self._places = places.at(metadata.location)
         io = TableIO(places, read, names)
         chosen = _to_merge(
             entry.data_file
@@ -209,7 +207,7 @@ class Merger:
         self._old = {file.file_path: None for file in chosen}
         schema = metadata.schema
         if chosen and schema is not None:
-            contents = (io.read(places.name(file.file_path)) for file in chosen)
+            contents = (io.read(name_in(file.file_path)) for file in chosen)
             self._new = merge_files(contents, schema, io)
         self.files: Mapping[str, bytes] = io.written
         """The new file by name; nothing if there was nothing to merge."""
@@ -249,11 +247,11 @@ class Merger:
         if DROPPED in metadata.properties or change.file_count > LISTED_FILES_MAX:
             return change
         left[self._new.file_path] = None
-        return replace(change, data_files=[self._places.name(each) for each in left])
+        return replace(change, data_files=[name_in(each) for each in left])
 
 
 def without_old(
-    base: bytes, names: Names, before_ms: int, now_ms: int, source: tuple[Places, ReadFile]
+    base: bytes, names: Names, before_ms: int, now_ms: int, source: tuple[Addresses, ReadFile]
 ) -> Change | None:
     """Return a table without the files whose records are all older than a time; None for none.
 
@@ -262,7 +260,7 @@ def without_old(
     metadata = Metadata.decode(base)
     schema = metadata.schema
     assert schema is not None, "a table has columns from its first commit on"
-    io = TableIO(*source, names)
+    io = TableIO(source[0].at(metadata.location), source[1], names)
     time_id = schema.find_field("time").field_id
 
     def is_old(file: DataFile) -> bool:
@@ -288,11 +286,11 @@ def without_old(
     )
 
 
-def files_of(base: bytes, places: Places, read: ReadFile) -> list[str]:
+def files_of(base: bytes, places: Addresses, read: ReadFile) -> list[str]:
     """Return the names of all files that the snapshots of a table need."""
     io = TableIO(places, read, Names("", 0))
     found = manifests.files_of(Metadata.decode(base), io)
-    return list(dict.fromkeys(places.name(address) for address in found))
+    return list(dict.fromkeys(name_in(address) for address in found))
 
 
 def _named(name: str, raw_name: str, found: Converted) -> dict[str, pa.Array]:

@@ -66,6 +66,11 @@ class Metadata:
         return msgspec.json.encode(self._fields)
 
     @property
+    def location(self) -> str:
+        """The folder of the table's files."""
+        return str(self._fields["location"])
+
+    @property
     def properties(self) -> dict[str, str]:
         """The table's properties."""
         found: dict[str, str] = self._fields["properties"]

@@ -5,20 +5,19 @@ a file in its address.
 """
 
 import logging
-import os
-import signal
 import sys
 from contextlib import suppress
-from typing import BinaryIO
 
 import msgspec
 import pyarrow as pa
 
+from tidings.child_process import Channel, ChildExited, connect_to_parent
+from tidings.errors import Unavailable
+from tidings.services.iceberg.addresses import Addresses
 from tidings.services.iceberg.format import Change
 from tidings.services.iceberg.worker import frames
 from tidings.services.iceberg.worker.maker import Addition, Merger, files_of, without_old
 from tidings.services.iceberg.worker.schemas import Schemas
-from tidings.services.iceberg.worker.table_io import Places
 
 NICENESS = 10
 """Where cores are scarce, the broker comes first."""
@@ -31,9 +30,8 @@ logger = logging.getLogger(__name__)
 class Worker:
     """Answers the broker."""
 
-    def __init__(self, asked: BinaryIO, answers: BinaryIO, places: Places) -> None:
-        self._asked = asked
-        self._answers = answers
+    def __init__(self, channel: Channel, places: Addresses) -> None:
+        self._channel = channel
         self._places = places
         self._schemas = Schemas()
         self._addition: Addition | None = None
@@ -41,36 +39,23 @@ class Worker:
 
     def run(self) -> None:
         """Answer until the broker has gone."""
-        with suppress(EOFError, BrokenPipeError):
+        with suppress(ChildExited):
             while True:
-                question = self._next()
+                question = self._channel.receive(_QUESTIONS)
                 try:
                     answer: frames.Answer = frames.Done(self._answer(question))
-                except (EOFError, BrokenPipeError):
+                except ChildExited:
                     raise
+                except Unavailable as error:
+                    answer = frames.Failed(str(error))
                 except Exception as error:
                     logger.exception("a table could not be made")
                     answer = frames.Failed(f"{type(error).__name__}: {error}")
-                self.say(answer)
-
-    def _next(self) -> frames.Question:
-        (size,) = frames.LENGTH.unpack(self._read(frames.LENGTH.size))
-        return _QUESTIONS.decode(self._read(size))
-
-    def _read(self, size: int) -> bytes:
-        data = self._asked.read(size)
-        if len(data) < size:
-            raise EOFError
-        return data
-
-    def say(self, answer: frames.Answer) -> None:
-        """Send a message to the broker."""
-        self._answers.write(frames.encode(answer))
-        self._answers.flush()
+                self._channel.send(answer)
 
     def _file(self, name: str) -> bytes:
-        self.say(frames.Read(name))
-        answer = self._next()
+        self._channel.send(frames.Read(name))
+        answer = self._channel.receive(_QUESTIONS)
         assert isinstance(answer, frames.File), "the broker sends what was asked for"
         if answer.data is None:
             raise FileNotFoundError(name)
@@ -114,26 +99,20 @@ class Worker:
 class _ToBroker(logging.Handler):
     """Lets the broker log what is logged here."""
 
-    def __init__(self, worker: Worker) -> None:
+    def __init__(self, channel: Channel) -> None:
         super().__init__(logging.WARNING)
-        self._worker = worker
+        self._channel = channel
 
     def emit(self, record: logging.LogRecord) -> None:
-        self._worker.say(frames.Said(record.levelno, self.format(record)))
+        self._channel.send(frames.Said(record.levelno, self.format(record)))
 
 
 def main() -> None:
     """Be the child process."""
-    # A terminal sends Ctrl-C to the broker and to this process; the broker decides what it means.
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    if hasattr(os, "nice"):
-        os.nice(NICENESS)
-    # What a library prints must not get between the answers.
-    answers = os.fdopen(os.dup(sys.stdout.fileno()), "wb")
-    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
+    channel = connect_to_parent(niceness=NICENESS)
     pa.set_cpu_count(1)
-    worker = Worker(sys.stdin.buffer, answers, Places(*sys.argv[1:3]))
-    logging.getLogger().addHandler(_ToBroker(worker))
+    worker = Worker(channel, Addresses(*sys.argv[1:3]))
+    logging.getLogger().addHandler(_ToBroker(channel))
     worker.run()
 
 

@@ -1,42 +1,22 @@
 """The files of a table as PyIceberg reads and writes them: in memory."""
 
-import re
 from collections.abc import Callable
 from io import BytesIO
-from typing import NamedTuple
 
 from pyiceberg.io import FileIO, InputFile, InputStream, OutputFile, OutputStream
 from pyiceberg.manifest import DataFile
 
+from tidings.services.iceberg.addresses import Addresses, name_in
 from tidings.services.iceberg.format import Names
-
-_NAME = re.compile(r"table/[0-9a-z]+/[0-9]+(?!.*table/)")
-
-
-class Places(NamedTuple):
-    """How the name of a file becomes the address that a table has for it."""
-
-    before: str
-    after: str
-
-    def address(self, name: str) -> str:
-        """Return the address of a file."""
-        return f"{self.before}{name}{self.after}"
-
-    def name(self, address: str) -> str:
-        """Return the name of a file, also if it was written while the files were elsewhere."""
-        found = _NAME.search(address)
-        assert found is not None, f"{address} is no file of a table"
-        return found[0]
 
 
 class TableIO(FileIO):
     """Reads files with a function, and collects new ones."""
 
-    def __init__(self, places: Places, read: Callable[[str], bytes], names: Names) -> None:
+    def __init__(self, addresses: Addresses, read: Callable[[str], bytes], names: Names) -> None:
         """Take the names that new files get, one after the other."""
         super().__init__({})
-        self._places = places
+        self._addresses = addresses
         self._read = read
         self._names = names
         self.written: dict[str, bytes] = {}
@@ -44,7 +24,7 @@ class TableIO(FileIO):
 
     def name_of(self, file: DataFile) -> str:
         """Return the name of a data file."""
-        return self._places.name(file.file_path)
+        return name_in(file.file_path)
 
     def read(self, name: str) -> bytes:
         """Return a file."""
@@ -63,15 +43,15 @@ class TableIO(FileIO):
         """Return the next new file."""
         name = self._next_name()
         self.written[name] = b""
-        return _Output(self, name, self._places.address(name))
+        return _Output(self, name, self._addresses.address(name))
 
     def new_input(self, location: str) -> InputFile:
         """See `FileIO`."""
-        return _Input(self, self._places.name(location), location)
+        return _Input(self, name_in(location), location)
 
     def new_output(self, location: str) -> OutputFile:
         """See `FileIO`."""
-        return _Output(self, self._places.name(location), location)
+        return _Output(self, name_in(location), location)
 
     def delete(self, location: str | InputFile | OutputFile) -> None:
         """See `FileIO`; nothing is ever deleted here."""

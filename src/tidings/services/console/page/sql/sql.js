@@ -65,10 +65,9 @@ export async function showSql(main, signal) {
     go.textContent = "Run";
   }
 
-  function show({ columns, rows, is_cut: isCut, read, in_tables: inTables, misfits }, seconds) {
+  function show({ columns, rows, is_cut: isCut, read, misfits }, seconds) {
     const looked = Object.entries(read).map(
-      ([topic, records]) =>
-        `${plural(records, "record")} of ${topic}${inTables.includes(topic) ? " and its table" : ""}`,
+      ([topic, records]) => `${plural(records, "record")} of ${topic}`,
     );
     const odd = Object.entries(misfits).map(
       ([topic, values]) =>
