@@ -34,6 +34,9 @@ class Two:
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         return [each for each in BROKERS if each.node_id == 2 or listener.name != "second alone"]
 
+    def absent(self, listener: Listener) -> Sequence[KnownBroker]:
+        return [KnownBroker(4, "stopped.test", 9092)] if not listener.name else []
+
     def preferred(self, thing: str | TopicPartition, listener: Listener | None = None) -> int:
         if listener and listener.name == "second alone":
             return 2
@@ -226,3 +229,23 @@ def test_committed_offsets_of_groups_are_asked_for_again_while_the_store_is_away
     answer = ask(AwayLog(), "offset_fetch", 8, groups=groups, require_stable=False)
     told = [(group.group_id, group.error_code) for group in answer.groups]
     assert told == [(name, ErrorCode.coordinator_not_available) for name in ("g", "h")]
+
+
+def test_describe_log_dirs_lists_only_the_partitions_that_metadata_places_here() -> None:
+    log = ClusterLog(a=4)
+    log.state.partitions = {}
+    (topic,) = ask(log, "describe_log_dirs", 4, topics=None).results[0].topics
+    assert [partition.partition_index for partition in topic.partitions] == [1, 3]
+
+
+@pytest.mark.parametrize("includes_fenced", [False, True])
+def test_describe_cluster_lists_a_stopped_broker_as_fenced_on_request(includes_fenced) -> None:
+    response = ask(
+        ClusterLog(),
+        "describe_cluster",
+        2,
+        include_cluster_authorized_operations=False,
+        include_fenced_brokers=includes_fenced,
+    )
+    listed = [(node.broker_id, node.is_fenced) for node in response.brokers]
+    assert listed == [(1, False), (2, False), *[(4, True)] * includes_fenced]

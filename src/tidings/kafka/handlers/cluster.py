@@ -2,7 +2,7 @@
 
 DescribeCluster
     v1  the client names the kind of endpoint, broker or controller (KIP-919)
-    v2  fenced brokers; there are none here (KIP-1073)
+    v2  fenced brokers: here, those that stopped and may come back (KIP-1073)
 
 DescribeTopicPartitions returns topics by name, a limited number of partitions at a time, with a
 cursor for the next request (KIP-966).
@@ -24,7 +24,7 @@ from tidings.kafka.security.rights import DESCRIBE_TOPIC
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
-from tidings.topics.names import name_refusal
+from tidings.topics.names import INTERNAL_TOPICS, name_refusal
 
 PARTITIONS_PER_ANSWER_MAX = 2000
 """The most partitions in one answer to DescribeTopicPartitions; clients may ask for fewer."""
@@ -40,14 +40,16 @@ async def describe_cluster(broker: Broker, context: Context, request: Entity) ->
     endpoint_type = field(request, "endpoint_type", _ENDPOINT_BROKER)
     if endpoint_type != _ENDPOINT_BROKER:
         return _wrong_endpoint(endpoint_type)
+    wants_fenced = field(request, "include_fenced_brokers", default=False)
+    fenced = broker.brokers.absent(context.listener) if wants_fenced else ()
     return {
         "error_code": ErrorCode.none,
         "endpoint_type": _ENDPOINT_BROKER,
         "cluster_id": broker.cluster_id,
         "controller_id": broker.settings.node_id,
         "brokers": [
-            {"broker_id": each.node_id, "host": each.host, "port": each.port, "rack": each.rack}
-            for each in broker.brokers.live(context.listener)
+            {**node._asdict(), "broker_id": node.node_id, "is_fenced": node in fenced}
+            for node in (*broker.brokers.live(context.listener), *fenced)
         ],
         "cluster_authorized_operations": (
             cluster_operations(context)
@@ -145,6 +147,7 @@ def _topic(broker: Broker, context: Context, name: str, topic: Topic, partitions
         "error_code": ErrorCode.none,
         "name": name,
         "topic_id": topic.topic_id,
+        "is_internal": name in INTERNAL_TOPICS,
         "topic_authorized_operations": topic_operations(context, name),
         "partitions": (
             {
