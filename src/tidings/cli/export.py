@@ -15,11 +15,7 @@ from tidings.cli.positions import Position, offsets_of_position, position
 from tidings.cli.settings.values import FilePath
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consuming import consume
-from tidings.client.errors import BrokerRefused
 from tidings.client.topic_source import ClusterSource
-from tidings.data.schemas.catalog import Catalog
-from tidings.data.schemas.topic_records import TOPIC as SCHEMAS
 from tidings.errors import InvalidRequest
 
 SUFFIX = ".parquet"
@@ -93,34 +89,14 @@ def export(
 
 
 async def _export(cluster: Cluster, topic: str, spans: Mapping[int, range], file: Path) -> int:
-    """Write records to a file, which appears when it is complete; return how many."""
-    from tidings.data.columns.builder import TableBuilder  # noqa: PLC0415
-    from tidings.data.columns.gathering import in_thread  # noqa: PLC0415
-    from tidings.data.columns.parquet import write_parquet  # noqa: PLC0415
-    from tidings.data.columns.registered import RegisteredValues  # noqa: PLC0415
-    from tidings.data.columns.spool import FileSpool  # noqa: PLC0415
-    from tidings.data.sql.reading import gather_from  # noqa: PLC0415 -- pyarrow takes long
+    """Write records to a file, which appears when it is complete. Return their number."""
+    from tidings.data.columns.export import to_parquet  # noqa: PLC0415 -- slow to import
+    from tidings.data.sql.reading import export_topic  # noqa: PLC0415
 
-    schemas = RegisteredValues(await _schemas(cluster))
     source = ClusterSource(cluster)
-    await source.spans(topic)
-    beside = file.with_name(f".{file.name}.{os.getpid()}")
-    with FileSpool(beside.with_suffix(".records")) as spool:
-        builder = TableBuilder(spool, schemas.decode)
-        count = await gather_from(source, topic, spans, builder)
-        await in_thread(partial(write_parquet, builder, beside, file))
+    await source.spans(topic)  # It looks up the leaders.
+    write = partial(to_parquet, scratch=file.with_name(f".{file.name}.{os.getpid()}"), file=file)
+    count, warnings = await export_topic(source, topic, spans, write)
+    for warning in warnings:
+        say(warning, err=True)
     return count
-
-
-async def _schemas(cluster: Cluster) -> Catalog:
-    """Return all registered schemas; none if there is no registry."""
-    catalog = Catalog()
-    try:
-        leaders = await cluster.leaders(SCHEMAS)
-    except BrokerRefused:
-        return catalog
-    starts = await admin.offsets(cluster, SCHEMAS, leaders, admin.EARLIEST)
-    ends = await admin.offsets(cluster, SCHEMAS, leaders, admin.LATEST)
-    async for record in consume(cluster, SCHEMAS, leaders, starts, ends):
-        catalog.apply(record.fields.key, record.fields.value)
-    return catalog

@@ -42,6 +42,11 @@ _Act = Callable[["Session"], Awaitable[None]]
 )
 @click.option("--to", "file", type=FilePath(dir_okay=False), help="Write the answer to this file.")
 @click.option("--overwrite", is_flag=True, help="Replace the file if it exists.")
+@click.option(
+    "--exact-csv",
+    is_flag=True,
+    help="In CSV, omit the apostrophe before strings that a spreadsheet would run as formulas.",
+)
 @broker_option
 @json_option
 def sql(
@@ -51,6 +56,7 @@ def sql(
     form: str | None,
     file: Path | None,
     overwrite: bool,
+    exact_csv: bool,
     broker: Brokers,
     as_json: bool,
 ) -> None:
@@ -67,6 +73,8 @@ def sql(
     except InvalidRequest as error:
         raise click.ClickException(str(error)) from error
     chosen = _form("jsonl" if as_json else form, file)
+    if exact_csv and chosen != "csv":
+        raise click.UsageError("--exact-csv requires CSV output.")
     if file is not None and file.exists() and not overwrite:
         raise click.ClickException(f"{file} exists. Add --overwrite to replace it.")
     if query is None and file is not None:
@@ -78,11 +86,13 @@ def sql(
         from tidings.cli.sql_answers import answer  # noqa: PLC0415 -- pyarrow takes long
 
         if query is not None:
-            await answer(session, query, chosen, file)
+            await answer(session, query, chosen, file, exact_csv=exact_csv)
             return
         from tidings.cli.sql_prompt import converse  # noqa: PLC0415 -- for people who type
 
-        await converse(session, lambda each: answer(session, each, chosen, file))
+        await converse(
+            session, lambda each: answer(session, each, chosen, file, exact_csv=exact_csv)
+        )
 
     if folder is None:
         ask(broker, lambda cluster: _ask_cluster(cluster, act))

@@ -16,7 +16,7 @@ from typing import IO, NamedTuple
 import pyarrow as pa
 
 from tidings.cli.output import is_terminal, say, say_bytes, say_table, show_progress
-from tidings.data.sql.answers import WRITERS, as_text, rows_of
+from tidings.data.sql.answers import WRITERS, Write, as_text, rows_of, write_csv
 from tidings.data.sql.session import BATCH_ROWS, Session
 from tidings.errors import InvalidRequest
 
@@ -31,7 +31,9 @@ CELL_CHARACTERS_MAX = 100
 PROGRESS_PAUSE_S = 0.5
 
 
-async def answer(session: Session, query: str, form: str, file: Path | None) -> None:
+async def answer(
+    session: Session, query: str, form: str, file: Path | None, *, exact_csv: bool = False
+) -> None:
     """Ask a query, and write the answer in a format: `TABLE`, or one of `WRITERS`.
 
     These wait in a file until they are complete, because a late record may change the columns.
@@ -49,9 +51,10 @@ async def answer(session: Session, query: str, form: str, file: Path | None) -> 
         more = ", and there are more: --format csv prints all" if table.is_cut else ""
         rows = f"{_count(len(table.rows), 'row')}{more}. "
     else:
+        write = partial(write_csv, is_exact=True) if exact_csv else WRITERS[form]
         with tempfile.TemporaryFile() as spool:
             with _progress(session):
-                await session.ask_soon(query, partial(_write, form, spool))
+                await session.ask_soon(query, partial(_write, write, spool))
             spool.seek(0)
             await loop.run_in_executor(None, _deliver, spool, file)
     _tell(session, rows, loop.time() - begin_s)
@@ -91,10 +94,10 @@ def _short(cell: object) -> object:
     return cell
 
 
-def _write(form: str, spool: IO[bytes], rows: pa.RecordBatchReader) -> None:
+def _write(write: Write, spool: IO[bytes], rows: pa.RecordBatchReader) -> None:
     spool.seek(0)
     spool.truncate()  # of an earlier attempt
-    WRITERS[form](rows, spool)
+    write(rows, spool)
 
 
 def _deliver(spool: IO[bytes], file: Path | None) -> None:
@@ -153,10 +156,5 @@ def _tell(session: Session, rows: str, took_s: float) -> None:
     ]
     if is_terminal():
         say(f"{rows}Read {' and '.join(read) or 'no topic'} in {took_s:.1f} s.", err=True)
-    for name, table in session.tables.items():
-        if table.misfits:
-            say(
-                f"{table.misfits:,} values of {name} are unlike the others: they are in the column "
-                "raw, and value is null",
-                err=True,
-            )
+    for warning in session.warnings():
+        say(warning, err=True)

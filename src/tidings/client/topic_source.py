@@ -12,6 +12,7 @@ from tidings.client.consuming import fetch
 from tidings.client.errors import BrokerRefused
 from tidings.data.sql.source import Part
 from tidings.errors import InvalidRequest
+from tidings.inputs.type_hints import TYPES_CONFIG
 
 
 @contextmanager
@@ -47,6 +48,11 @@ class ClusterSource:
             (found,) = (await self._cluster.metadata([topic])).topics
         topic_id: UUID | None = getattr(found, "topic_id", None)
         return "" if topic_id is None else topic_id.hex
+
+    async def type_hints(self, topic: str) -> str:
+        """See `Source`."""
+        with _refusals():
+            return (await admin.topic_configs(self._cluster, topic) or {}).get(TYPES_CONFIG, "")
 
     async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """See `Source`."""

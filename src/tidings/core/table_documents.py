@@ -45,10 +45,7 @@ class TableDocument(msgspec.Struct, frozen=True, array_like=True):
     committed_ms: int = 0
     """When the offsets moved last."""
     data_files: list[str] | None = None
-    """The names of the blobs that hold the rows, in Parquet.
-
-    None if there are too many, or if old rows were dropped.
-    """
+    """Always saved as None. Where it is set, earlier versions run queries on these files."""
 
 
 class ReservedFiles(msgspec.Struct, frozen=True, array_like=True):
@@ -66,11 +63,7 @@ class ReservedFiles(msgspec.Struct, frozen=True, array_like=True):
 
 
 def newest_table(state: State, topic: str) -> TableDocument | None:
-    """Return the table of a topic as a node knows it; None if it has none.
-
-    The rows of its `data_files` are the committed records below its `offsets`. Once it has changed,
-    a file may be deleted after an hour.
-    """
+    """Return the table of a topic as this node knows it, or None."""
     known = state.topics.get(topic)
     found = state.shared.by_name.get(table_name(topic))
     if known is None or found is None:

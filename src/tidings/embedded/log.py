@@ -1,5 +1,6 @@
 """`EmbeddedLog`: topics, records and consumer groups inside a program."""
 
+import logging
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
@@ -11,7 +12,6 @@ from msgspec.structs import replace
 
 from tidings import extras
 from tidings.core.entry import CommitOffsets
-from tidings.data.schemas.topic_records import TOPIC as SCHEMAS
 from tidings.data.sql.opening import open_session
 from tidings.embedded.arguments import mapping, text, texts, whole
 from tidings.embedded.batches import PlacedRecord, PlannedBatch, fields_of, plan_batches
@@ -44,6 +44,8 @@ if TYPE_CHECKING:
 Start: TypeAlias = Literal["beginning", "end"] | int | Mapping[int, int]
 """Where to read from: a name, the offset in the one partition that is read, or offsets by
 partition; a partition that is not named is read from its beginning."""
+
+logger = logging.getLogger(__name__)
 
 
 class EmbeddedLog:
@@ -411,16 +413,16 @@ class EmbeddedLog:
         reading.stop_at(await self._spots(topic, partition, end))
         from tidings.embedded.tables import table_of  # noqa: PLC0415 -- pyarrow takes long
 
-        schemas = self.read(SCHEMAS) if SCHEMAS in self._log.state.topics else None
-        return await table_of(topic, reading, schemas, self.source() if committed else None)
+        source = LogSource(self._log, self._lifetime, committed=committed)
+        return await table_of(source, topic, reading.spans())
 
     async def sql(self, query: str) -> "pyarrow.Table":
         """Return the answer of a query in DuckDB's SQL, in which topics are tables.
 
             await log.sql("select value.status, count(*) from orders group by 1")
 
-        The columns of a topic are those of `table`, and `raw` with the bytes of a value that is
-        unlike the others.
+        The columns of a topic are those of `table`, and `raw` with the bytes of a value that does
+        not fit its column in some field. Such values are logged as a warning.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
@@ -430,7 +432,10 @@ class EmbeddedLog:
         self._lifetime.check()
         session = await open_session(self.source())
         try:
-            return await session.ask_soon(query, lambda rows: rows.read_all())
+            result = await session.ask_soon(query, lambda rows: rows.read_all())
+            for warning in session.warnings():
+                logger.warning("%s", warning)
+            return result
         finally:
             session.close()
 

@@ -4,7 +4,6 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from tidings.core.isolation import AbortedTransaction
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.records import Record
 from tidings.engine.log import Log
@@ -12,6 +11,7 @@ from tidings.engine.read.reader import RecordBatch
 from tidings.errors import Corrupt, InvalidRequest, UnknownTopicOrPartition
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.batches.records import decode_batch
+from tidings.topics.aborted import is_aborted
 from tidings.types import Offset, TopicPartition
 
 FETCH_BYTES_MAX = 256 * 1024
@@ -144,21 +144,10 @@ def committed_of(
     end = min(stable, Offset(batches[-1].last_offset + 1))
     aborted = log.state.aborted_between(name, batches[0].base_offset, end)
     return [
-        replace(batch, data=b"") if _is_aborted(batch, aborted) else batch
+        replace(batch, data=b"") if is_aborted(batch, aborted) else batch
         for batch in batches
         if batch.base_offset < stable
     ]
-
-
-def _is_aborted(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> bool:
-    if not aborted:
-        return False
-    header = read_header(batch.data)
-    return header.is_transactional and any(
-        each.producer_id == header.producer_id
-        and each.first_offset <= batch.base_offset < each.marker_offset
-        for each in aborted
-    )
 
 
 def _records_of(

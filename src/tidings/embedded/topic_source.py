@@ -7,6 +7,7 @@ from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.reading import committed_of
 from tidings.engine.log import Log
 from tidings.errors import UnknownTopicOrPartition
+from tidings.inputs.type_hints import TYPES_CONFIG
 from tidings.protocol.batches.record_batch import add_stamped
 from tidings.topics.offsets_by_time import NOTHING, first_at
 from tidings.types import Offset, TopicPartition
@@ -15,7 +16,9 @@ from tidings.types import Offset, TopicPartition
 class LogSource:
     """Reads a log on its event loop."""
 
-    def __init__(self, log: Log, lifetime: Lifetime) -> None:
+    def __init__(self, log: Log, lifetime: Lifetime, *, committed: bool = True) -> None:
+        """Unless `committed`, `read` includes open and aborted transactions."""
+        self._committed = committed
         self._log = log
         self._lifetime = lifetime
 
@@ -29,6 +32,11 @@ class LogSource:
         """See `Source`."""
         self._names(topic)
         return self._log.state.topics[topic].topic_id.hex()
+
+    async def type_hints(self, topic: str) -> str:
+        """See `Source`."""
+        self._names(topic)
+        return self._log.state.topics[topic].configs.get(TYPES_CONFIG, "")
 
     async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """See `Source`."""
@@ -55,7 +63,7 @@ class LogSource:
         """Return batches as a broker sends them, without those that were deleted meanwhile."""
         offset = max(offset, self._log.state.log_start_offset(name))
         batches = await self._log.fetch(name, offset, size)
-        known = committed_of(self._log, name, batches)
+        known = committed_of(self._log, name, batches) if self._committed else batches
         data = bytearray()
         for batch in batches[: len(known)]:
             add_stamped(data, batch.data, batch.base_offset)

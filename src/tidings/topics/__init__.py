@@ -5,6 +5,6 @@
 - `append_rules` validates a batch before it is stored, and applies the topic's configs.
 - `compaction_keys` selects the records that compaction keeps.
 - `offsets_by_time` finds the offset for a timestamp.
-- `transactions` coordinates transactional producers.
+- `transactions` coordinates transactional producers, and `aborted` recognizes aborted batches.
 - `workers` runs CPU-heavy work, such as decompression, off the event loop.
 """

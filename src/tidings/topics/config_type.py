@@ -1,6 +1,7 @@
 """The definition of a config: its type, its limits, and the parser of its values."""
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum, IntEnum
 
@@ -59,6 +60,8 @@ class Config:
     choices: tuple[str, ...] = ()
     is_duration: bool = False
     """Whether the text is a duration, such as 10s, whose limits are in seconds."""
+    check: Callable[[str], object] | None = None
+    """Raises InvalidRequest for a string that is invalid."""
 
     def parse(self, value: str) -> str:
         """Return the stored form of a value.
@@ -121,6 +124,12 @@ def _duration(config: Config, value: str) -> str:
 def _string(config: Config, value: str) -> str:
     if config.is_duration:
         return _duration(config, value)
+    if config.check is not None:
+        try:
+            config.check(value)
+        except InvalidRequest as error:
+            raise InvalidConfig(f"Invalid value for configuration {config.name}: {error}") from None
+        return value
     if value not in config.choices:
         raise _refuse(config, value, " or ".join(config.choices))
     return value

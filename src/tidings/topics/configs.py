@@ -10,6 +10,7 @@ Kafka 4.4.
 from collections.abc import Mapping
 
 from tidings import extras
+from tidings.inputs.type_hints import TYPES_CONFIG, parse_hints
 from tidings.topics.config_type import Config, ConfigType, InvalidConfig, Treatment
 
 _ROWS = (
@@ -401,10 +402,35 @@ _OWN_ROWS = (
         maximum=36_500 * 86_400,
         is_duration=True,
     ),
+    Config(
+        name=TYPES_CONFIG,
+        type=ConfigType.STRING,
+        default="",
+        treatment=Treatment.OBEYED,
+        broker_name=None,
+        meaning=(
+            "The types of fields in queries, exports and the table, such as value.total:double."
+            " A field that the table has already keeps its type until the table is rebuilt."
+        ),
+        check=parse_hints,
+    ),
+    Config(
+        name="table.rebuild",
+        type=ConfigType.BOOLEAN,
+        default="false",
+        treatment=Treatment.OBEYED,
+        broker_name=None,
+        meaning=(
+            "Requests a rewrite of the table with the types of table.types. The broker removes this"
+            " config when it has finished."
+        ),
+    ),
 )
 """Configs that Kafka does not have."""
 
-TABLE_ENABLE, TABLE_INTERVAL, TABLE_RETENTION = (config.name for config in _OWN_ROWS)
+TABLE_ENABLE, TABLE_INTERVAL, TABLE_RETENTION, TABLE_TYPES, TABLE_REBUILD = (
+    config.name for config in _OWN_ROWS
+)
 
 MIN_INSYNC_REPLICAS = "min.insync.replicas"
 

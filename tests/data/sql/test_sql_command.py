@@ -103,6 +103,16 @@ def test_command_prints_a_table_and_other_formats(kafka: RunningBroker, tmp_path
     assert "--overwrite" in refused.output
 
 
+def test_csv_has_no_formulas_unless_it_is_to_be_exact(kafka: RunningBroker) -> None:
+    query = """select '=1+1' as "@a", ' -1', '+1'::blob, e'x\\r=1', 'x;=1', -5, -'inf'::double"""
+    options = (query, "--broker", kafka.bootstrap_servers, "--format", "csv")
+    header, row = run(*options).stdout_bytes.decode().rstrip().split("\n")
+    assert header.startswith("'@a,")
+    assert row == """'=1+1,' -1,'+1,"x\r=1","x;=1",-5,-Infinity"""
+    assert "\n=1+1, -1,+1," in run(*options, "--exact-csv").output
+    assert "requires CSV" in run(*options[:-2], "--exact-csv").output
+
+
 def test_wrong_query_ends_with_the_reason(kafka: RunningBroker) -> None:
     result = run("from ordres", "--broker", kafka.bootstrap_servers)
     assert result.exit_code == 1

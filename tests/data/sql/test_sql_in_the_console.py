@@ -32,3 +32,13 @@ def test_query_is_answered_step_by_step_or_refused(console: Console) -> None:
     assert console.ask("/api/sql", {"q": "from orders"})[0] == 403, "another site may ask so"
     assert console.get("sql/topics")["topics"] == ["orders"]
     assert console.get("sql/topics/orders")["value.fruit"] == "text"
+
+
+def test_download_has_all_rows_or_is_refused(console: Console) -> None:
+    def download(query: str, format_: str = "csv") -> dict[str, str]:
+        _, body = console.ask("/api/sql", {"q": query, "download": format_}, headers=OWN_PAGE)
+        return json.loads(body.splitlines()[-1])
+
+    assert download("select '=1' as n from range(1500)")["file"] == "n\n" + "'=1\n" * 1500
+    assert "larger than 16 MiB" in download("select repeat('x', 99999) from range(999)")["error"]
+    assert "must be csv or jsonl" in download("select 1", "xlsx")["error"]

@@ -99,7 +99,7 @@ def test_value_that_is_unlike_the_others_stays_visible() -> None:
     )
     assert rows == [
         {"id": None, "raw": b"poison", "n": True},
-        {"id": None, "raw": b'{"id": "seven"}', "n": True},
+        {"id": None, "raw": b'{"id": "seven"}', "n": False},
         {"id": 7.5, "raw": None, "n": False},
         {"id": None, "raw": None, "n": True},
     ]
@@ -256,6 +256,84 @@ def test_wrong_query_is_refused_with_the_reason(query: str, reason: str) -> None
         ask({"orders": ORDERS, "Orders": ORDERS}, query)
 
 
+def in_the_middle(usual: bytes, *rare: bytes) -> list[bytes]:
+    """Return records of which the sample has only the usual ones."""
+    return [*[usual] * 3, *rare, *[usual] * 3]
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("select value.before.id from t where value.op = 'd'", [7]),
+        ("select sum(value.refund) from t", [5]),
+        ("select count(*) from t where value.refund > 4.5", [1]),
+        ("select max(coalesce(value.refund, 0)) from t", [5]),
+        ("select max(value.tags[1].name) from t", ["x"]),
+        ("select max(value.extra.n) from t", [1]),
+        ("select count(value.never.id) + count(value.never + 1) from t", [0]),
+        ("select count(*) from t where value.never.id = 1 or value.never is null", [7]),
+        ("select count(*) from t where value.never is null and value.never.id is null", [7]),
+        ("select count(raw_key) + count(raw_time) + count(raw) from t", [0]),
+    ],
+)
+def test_field_that_is_null_in_the_sample_has_no_type_yet(
+    query: str, expected: list, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(table, "FIRST_BYTES", 1)
+    monkeypatch.setattr(table, "SAMPLED_RECORDS", 1)
+    usual = b'{"op":"c","before":null,"refund":null,"tags":[],"extra":{},"never":null}'
+    rare = b'{"op":"d","before":{"id":7},"refund":5,"tags":[{"name":"x"}],"extra":{"n":1}}'
+
+    async def main() -> list:
+        async with tidings.open("memory:") as log:
+            await log.create_topic("t")
+            for record in in_the_middle(usual, rare):
+                await log.append("t", record)
+            return (await log.sql(query))[0].to_pylist()
+
+    assert asyncio.run(main()) == expected
+
+
+def test_condition_on_time_keeps_its_microseconds() -> None:
+    records = [NewRecord(b"x", timestamp_ms=1000 + number) for number in range(5)]
+    moment = "timestamptz '1970-01-01 00:00:01.0015+00'"
+    signs = ("<", "<=", "=", ">=", ">")
+    results = ask({"t": records}, *(f"from t where time {sign} {moment}" for sign in signs))
+    assert [len(rows) for rows in results] == [2, 2, 0, 3, 3]
+
+
+def test_keys_that_do_not_fit_are_kept_and_reported(caplog: pytest.LogCaptureFixture) -> None:
+    keys = [b'{"id": 1}', b'{"id": 2}', b'{"id": "a"}']
+    records = [NewRecord(b"x", key) for key in keys]
+    assert ask({"t": records}, "select key.id, raw_key from t where offset = 2") == [
+        [{"id": None, "raw_key": keys[2]}]
+    ]
+    assert "1 key of t did not fit the column's type in key.id" in caplog.text
+
+
+def test_fields_with_unusual_names_can_be_selected_and_filtered() -> None:
+    record = b'{"": 1, "user-agent": "curl", "a.b": 2, "a": {"b": 3}, "stock": {"x\\u0000": 4}}'
+    query = (
+        'select value._1 as e, value."user-agent" as u, map_values(value.stock) as s from t '
+        'where value."a.b" = 2 and value.a.b = 3'
+    )
+    assert ask({"t": [record]}, query) == [[{"e": 1, "u": "curl", "s": [4]}]]
+
+
+def test_type_hints_apply_to_queries_and_exports() -> None:
+    async def main() -> None:
+        async with tidings.open("memory:") as log:
+            await log.create_topic("t", configs={"table.types": "value.n:double,value.by:map"})
+            await log.append("t", b'{"n": 1, "by": {"ada": 2}}')
+            rows = await log.sql("select typeof(value.n) as n, value.by.ada from t")
+            assert rows.to_pylist() == [{"n": "DOUBLE", "ada": 2}]
+            assert (await log.table("t"))["value"].to_pylist() == [{"n": 1, "by": [("ada", 2)]}]
+            with pytest.raises(InvalidRequest, match="'float' is not a type"):
+                await log.create_topic("u", configs={"table.types": "value.n:float"})
+
+    asyncio.run(main())
+
+
 def test_query_that_begins_again_does_so_before_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
     """Else the first rows of a long topic would take as long as all of it."""
     monkeypatch.setattr(table, "FIRST_BYTES", 1)
@@ -302,6 +380,7 @@ def read_by(condition: str) -> int:
             found = await session.ask_soon(
                 f"from clock where {condition}", lambda rows: rows.read_all()
             )
+            session.close()
             assert len(found), "it finds something"
             return session.tables["clock"].records_read
 

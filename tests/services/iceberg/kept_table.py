@@ -8,15 +8,16 @@ import pyarrow as pa
 from pyiceberg.table import Table
 from pyiceberg.table.metadata import TableMetadataUtil
 
+from tidings.data.columns.registered.schemas import Schemas
+from tidings.data.schemas.catalog import Catalog
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import Headers, RecordFields, encode_batch
-from tidings.services.iceberg.addresses import Addresses
-from tidings.services.iceberg.format import Names, StoredBatch
-from tidings.services.iceberg.worker.maker import Addition, Merger, files_of, without_old
-from tidings.services.iceberg.worker.schemas import Schemas
-from tidings.services.iceberg.worker.table_io import TableIO
-
-PLACES = Addresses("s3://tidings/", ".avro")
+from tidings.services.iceberg.addresses import BROKER_ONLY, Addresses
+from tidings.services.iceberg.format import Names, StoredBatch, TopicInfo
+from tidings.services.iceberg.worker.appending import Addition
+from tidings.services.iceberg.worker.rebuilding import Rebuild
+from tidings.services.iceberg.worker.table_io import Store
+from tidings.services.iceberg.worker.upkeep import Merger, files_of, without_old
 
 NOW_MS = 1_700_000_000_000
 
@@ -27,13 +28,20 @@ class KeptTable:
     def __init__(self) -> None:
         self.files: dict[str, bytes] = {}
         self.metadata = ""
-        self.schemas = Schemas()
+        self.catalog = Catalog()
+        self.schemas = Schemas(lambda: self.catalog)
+        self.store = Store(Addresses(*BROKER_ONLY), lambda name: self.files[name])
+        self.hints = ""
         self.end = 0
         self.now_ms = NOW_MS
 
     @property
     def base(self) -> bytes | None:
         return self.files.get(self.metadata)
+
+    @property
+    def topic(self) -> TopicInfo:
+        return TopicInfo("orders", bytes(16), self.hints)
 
     def _names(self) -> Names:
         return Names("table/a/", len(self.files))
@@ -55,9 +63,7 @@ class KeptTable:
     def append_batches(self, batches: Sequence[StoredBatch]) -> None:
         """Add stored batches in one commit."""
         self.end = batches[-1].last_offset + 1
-        addition = Addition(
-            "orders", bytes(16), self.base, self.schemas, places=PLACES, read=self.files.__getitem__
-        )
+        addition = Addition(self.topic, self.base, self.schemas, self.store)
         assert addition.add(batches) == len(batches)
         self.files |= addition.close(self._names())
         change = addition.onto(self.base, self._names(), [self.end], self.now_ms)
@@ -70,7 +76,7 @@ class KeptTable:
     def merge(self) -> bool:
         """Merge small files; return whether there were enough."""
         assert self.base is not None
-        merger = Merger(self.base, self._names(), PLACES, self.files.__getitem__)
+        merger = Merger(self.base, self._names(), self.store)
         self.files |= merger.files
         if not merger.files:
             return False
@@ -80,11 +86,19 @@ class KeptTable:
         self.metadata = change.metadata
         return True
 
+    def rebuild(self, hints: str) -> None:
+        self.hints = hints
+        rebuild = Rebuild(self.topic, self.base, self.schemas, self.store)
+        while files := rebuild.next_file(self._names()):
+            self.files |= files
+        change = rebuild.onto(self.base, self._names(), self.now_ms)
+        self.files |= change.files
+        self.metadata = change.metadata
+
     def drop(self, before_ms: int) -> bool:
         """Drop old files; return whether there were any."""
         assert self.base is not None
-        source = PLACES, self.files.__getitem__
-        change = without_old(self.base, self._names(), before_ms, self.now_ms, source)
+        change = without_old(self.base, self._names(), before_ms, self.now_ms, self.store)
         if change is None:
             return False
         self.files |= change.files
@@ -94,12 +108,12 @@ class KeptTable:
     def names(self) -> list[str]:
         """Return the names of all files that are needed."""
         assert self.base is not None
-        return files_of(self.base, PLACES, self.files.__getitem__)
+        return files_of(self.base, self.store)
 
     def read(self) -> pa.Table:
         """Return all rows, as PyIceberg reads them."""
         assert self.base is not None
-        io = TableIO(PLACES, self.files.__getitem__, Names("", 0))
+        io = self.store.open("", Names("", 0))
         metadata = TableMetadataUtil.parse_raw(self.base.decode())
         return (
             Table(("topics", "orders"), metadata, "", io, None).scan().to_arrow().sort_by("offset")

@@ -89,4 +89,4 @@ def change(
     newest = [name for name in snapshots[-1] if name not in old] + list(new)
     name = f"{names.origin}{names.first}"
     data = json.dumps([*snapshots, newest][-SNAPSHOTS_MAX:]).encode()
-    return Change({name: data}, name, 0, 0, len(newest), list(new), list(old))
+    return Change({name: data}, name, 0, 0, len(newest))

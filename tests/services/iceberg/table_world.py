@@ -340,7 +340,7 @@ class TableWorld:
             snapshots = json.loads(self.blobs.all[document.metadata])
             for name in [name for snapshot in snapshots for name in snapshot]:
                 assert self.blobs.deleted_s.get(name, end_s) >= end_s, f"{name} was needed"
-            assert document.data_files == snapshots[-1]
+            assert document.files == len(snapshots[-1])
             rows = [row for name in snapshots[-1] for row in json.loads(self.blobs.all[name])]
             self._judge_rows(document, rows)
 

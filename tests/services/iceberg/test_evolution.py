@@ -1,19 +1,16 @@
 """What becomes of a table whose records change, as people change them."""
 
-import io
 import json
+from datetime import date
 
-import pyarrow as pa
-import pyarrow.parquet as pq
 import pytest
-from kept_table import PLACES, KeptTable, batch_of
+from kept_table import KeptTable, batch_of
 from msgspec.structs import replace
 
-from tidings.core.table_documents import TableDocument
+from row_oracle import same
 from tidings.protocol.batches.records import RecordFields
 from tidings.services.iceberg.format import Names
-from tidings.services.iceberg.table import changed
-from tidings.services.iceberg.worker import maker, shapes
+from tidings.services.iceberg.worker import appending
 from tidings.topics.compaction_keys import KeyedBatches
 
 
@@ -41,26 +38,11 @@ def test_topic_of_a_year_loses_no_record_and_gets_all_fields(table: KeptTable) -
         table.append_json(month)
     values, raw = table.column("value"), table.column("raw")
     misfits = {place for place, each in enumerate(raw) if each is not None}
-    assert misfits == {4, 6, 7, 10, 11}
+    assert misfits == {1, 4, 6, 7, 11}
     assert all(json.loads(raw[place]) == months[place] for place in misfits)
-    for place, month in enumerate(months):
-        value = values[place]
-        if place in misfits:
-            assert value is None
-            continue
-        for name, each in month.items():
-            assert has(value[name], each), (place, name)
-
-
-def has(found: object, sent: object) -> bool:
-    """Whether a value is what was sent, and otherwise null."""
-    match sent:
-        case dict():
-            return isinstance(found, dict) and all(has(found[name], sent[name]) for name in sent)
-        case list():
-            return isinstance(found, list) and all(map(has, found, sent))
-        case _:
-            return found == sent
+    for place in {*range(12)} - misfits:
+        assert all(same(sent, values[place][name]) for name, sent in months[place].items()), place
+    assert (values[4]["id"], values[4]["total"], values[4]["city"]["name"]) == ("e", None, "Ulm")
 
 
 def test_misfits_among_many_new_records_do_not_change_the_others(table: KeptTable) -> None:
@@ -80,8 +62,7 @@ def test_misfits_among_many_new_records_do_not_change_the_others(table: KeptTabl
     lines += [b'{"n":\n 5}', b' {"n":6} ', b'{"n":[1]}', b'{"s":"\xff"}', b'{"s":"\\ud800"}']
     table.append(lines)
     values, raw = table.column("value")[1:], table.column("raw")[1:]
-    kept = [each["n"] for each in values if each is not None]
-    assert kept == [*range(1, 200), 5, 6]
+    assert [value["n"] for value in values[:10] + values[19:-3]] == [*range(1, 200), 5, 6]
     assert [each for each in raw if each is not None] == [*lines[10:18], *lines[-3:]]
     assert (values[18], raw[18]) == (None, None)
 
@@ -127,31 +108,125 @@ def test_field_without_a_value_keeps_nothing_out(table: KeptTable) -> None:
     assert [each["more"] for each in table.column("value")] == [None, None, "x"]
 
 
-def test_dictionary_by_some_key_stops_growing(
+def test_object_that_turns_out_to_be_a_map_gets_no_more_fields(table: KeptTable) -> None:
+    table.append_json({"stock": {"first": 1}})
+    table.append_json(*({"n": 1, "stock": {f"sku{number}": 1}} for number in range(1100)))
+    assert table.column("value")[1] == {"stock": {"first": None}, "n": 1}
+    assert table.read()["raw"].null_count == 1
+    table.rebuild("value.stock:map")
+    assert [value["stock"] for value in table.column("value")[:2]] == [
+        [("first", 1)],
+        [("sku0", 1)],
+    ]
+    assert table.read()["raw"].null_count == 1101
+
+
+ALWAYS_EMPTY = {"tags": [], "items": [], "grid": [[]], "more": {}, "address": {"city": None}}
+FILLED = {
+    "tags": ["x"],
+    "items": [{"n": 1}],
+    "grid": [[2]],
+    "more": {"a": 1},
+    "address": {"zip": 7},
+}
+
+
+def test_empty_lists_and_objects_are_kept_and_get_their_types_later(table: KeptTable) -> None:
+    table.append_json(*[ALWAYS_EMPTY] * 2)
+    assert table.column("value") == [ALWAYS_EMPTY | {"more": "{}"}] * 2
+    table.append_json(FILLED)
+    table.append_json(FILLED | {"address": {"city": 5}})
+    assert table.column("value") == [
+        *[ALWAYS_EMPTY | {"more": {"a": None}, "address": {"city": None, "zip": None}}] * 2,
+        FILLED | {"address": {"city": None, "zip": 7}},
+        FILLED | {"address": {"city": 5, "zip": None}},
+    ]
+    assert table.column("raw") == [None] * 4
+    operations = [each["summary"]["operation"] for each in json.loads(table.base)["snapshots"]]
+    assert operations == ["append", "replace", "append", "replace", "append"]
+
+
+def test_large_table_stores_late_items_as_json_until_it_is_rebuilt(
     table: KeptTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(shapes, "FIELDS_MAX", 100)
-    table.append_json(*({f"user {number}": 1} for number in range(300)))
-    raw = table.column("raw")
-    assert [each is None for each in raw] == [True] * 100 + [False] * 200
+    monkeypatch.setattr(appending, "RETYPED_BYTES_MAX", 0)
+    for value in (ALWAYS_EMPTY, FILLED, FILLED):
+        table.append_json(value)
+    value = table.column("value")[2]
+    assert (value["tags"], value["items"], value["more"]) == (["x"], ['{"n":1}'], '{"a":1}')
+    assert table.column("raw") == [None] * 3
+    table.rebuild("value.items:list,value.more.a:long")
+    values = [(value["items"], value["more"]) for value in table.column("value")]
+    assert values == [([], {"a": None}), *[([{"n": 1}], {"a": 1})] * 2]
+
+
+def test_hint_applies_to_a_new_field_and_to_an_old_one_after_a_rebuild(table: KeptTable) -> None:
+    table.append_json({"id": "n/a", "total": 4, "at": "2026-01-31", "more": {"a": [1]}})
+    table.hints = (
+        "value.id:long,value.total:double,value.new:double,value.at:date,value.more:string"
+    )
+    table.append_json({"id": 2, "total": 7.5, "new": 1})
+    table.append([b"not JSON", None])
+    assert table.column("value")[1] == {
+        "id": "2",
+        "total": None,
+        "at": None,
+        "more": None,
+        "new": 1,
+    }
+    assert isinstance(table.column("value")[1]["new"], float)
+    table.rebuild(table.hints)
+    table.append_json({"id": 3, "total": 0.5})
+    empty = dict.fromkeys(("id", "at", "more", "new"))
+    assert table.column("value") == [
+        empty | {"total": 4, "at": date(2026, 1, 31), "more": '{"a":[1]}'},
+        empty | {"id": 2, "total": 7.5, "new": 1},
+        None,
+        None,
+        empty | {"id": 3, "total": 0.5},
+    ]
+    first, *others = table.column("raw")
+    assert json.loads(first) == {"id": "n/a", "total": 4, "at": "2026-01-31", "more": {"a": [1]}}
+    assert others == [None, b"not JSON", None, None]
+
+
+def test_rebuild_can_turn_strings_into_objects(table: KeptTable) -> None:
+    table.append([b"hello"], keys=[b"k"])
+    table.append_json({"id": 1})
+    table.rebuild("value.id:long")
+    assert (table.column("value"), table.column("raw")) == ([None, {"id": 1}], [b"hello", None])
+    assert table.column("key") == ["k", None]
+
+
+def test_rows_that_were_typed_before_a_rebuild_are_not_added_after_it(table: KeptTable) -> None:
+    table.append_json({"n": 1})
+    addition = appending.Addition(table.topic, table.base, table.schemas, table.store)
+    addition.add([batch_of([RecordFields(0, None, b'{"n": 2}', ())], 1)])
+    addition.close(Names("table/b/", 0))
+    table.rebuild("value.n:double")
+    assert addition.onto(table.base, Names("table/b/", 1), [2], table.now_ms) is None
 
 
 def test_tombstones_and_empty_objects_need_no_type(table: KeptTable) -> None:
-    """Yet they are not the same: an object that no column has stays visible."""
     table.append([None])
     assert "value" not in table.read().column_names
     table.append([b"{}", b'{"a":{}}', None])
     table.append([b'{"a":{"b":true}}'])
-    assert table.column("value")[4] == {"a": {"b": True}}
-    assert table.column("raw") == [None, b"{}", b'{"a":{}}', None, None]
+    assert table.column("value") == [
+        None,
+        {"a": None},
+        {"a": {"b": None}},
+        None,
+        {"a": {"b": True}},
+    ]
+    assert table.column("raw") == [None] * 5
 
 
 def test_one_commit_adds_no_more_than_memory_holds(
     table: KeptTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(maker, "ROWS_MAX", 3)
-    read = table.files.__getitem__
-    addition = maker.Addition("o", bytes(16), None, table.schemas, places=PLACES, read=read)
+    monkeypatch.setattr(appending, "ROWS_MAX", 3)
+    addition = appending.Addition(table.topic, None, table.schemas, table.store)
     batch = batch_of([RecordFields(0, None, b"{}", ())] * 2, 0)
     assert [addition.add([batch, batch]) for _ in range(2)] == [2, 0]
 
@@ -190,33 +265,6 @@ def test_merged_files_have_the_same_rows_also_of_earlier_types(table: KeptTable)
     summary = json.loads(table.base or b"")["snapshots"][-1]["summary"]
     assert (summary["operation"], summary["total-data-files"]) == ("replace", "1")
     assert summary["total-records"] == "16"
-
-
-@pytest.mark.parametrize("drops", [False, True])
-def test_table_that_had_too_many_files_is_read_by_queries_after_merging(
-    table: KeptTable, *, drops: bool
-) -> None:
-    """Unless old records were dropped, which the topic may still have."""
-    table.append_json({"n": 0})
-    table.now_ms += 1000
-    table.append_json({"n": 1})
-    if drops:
-        assert table.drop(table.now_ms)
-    for number in range(16):
-        table.append_json({"n": number})
-    assert table.base is not None
-    merger = maker.Merger(table.base, Names("table/b/", 0), PLACES, table.files.__getitem__)
-    change = merger.onto(table.base, Names("table/c/", 0), table.now_ms)
-    assert change is not None
-    found = changed(TableDocument(b"", "", [], data_files=None), change).data_files
-    if drops:
-        assert found is None
-        return
-    assert found is not None
-    assert len(found) == change.file_count
-    files = {**table.files, **merger.files}
-    rows = [pq.read_table(io.BytesIO(files[name]), columns=["offset"]) for name in found]
-    assert sorted(pa.concat_tables(rows)["offset"].to_pylist()) == list(range(18))
 
 
 def test_old_snapshots_go_with_their_files_and_schemas(table: KeptTable) -> None:

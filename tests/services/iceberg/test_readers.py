@@ -1,38 +1,32 @@
 """What readers find in the table of a topic, through the broker's catalog."""
 
 import json
+import os
 import re
-import subprocess
+import signal
 import sys
 import time
 import urllib.request
 from collections.abc import Iterator
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
-from urllib.parse import urlsplit
 
 import duckdb
 import polars
 import pytest
 from confluent_kafka import Producer
 from pyiceberg.table import Table
+from table_broker import TableBroker, duckdb_reader, eventually, running_broker
 
 pytestmark = pytest.mark.real
 
-PATIENCE_S = 60.0
-
 ORDERS = 1000
 
-OPTIONS = (
-    "--port=0",
-    "--tables-port=0",
-    "--no-console",
-    "--no-schema-registry",
-    "--log-format=json",
-)
+PAID = range(0, ORDERS, 10)
+"""The orders that the topic `payments` has."""
 
+ENABLE = ("table.enable=true", "table.interval=1s")
 
 PAGE = Path(__file__).parents[3] / "docs" / "tables.md"
 
@@ -44,35 +38,28 @@ def example(language: str, catalog: str) -> str:
     return found[1].replace("http://127.0.0.1:8181", catalog)
 
 
-def tidings(*arguments: str) -> None:
-    subprocess.run([sys.executable, "-m", "tidings", *arguments], check=True, capture_output=True)
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TableBroker]:
+    """A broker with the tables `orders` and `payments`. Not all orders are committed."""
+    with running_broker(tmp_path_factory.mktemp("tables")) as running:
+        produce(running.address)
+        send(running, "payments", *({"order_id": number, "fee": 0.5} for number in PAID))
+        for topic, count in (("orders", ORDERS + 1), ("payments", len(PAID))):
+            running.alter(topic, *ENABLE)
+            running.wait_for_rows(topic, count)
+        yield running
 
 
 @pytest.fixture(scope="module")
-def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
-    """The addresses of a broker with the table `orders`. Not all of its records are committed."""
-    data = f"--data={tmp_path_factory.mktemp('tables')}"
-    # People start a broker in their project, whose modules may have the names of Python's.
-    project = tmp_path_factory.mktemp("project")
-    (project / "queue.py").write_text("raise SystemExit")
-    command = [sys.executable, "-P", "-m", "tidings", "serve", data, *OPTIONS]
-    with subprocess.Popen(command, cwd=project, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            assert process.stdout
-            ready = json.loads(process.stdout.readline())
-            produce(ready["address"])
-            configs = ("--config=table.enable=true", "--config=table.interval=1s")
-            tidings("topics", "alter", "orders", *configs, "--broker", ready["address"])
-            wait_for_table(ready["iceberg_catalog"])
-            yield ready
-        finally:
-            process.terminate()
-            process.wait(PATIENCE_S)
+def catalog(broker: TableBroker) -> str:
+    return broker.catalog
 
 
-@pytest.fixture(scope="module")
-def catalog(broker: dict[str, str]) -> str:
-    return broker["iceberg_catalog"]
+def send(broker: TableBroker, topic: str, *values: object) -> None:
+    producer = Producer({"bootstrap.servers": broker.address})
+    for value in values:
+        producer.produce(topic, json.dumps(value))
+    producer.flush()
 
 
 def produce(address: str) -> None:
@@ -88,16 +75,6 @@ def produce(address: str) -> None:
         (producer.commit_transaction if is_commit else producer.abort_transaction)()
 
 
-def wait_for_table(catalog: str) -> None:
-    """Wait until the table is there; a broker that never writes it ends the test."""
-    for _ in range(int(10 * PATIENCE_S)):
-        with urllib.request.urlopen(f"{catalog}/v1/namespaces/topics/tables") as answer:
-            if json.load(answer)["identifiers"]:
-                return
-        time.sleep(0.1)
-    raise AssertionError("there is no table")
-
-
 @pytest.fixture(scope="module")
 def table(catalog: str) -> Table:
     names: dict[str, Any] = {}
@@ -110,38 +87,79 @@ def test_pyiceberg_finds_the_committed_records(table: Table) -> None:
     rows = table.scan().to_arrow().sort_by("offset").to_pylist()
     assert len(rows) == ORDERS + 1
     assert [row["key"] for row in rows[:2]] == ["k0", "k1"]
-    assert rows[1]["value"] == {"id": 1.0, "total": 0.5, "city": {"name": "Ulm"}}
+    assert rows[1]["value"] == {"id": 1, "total": 0.5, "city": {"name": "Ulm"}}
     assert rows[1]["headers"] == [{"key": "h", "value": "1", "raw": None}]
     assert (rows[-1]["value"], rows[-1]["raw"]) == (None, b"no order")
+    orders, payments = (
+        each.scan().to_arrow().select(["value"]).flatten()
+        for each in (table, table.catalog.load_table("topics.payments"))
+    )
+    joined = orders.select(["value.id"]).join(payments, "value.id", "value.order_id", "inner")
+    assert len(joined) == len(PAID)
 
 
 def test_polars_finds_the_committed_records(table: Table, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("POLARS_ICEBERG_PLANNER", "pyiceberg")
     rows = polars.scan_iceberg(table).filter(polars.col("value").struct.field("total") >= 10)
     assert rows.select(polars.len()).collect().item() == ORDERS - 20
+    orders, payments = (
+        polars.scan_iceberg(each).select("value").unnest("value")
+        for each in (table, table.catalog.load_table("topics.payments"))
+    )
+    assert len(orders.join(payments, left_on="id", right_on="order_id").collect()) == len(PAID)
 
 
-def test_duckdb_finds_the_committed_records_and_cannot_write(catalog: str) -> None:
-    # It would download extensions, also those that an extension needs.
-    no_download = {"autoinstall_known_extensions": "false", "autoload_known_extensions": "false"}
-    with duckdb.connect(config=no_download) as connection:
-        for name in ("avro", "httpfs", "iceberg"):
-            package = find_spec(f"duckdb_extension_{name}")
-            assert package is not None
-            assert package.origin is not None
-            (extension,) = Path(package.origin).parent.rglob(f"{name}.duckdb_extension")
-            connection.load_extension(str(extension))
-        # Without the catalog's keys it would look for files at Amazon; here the broker refuses it.
-        connection.execute(f"SET s3_endpoint = '{urlsplit(catalog).netloc}'")
-        connection.execute("SET s3_url_style = 'path'; SET s3_use_ssl = false")
-        attach, example_query = example("sql", catalog).split(";")[2:4]
-        connection.execute(attach)
+def test_duckdb_joins_two_tables_and_cannot_write(catalog: str) -> None:
+    attach, example_query = example("sql", catalog).split(";")[2:4]
+    with duckdb_reader(catalog, attach) as connection:
         assert connection.execute(example_query).fetchall()
-        question = 'SELECT count(*), count(DISTINCT "offset"), sum(value.total) FROM {}'
-        (answer,) = connection.execute(question.format("tidings.topics.orders")).fetchall()
-        assert answer == (ORDERS + 1, ORDERS + 1, sum(range(ORDERS)) / 2)
+        query = 'SELECT count(*), count(DISTINCT "offset"), sum(value.total) FROM {}'
+        (result,) = connection.execute(query.format("tidings.topics.orders")).fetchall()
+        assert result == (ORDERS + 1, ORDERS + 1, sum(range(ORDERS)) / 2)
+        join = """SELECT sum(o.value.id) FROM tidings.topics.orders o
+            JOIN tidings.topics.payments p ON p.value.order_id = o.value.id"""
+        assert connection.execute(join).fetchall() == [(sum(PAID),)]
         with pytest.raises(duckdb.Error, match=re.escape("403")):
             connection.execute("INSERT INTO tidings.topics.orders (partition) VALUES (1)")
+
+
+def test_rebuild_corrects_a_type_without_the_topic(broker: TableBroker) -> None:
+    send(broker, "prices", {"total": 4})
+    broker.alter("prices", *ENABLE)
+    broker.wait_for_rows("prices", 1)
+    send(broker, "prices", {"total": 7.5})
+    broker.wait_for_rows("prices", 2)
+    broker.run("topics", "purge", "prices", "--before=2", "--yes")
+    query = 'SELECT value.total, raw FROM tidings.topics.prices ORDER BY "offset"'
+    with duckdb_reader(broker.catalog) as connection:
+        assert connection.execute(query).fetchall() == [(4, None), (None, b'{"total": 7.5}')]
+        output = broker.run("tables", "rebuild", "prices", "--types", "value.total:double")
+        assert output.endswith("rebuilt the table prices\n")
+        send(broker, "prices", {"total": 0.5})
+        broker.wait_for_rows("prices", 3)
+        assert connection.execute(query).fetchall() == [(4, None), (7.5, None), (0.5, None)]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it finds the worker in /proc")
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_table_grows_after_its_worker_was_killed(broker: TableBroker, is_busy: bool) -> None:
+    topic = f"killed-{is_busy}"
+    send(broker, topic, {"n": 0})
+    broker.alter(topic, *ENABLE)
+    broker.wait_for_rows(topic, 1)
+    lists = Path(f"/proc/{broker.process.pid}/task").glob("*/children")
+    (worker,) = [int(child) for children in lists for child in children.read_text().split()]
+    if is_busy:
+        os.kill(worker, signal.SIGSTOP)
+        send(broker, topic, {"n": 1})
+        # The broker uses the worker as soon as the record is due, which is within its interval.
+        produced_s = time.perf_counter()
+        eventually(lambda: time.perf_counter() > produced_s + 2)
+    os.kill(worker, signal.SIGKILL)
+    eventually(lambda: not Path(f"/proc/{worker}").exists())
+    send(broker, topic, {"n": 2})
+    broker.wait_for_rows(topic, 2 + is_busy)
+    assert broker.process.poll() is None
 
 
 @pytest.mark.parametrize(

@@ -8,13 +8,13 @@ from typing import Any
 
 import fastavro
 import pytest
-from kept_table import KeptTable, batch_of
+from kept_table import KeptTable
 
+from tidings.data.columns.registered import declared
+from tidings.data.columns.registered.avro import is_known
 from tidings.data.schemas.avro_types import AvroReader
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
-from tidings.data.sql.registered.avro import is_known
-from tidings.protocol.batches.records import RecordFields
 
 AT = datetime(2026, 12, 24, 18, 0, tzinfo=UTC)
 
@@ -27,8 +27,8 @@ def register(table: KeptTable, *schemas: tuple[str, str]) -> None:
         )
         for number, (kind, text) in enumerate(schemas, start=1)
     }
-    records = [RecordFields(0, *each, ()) for each in Catalog().records(changes)]
-    table.schemas.learn([batch_of(records, 0)])
+    for record in Catalog().records(changes):
+        table.catalog.apply(*record)
 
 
 def framed(schema_id: int, payload: bytes) -> bytes:
@@ -83,19 +83,37 @@ def test_next_version_of_a_schema_adds_fields_and_widens_numbers(table: KeptTabl
     ]
     for value in values:
         table.append([value])
-    assert table.column("value") == [{"id": 1, "name": None}, {"id": 2**40, "name": "b"}, None]
+    assert table.column("value") == [
+        {"id": 1, "name": None},
+        {"id": 2**40, "name": "b"},
+        {"id": None, "name": None},
+    ]
     assert table.column("raw") == [None, None, values[2]]
 
 
-def test_value_that_arrow_refuses_does_not_change_the_others(table: KeptTable) -> None:
-    price = {"type": "bytes", "logicalType": "decimal", "precision": 3, "scale": 2}
-    text = avro(("price", price))
+def test_decimal_is_widened_and_keeps_its_scale(table: KeptTable) -> None:
+    prices = [(3, 2, "1.50"), (20, 2, "123456789012345678.90"), (9, 3, "0.250"), (9, 3, "0.125")]
+    decimal = {"type": "bytes", "logicalType": "decimal"}
+    texts = [avro(("price", decimal | {"precision": p, "scale": s})) for p, s, _ in prices]
+    register(table, *(("AVRO", text) for text in texts))
+    for number, (text, (_, _, price)) in enumerate(zip(texts, prices, strict=True), 1):
+        table.append([framed(number, written(text, {"price": Decimal(price)}))])
+    expected = [*(Decimal(price) for _, _, price in prices[:3]), None]
+    assert [value["price"] for value in table.column("value")] == expected
+    assert [raw is not None for raw in table.column("raw")] == [False, False, False, True]
+    table.rebuild("value.price:decimal(21,3)")
+    assert [value["price"] for value in table.column("value")] == [Decimal(p) for *_, p in prices]
+
+
+def test_unions_and_times_of_day_are_strings_in_every_commit(table: KeptTable) -> None:
+    text = avro(
+        ("either", ["string", "long"]), ("at", {"type": "int", "logicalType": "time-millis"})
+    )
     register(table, ("AVRO", text))
-    good = [framed(1, written(text, {"price": Decimal(each)})) for each in ("1.50", "2.50")]
-    too_long = framed(1, b"\x06" + (123456).to_bytes(3, "big"))
-    table.append([good[0], too_long, good[1]])
-    assert table.column("value") == [{"price": Decimal("1.50")}, None, {"price": Decimal("2.50")}]
-    assert table.column("raw") == [None, too_long, None]
+    for either in (5, "x", 6):
+        table.append([framed(1, written(text, {"either": either, "at": 1000}))])
+    assert table.column("value") == [{"either": each, "at": "00:00:01"} for each in "5x6"]
+    assert table.column("raw") == [None] * 3
 
 
 def test_protobuf_values_have_the_types_of_their_message(table: KeptTable) -> None:
@@ -115,7 +133,6 @@ def test_protobuf_values_have_the_types_of_their_message(table: KeptTable) -> No
         "id": 7,
         "kind": "B",
         "tags": ["x", "y"],
-        "parent": None,
         "at": datetime(1970, 1, 1, 0, 0, 1, tzinfo=UTC),
         "prices": [("a", 0.5)],
     }
@@ -145,7 +162,8 @@ def doubled(count: int) -> dict[str, Any]:
     return schema
 
 
-def test_schema_with_billions_of_fields_keeps_nobody_waiting(table: KeptTable) -> None:
+def test_schema_with_billions_of_fields_keeps_nobody_waiting(table: KeptTable, monkeypatch) -> None:
+    monkeypatch.setattr(declared, "FIELDS_MAX", 100)
     schema = doubled(40)
     register(table, ("AVRO", json.dumps(schema)))
     value = framed(1, b"\0\0")

@@ -1,10 +1,12 @@
-"""Records as Arrow tables, for DuckDB, Polars and pandas.
+"""Converts records to typed columns, for queries, exports and Iceberg tables alike.
 
-`batches` turns stored record batches into raw columns, and `contents` turns keys and values into
-columns with types, many records at once: `objects` reads JSON, and `registered` decodes by schemas.
-`kinds` says which type fits several values, and `shapes` finds it for values in Python.
+`batches` turns stored record batches into Arrow arrays of bytes, and `converter` turns these into
+rows. For the key and the value it has a `column`, which works in three steps:
 
-For an export, `builder` makes the columns. Their types are known only after the last record, so
-the records wait in a `spool` until then. `gathering` feeds it from an event loop, and `parquet`
-writes a file.
+1. It decodes records, with `json_records` or with the schemas in `registered`.
+2. `inference` derives a type from them. `types` is the type model.
+3. `fitting` fits one value into the type, and notes the fields that do not fit. Regular records
+   take a faster path through `arrays`, many at once, with the same result.
+
+`export` creates an Arrow table or a Parquet file.
 """

@@ -3,6 +3,7 @@
 `_walk.c` does the work if it was compiled; otherwise `decode_batch` does, many times slower.
 """
 
+import mmap
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -41,6 +42,8 @@ TIME_MS_MIN, TIME_MS_MAX = -62_135_596_800_000, 253_402_300_800_000
 
 NO_TIME_MS = -1
 """What Kafka has for a record without a time."""
+
+_MAPPED_BYTES_MIN = 256 * 1024
 
 EVERYTHING = range(2**63 - 1)
 
@@ -131,11 +134,20 @@ def _malformed(batch: Stored) -> InvalidRequest:
     )
 
 
+def _zeros(size: int) -> bytearray | mmap.mmap:
+    """Return a buffer. If it is large, only the pages that are written take memory and time."""
+    return (
+        mmap.mmap(-1, size, access=mmap.ACCESS_COPY)
+        if size >= _MAPPED_BYTES_MIN
+        else bytearray(size)
+    )
+
+
 class _Binary:
-    """Buffers for a column of bytes. The system provides memory only where something is written."""
+    """Buffers for a column of bytes, large enough for the worst case."""
 
     def __init__(self, count: int, size: int) -> None:
-        self.buffers = bytearray(4 * (count + 1)), bytearray(size), bytearray(count // 8 + 1)
+        self.buffers = _zeros(4 * (count + 1)), _zeros(size), _zeros(count // 8 + 1)
 
     def array(self, count: int) -> pa.Array:
         ends, data, valid = (pa.py_buffer(each) for each in self.buffers)

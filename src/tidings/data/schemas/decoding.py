@@ -12,6 +12,7 @@ raised. One record must never hide the others of its topic. A temporary failure 
 import struct
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from datetime import datetime
 from typing import NamedTuple, TypeVar
 from uuid import UUID
 
@@ -19,7 +20,7 @@ import msgspec
 
 from tidings.data.schemas.catalog import DEFAULT_CONTEXT, Catalog
 from tidings.data.schemas.formats import Parser
-from tidings.data.schemas.parsed import FarTime, ParsedSchema
+from tidings.data.schemas.parsed import FarTime, ParsedSchema, RoundedTime
 from tidings.data.schemas.topic_records import SchemaVersion
 from tidings.errors import Unavailable
 from tidings.types import Json
@@ -226,6 +227,8 @@ def _plain(value: object) -> Json:
     """Return what msgspec writes instead of a value that it does not know."""
     if isinstance(value, FarTime):
         return value.count
+    if isinstance(value, RoundedTime):
+        return datetime.combine(value, value.timetz())
     raise TypeError(f"a {type(value).__name__} cannot be told in JSON")
 
 

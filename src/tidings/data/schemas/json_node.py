@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from referencing import Specification
-from referencing.exceptions import Unresolvable
 
 from tidings.data.schemas.json_patterns import matches
 from tidings.types import Json
@@ -147,22 +146,3 @@ def item_schemas(node: Node, place: int | None) -> list[Node]:
     if isinstance(rest, list):
         rest = node.get("additionalItems")
     return [] if rest is None else [node.part(rest)]
-
-
-def unresolved(node: Node) -> str | None:
-    """Return a reference without a target; None if there is none."""
-    waiting = [node]
-    seen: set[int] = set()
-    while waiting:
-        each = waiting.pop()
-        if id(each.schema) in seen:
-            continue
-        seen.add(id(each.schema))
-        try:
-            referred = each.referred()
-        except Unresolvable:
-            return str(each.schema["$ref"])
-        waiting += [referred] if referred is not None else []
-        resource = each.document.specification.create_resource(each.schema)
-        waiting += [each.part(inner.contents) for inner in resource.subresources()]
-    return None

@@ -2,6 +2,7 @@
 
 import hashlib
 from collections.abc import Sequence
+from datetime import datetime
 from typing import NamedTuple, Protocol
 
 from tidings.types import Json
@@ -78,6 +79,10 @@ class FarTime:
     def __init__(self, count: int) -> None:
         self.count = count
         """As it was written."""
+
+
+class RoundedTime(datetime):
+    """A timestamp whose nanoseconds were cut off."""
 
 
 class Referenced(NamedTuple):

@@ -16,7 +16,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
-from tidings.data.schemas.parsed import FarTime
+from tidings.data.schemas.parsed import FarTime, RoundedTime
 from tidings.types import Json
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -77,9 +77,10 @@ def _entries(message: Message) -> Iterable[tuple[str, Message]]:
 def _time_of(message: Message) -> object:
     seconds, nanos = (getattr(message, each) for each in ("seconds", "nanos"))
     try:
-        return _EPOCH + timedelta(seconds=seconds, microseconds=nanos // 1000)
+        moment = _EPOCH + timedelta(seconds=seconds, microseconds=nanos // 1000)
     except OverflowError:
         return FarTime(seconds)
+    return RoundedTime.combine(moment, moment.timetz()) if nanos % 1000 else moment
 
 
 def _text_of(message: Message) -> str | None:

@@ -1,9 +1,10 @@
 """Writes the answer of a query as CSV, lines of JSON or Parquet."""
 
 import base64
-import csv
 import io
-from collections.abc import Callable, Iterator, Sequence
+import math
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import IO, Any
 
 import msgspec
@@ -13,6 +14,15 @@ import pyarrow.parquet as pq
 from tidings.errors import InvalidRequest
 
 Write = Callable[[pa.RecordBatchReader, IO[bytes]], None]
+
+_NOT_FINITE = {math.inf: "Infinity", -math.inf: "-Infinity"}
+"""JSON has no such numbers, and msgspec would write null."""
+
+_FORMULA = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
+"""The beginnings that OWASP lists under CSV injection, including their full-width forms."""
+
+_SPECIAL = re.compile(r'[",;\t\r\n]')
+"""A cell with one of these is quoted. Spreadsheets also split lines at semicolons and tabs."""
 
 _encode = msgspec.json.Encoder(decimal_format="number").encode
 
@@ -52,6 +62,8 @@ def as_json(value: Any) -> Any:  # noqa: ANN401 -- any value of DuckDB
                 return value.decode()
             except UnicodeDecodeError:
                 return {"base64": base64.b64encode(value).decode()}
+        case float() if not math.isfinite(value):
+            return _NOT_FINITE.get(value, "NaN")
         case pa.MonthDayNano():
             return _interval(value)
         case dict():
@@ -89,13 +101,30 @@ def as_text(value: Any) -> str:  # noqa: ANN401 -- see `as_json`
             return str(msgspec.json.decode(encoded)) if is_quoted else encoded
 
 
-def write_csv(rows: pa.RecordBatchReader, file: IO[bytes]) -> None:
-    """Write a line with the names, and one for each row."""
+def write_csv(rows: pa.RecordBatchReader, file: IO[bytes], *, is_exact: bool = False) -> None:
+    """Write a header and the rows.
+
+    Unless `is_exact`, a string that a spreadsheet would run as a formula gets a leading apostrophe.
+    """
+    cell = as_text if is_exact else _neutralized
     text = io.TextIOWrapper(file, encoding="utf-8", newline="", write_through=False)
-    writer = csv.writer(text, lineterminator="\n")
-    writer.writerow(rows.schema.names)
-    writer.writerows([as_text(value) for value in row] for row in rows_of(rows))
-    text.detach()
+    try:
+        text.write(_csv_line(map(cell, rows.schema.names)))
+        text.writelines(_csv_line(map(cell, row)) for row in rows_of(rows))
+    finally:
+        text.detach()
+
+
+def _neutralized(value: object) -> str:
+    text = as_text(value)
+    return f"'{text}" if isinstance(value, str | bytes) and _FORMULA.match(text) else text
+
+
+def _csv_line(cells: Iterable[str]) -> str:
+    quoted = (
+        '"{}"'.format(cell.replace('"', '""')) if _SPECIAL.search(cell) else cell for cell in cells
+    )
+    return (",".join(quoted) or '""') + "\n"
 
 
 def write_jsonl(rows: pa.RecordBatchReader, file: IO[bytes]) -> None:

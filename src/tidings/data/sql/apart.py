@@ -21,6 +21,7 @@ from tidings.data.sql.messages import (
     Spans,
     TopicId,
     Topics,
+    TypeHints,
 )
 from tidings.data.sql.source import Source
 from tidings.errors import TidingsError, Unavailable
@@ -151,6 +152,8 @@ async def _call(source: Source, method: Method) -> object:
             return await source.topics()
         case TopicId(topic):
             return await source.topic_id(topic)
+        case TypeHints(topic):
+            return await source.type_hints(topic)
         case Spans(topic):
             return await source.spans(topic)
         case OffsetsAt(topic, time_ms):

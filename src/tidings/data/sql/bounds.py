@@ -12,15 +12,14 @@ import pyarrow.compute as pc
 import pyarrow.dataset as ds
 from pyarrow import fs
 
-from tidings.data.columns.batches import RAW, TIME_MS_MAX
+from tidings.data.columns.batches import TIME_MS_MAX
 
 LATE_MS = 3_600_000
 """Records of a partition are nearly in the order of their times. One that came more than an hour
 too late may be missed by a query for the time before it."""
 
 _FORMAT, _FILES = ds.ParquetFileFormat(), fs.LocalFileSystem()
-_PLACES = pa.schema([RAW.field(name) for name in ("partition", "offset", "time")])
-_partition, _offset, _time = (pc.field(name) for name in _PLACES.names)
+_partition, _offset, _time = (pc.field(name) for name in ("partition", "offset", "time"))
 
 
 class Bounds:
@@ -98,7 +97,7 @@ class Bounds:
 
 
 def _moment(time_ms: int) -> pa.Scalar:
-    return pa.scalar(time_ms, _PLACES.field("time").type)
+    return pa.scalar(1000 * time_ms, pa.timestamp("us", "UTC"))
 
 
 def _last_where(

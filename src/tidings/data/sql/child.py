@@ -4,18 +4,20 @@ It reads topics through its parent. DuckDB can neither open files nor change its
 limits of the process end what takes too much memory; the parent ends what takes too long.
 """
 
+import io
 import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
+from functools import partial
 from typing import Any, TypeVar
 
 import msgspec
 import pyarrow as pa
 
 from tidings.child_process import Channel, connect_to_parent
-from tidings.data.columns.kinds import EXACT_MAX
-from tidings.data.sql.answers import as_json, rows_of
+from tidings.data.columns.types import EXACT_MAX
+from tidings.data.sql.answers import WRITERS, as_json, rows_of
 from tidings.data.sql.messages import (
     TOO_LARGE,
     Answered,
@@ -27,6 +29,7 @@ from tidings.data.sql.messages import (
     Spans,
     TopicId,
     Topics,
+    TypeHints,
 )
 from tidings.data.sql.names import type_name
 from tidings.data.sql.session import Session
@@ -38,6 +41,9 @@ ROWS_MAX = 1000
 
 ANSWER_BYTES_MAX = 8 * 1024 * 1024
 """An answer has no more rows once it is so large."""
+
+DOWNLOAD_BYTES_MAX = 16 * 1024 * 1024
+"""The largest result that can be downloaded."""
 
 TEXT_CHARACTERS_MAX = 10_000
 """The most characters of a text in an answer."""
@@ -86,6 +92,10 @@ class ParentReader:
     def topic_id(self, topic: str) -> str:
         """See `Source`."""
         return self._call(TopicId(topic), str)
+
+    def type_hints(self, topic: str) -> str:
+        """See `Source`."""
+        return self._call(TypeHints(topic), str)
 
     def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """See `Source`."""
@@ -145,11 +155,29 @@ def _answer(reader: ParentReader, question: Question) -> bytes:
         )
 
     reader.progress = progress
-    found = session.ask(question.query, _first_rows, batch_rows=ROWS_MAX)
+    take = partial(_download, question.download) if question.download else _first_rows
+    found = session.ask(question.query, take, batch_rows=ROWS_MAX)
     tables = session.tables.items()
     found["read"] = {name: table.records_read for name, table in tables}
-    found["misfits"] = {name: table.misfits for name, table in tables if table.misfits}
+    found["warnings"] = session.warnings()
     return msgspec.json.encode(found)
+
+
+class _BoundedFile(io.BytesIO):
+    def write(self, data: Any) -> int:  # noqa: ANN401 -- any buffer
+        if self.tell() + len(data) > DOWNLOAD_BYTES_MAX:
+            raise InvalidRequest(
+                f"the result is larger than {DOWNLOAD_BYTES_MAX >> 20} MiB. "
+                "Select fewer rows, or use: tidings sql QUERY --to FILE"
+            )
+        return super().write(data)
+
+
+def _download(format_: str, rows: pa.RecordBatchReader) -> dict[str, Any]:
+    """Return all rows as the text of a file."""
+    file = _BoundedFile()
+    WRITERS[format_](rows, file)
+    return {"file": file.getvalue().decode()}
 
 
 def _first_rows(rows: pa.RecordBatchReader) -> dict[str, Any]:

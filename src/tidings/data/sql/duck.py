@@ -36,7 +36,6 @@ _MACROS = """
 _NO_TABLE = re.compile(r'Catalog Error: Table with name "?(.+?)"? does not exist')
 _NO_FILE = re.compile(r'IO Error: No files found that match the pattern "(.+)"')
 _NO_COLUMN = re.compile(r'Binder Error: Referenced column "(.+?)" not found')
-_NO_OBJECT = re.compile(r"Binder Error: Cannot extract field '")
 _NO_KEY = re.compile(r'Could not find key "(.+?)" in struct')
 _NO_FIELD = re.compile(rf"Binder Error: {_NO_KEY.pattern}")
 
@@ -101,11 +100,6 @@ def missing_column(error: duckdb.Error) -> str | None:
     """Return the column that a query names and no table has."""
     found = _NO_COLUMN.match(str(error))
     return None if found is None else found[1]
-
-
-def needs_object(error: duckdb.Error) -> bool:
-    """Whether a query asks for a field of what is no object."""
-    return _NO_OBJECT.match(str(error)) is not None
 
 
 def plain(error: duckdb.Error) -> str:

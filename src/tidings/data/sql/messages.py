@@ -22,6 +22,8 @@ class Question(msgspec.Struct, frozen=True):
     fields_of: str = ""
     """A topic whose fields are wanted, instead of a query."""
     time_zone: str = "UTC"
+    download: str = ""
+    """`csv` or `jsonl` for the whole result as a file, instead of its first rows."""
 
 
 class Answered(msgspec.Struct, frozen=True):
@@ -37,6 +39,12 @@ class Topics(msgspec.Struct, tag=True, frozen=True):
 
 class TopicId(msgspec.Struct, tag=True, frozen=True):
     """Calls `Source.topic_id`."""
+
+    topic: str
+
+
+class TypeHints(msgspec.Struct, tag=True, frozen=True):
+    """Calls `Source.type_hints`."""
 
     topic: str
 
@@ -76,7 +84,7 @@ class Done(msgspec.Struct, tag=True, frozen=True):
     reason: str = ""
 
 
-Method = Topics | TopicId | Spans | OffsetsAt | Read
+Method = Topics | TopicId | TypeHints | Spans | OffsetsAt | Read
 """What a child calls."""
 
 Said = Method | Progress | Done

@@ -80,6 +80,8 @@ def distinct(kind: pa.DataType) -> pa.DataType:
     """
     if pa.types.is_list(kind):
         return pa.list_(distinct(kind.value_type))
+    if pa.types.is_map(kind):
+        return pa.map_(kind.key_type, distinct(kind.item_type))
     if not pa.types.is_struct(kind):
         return kind
     found: dict[bytes, pa.Field] = {}
@@ -88,7 +90,7 @@ def distinct(kind: pa.DataType) -> pa.DataType:
             [field.name], (f"{field.name}_{number}" for number in itertools.count(1))
         )
         # DuckDB ignores the case of ASCII letters.
-        name = next(each for each in options if each.encode().lower() not in found)
+        name = next(each for each in options if each and each.encode().lower() not in found)
         found[name.encode().lower()] = pa.field(name, distinct(field.type))
     return pa.struct(list(found.values()))
 
@@ -97,6 +99,8 @@ def numbered(kind: pa.DataType, others: pa.DataType) -> Iterator[tuple[str, str]
     """Yield the names of all fields, and those that `distinct` gave them."""
     if pa.types.is_list(kind):
         yield from numbered(kind.value_type, others.value_type)
+    elif pa.types.is_map(kind):
+        yield from numbered(kind.item_type, others.item_type)
     elif pa.types.is_struct(kind):
         for field, other in zip(kind, others, strict=True):
             yield field.name, other.name
@@ -132,8 +136,11 @@ _TYPES = {
         pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_decimal(kind)
     ),
     "time": pa.types.is_timestamp,
+    "boolean": pa.types.is_boolean,
+    "date": pa.types.is_date,
     "bytes": pa.types.is_binary,
     "list": pa.types.is_list,
+    "map": pa.types.is_map,
     "object": pa.types.is_struct,
 }
 """The names of types for people who write queries."""

@@ -1,20 +1,30 @@
 """Reads a topic from a source, many records at once."""
 
 import asyncio
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import TypeVar
 
 import pyarrow as pa
 
 from tidings.data.columns.batches import TIME_MS_MAX, Stored, record_batches
-from tidings.data.columns.builder import TableBuilder
+from tidings.data.columns.column import Target
+from tidings.data.columns.converter import Converter
+from tidings.data.columns.registered.schemas import Schemas, apply_records
+from tidings.data.schemas.catalog import Catalog
+from tidings.data.schemas.topic_records import TOPIC as SCHEMAS
 from tidings.data.sql.bounds import LATE_MS
 from tidings.data.sql.source import LoopReader, Part, Reader, Source
+from tidings.errors import InvalidRequest
 from tidings.protocol.batches.fetched import batches_of, end_of
 from tidings.protocol.batches.record_batch import read_header
 
 FIRST_BYTES, MOST_BYTES = 64 * 1024, 1024 * 1024
 """Record bytes of each partition in the first response, so that the first rows come soon, and in
 later ones."""
+
+T = TypeVar("T")
 
 
 def read_batches(
@@ -41,21 +51,32 @@ def read_batches(
                 del positions[number]
 
 
-async def gather_from(
-    source: Source, topic: str, spans: Mapping[int, range], builder: TableBuilder
-) -> int:
-    """Add the records in these offsets to a builder; return how many there were."""
+def read_catalog(reader: Reader) -> Catalog:
+    """Return the registered schemas. It is empty for a user who may not read them."""
+    catalog = Catalog()
+    with suppress(InvalidRequest):
+        if SCHEMAS in reader.topics():
+            spans = {number: range(*span) for number, span in reader.spans(SCHEMAS).items()}
+            apply_records(catalog, read_batches(reader, SCHEMAS, spans))
+    return catalog
+
+
+async def export_topic(
+    source: Source,
+    topic: str,
+    spans: Mapping[int, range],
+    write: Callable[[Converter, Iterator[pa.RecordBatch]], T],
+) -> tuple[T, list[str]]:
+    """Run a function of `tidings.data.columns.export` in a thread; also return the warnings."""
     loop = asyncio.get_running_loop()
     reader = LoopReader(source, loop)
 
-    def add_all() -> int:
-        count = 0
-        for raw in read_batches(reader, topic, spans):
-            builder.add_batch(raw)
-            count += len(raw)
-        return count
+    def export() -> tuple[T, list[str]]:
+        schemas = Schemas(partial(read_catalog, reader))
+        converter = Converter(schemas, Target.EXPORT, reader.type_hints(topic))
+        return write(converter, read_batches(reader, topic, spans)), converter.warnings(topic)
 
-    return await loop.run_in_executor(None, add_all)
+    return await loop.run_in_executor(None, export)
 
 
 def stored_in(parts: Iterable[Part]) -> Iterator[Stored]:

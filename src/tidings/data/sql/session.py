@@ -14,13 +14,13 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.dataset as ds
 
-from tidings.data.schemas.catalog import Catalog
-from tidings.data.schemas.topic_records import TOPIC as SCHEMAS
+from tidings.data.columns.converter import RAW_COLUMNS
+from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.sql import duck
 from tidings.data.sql.names import fields_of, identifier, is_asked, quoted, with_numbered
-from tidings.data.sql.registered.columns import Registered
+from tidings.data.sql.reading import read_catalog
 from tidings.data.sql.source import Reader
-from tidings.data.sql.table import TopicTable, read_records
+from tidings.data.sql.table import TopicTable
 from tidings.errors import (
     InvalidRequest,
     TidingsError,
@@ -86,7 +86,7 @@ class Session:
             # As an option of `connect`, this would allow a file named `:memory:`.
             self._connection.execute("SET enable_external_access = false")
             self._connection.execute("SET lock_configuration = true")
-        self._registered: Registered | None = None
+        self._schemas = Schemas(partial(read_catalog, reader))
         self._topics: Sequence[str] | None = None
 
     def _set_time_zone(self, name: str) -> None:
@@ -107,7 +107,8 @@ class Session:
 
         Any thread may call this.
         """
-        return fields_of(TopicTable(topic, self._reader, self._schemas).schema)
+        schemas = Schemas(partial(read_catalog, self._reader))
+        return fields_of(TopicTable(topic, self._reader, schemas).schema)
 
     def ask(
         self, query: str, take: Callable[[pa.RecordBatchReader], T], batch_rows: int = BATCH_ROWS
@@ -125,39 +126,37 @@ class Session:
         for name in self.tables:
             self._unregister(name)
         self.tables.clear()
-        self._topics = self._registered = None
+        self._topics = None
+        self._schemas = Schemas(partial(read_catalog, self._reader))
         query = quoted(query, self.topics)
-        looked_for: list[str] = []
         for _ in range(ATTEMPTS_MAX):
             try:
                 found = self._run(with_numbered(query, self._numbered()), take, batch_rows)
             except duckdb.Error as error:
                 if self._add_missing(query, error):
                     continue
-                if not self._changes_by(error, looked_for):
+                if not self._changes_by(error):
                     raise InvalidRequest(self._reason(error)) from error
             else:
-                again = [table.was_made_again() for table in self.tables.values()]
-                if not any(again) and not any(each.has_grown for each in self.tables.values()):
+                again = [table.was_recreated() for table in self.tables.values()]
+                if not any(again) and not self._has_changed():
                     return found
             self._begin_again()
         raise Unavailable("the topics change too often: ask again later")
 
-    def _changes_by(self, error: duckdb.Error, looked_for: list[str]) -> bool:
+    def _changes_by(self, error: duckdb.Error) -> bool:
         """Return whether another attempt may end without this error.
 
         Raises:
             Exception: Why a topic cannot be read.
         """
         tables = self.tables.values()
-        if any(table.was_made_again() for table in tables):
+        if any(table.was_recreated() for table in tables):
             return True
         for table in self.tables.values():
             if table.failure is not None:
                 raise table.failure from error
-        if duck.needs_object(error):
-            return any(table.take_any_field() for table in tables)
-        return self._find_field(error, looked_for)
+        return self._has_changed() or self._survey(error)
 
     def _reason(self, error: duckdb.Error) -> str:
         """Return what is wrong with a query."""
@@ -178,9 +177,9 @@ class Session:
     def _begin_again(self) -> None:
         """Get ready for another attempt, with what is known by now."""
         for name, table in self.tables.items():
-            if table.was_made_again():
+            if table.was_recreated():
                 self.tables[name] = self._table(table.topic)
-            table.reset()
+            table.restart()
             self._register(name)
 
     async def ask_soon(
@@ -231,7 +230,7 @@ class Session:
         except BaseException:
             self._connection.rollback()
             raise
-        if any(table.has_grown for table in self.tables.values()):
+        if self._has_changed():
             self._connection.rollback()
         else:
             self._connection.commit()
@@ -285,29 +284,30 @@ class Session:
             self._connection.execute(view)
         self._connection.unregister(name)
 
-    def _find_field(self, error: duckdb.Error, looked_for: list[str]) -> bool:
-        """If an error says that there is no such field, look for it in all records, once.
-
-        A field of few records may be the reason for the query.
-        """
-        missing = duck.missing_field(error)
-        if missing is None or missing in looked_for:
+    def _survey(self, error: duckdb.Error) -> bool:
+        """Examine all records if the sample's types may have caused an error; True if they did."""
+        tables = list(self.tables.values())
+        if (column := duck.missing_column(error)) is not None:
+            # These are in the schema only once a record needs them, or a query.
+            if column not in RAW_COLUMNS.values():
+                return False
+            lacking = [table for table in tables if column not in table.converter.raw_columns]
+            for table in lacking:
+                table.converter.raw_columns.add(column)
+            return bool(lacking)
+        if not isinstance(error, duckdb.BinderException):
             return False
-        looked_for.append(missing)
-        found = [table.look_for(missing) for table in self.tables.values()]
-        return any(found)
+        if duck.missing_field(error) is None:
+            tables = [table for table in tables if not table.is_complete]
+        return any(table.survey() for table in tables)
 
-    def _schemas(self) -> Registered:
-        """Return the schemas that the user may read, as they were when they were first needed."""
-        if self._registered is None:
-            catalog = Catalog()
-            # Who may not read them gets bytes.
-            with suppress(InvalidRequest):
-                if SCHEMAS in self.topics():
-                    for record in read_records(SCHEMAS, self._reader):
-                        catalog.apply(*record)
-            self._registered = Registered(catalog)
-        return self._registered
+    def _has_changed(self) -> bool:
+        return any(table.converter.has_changed for table in self.tables.values())
+
+    def warnings(self) -> list[str]:
+        """Return a sentence for each column of the last query in which records did not fit."""
+        tables = self.tables.items()
+        return [warning for name, table in tables for warning in table.converter.warnings(name)]
 
 
 class _Dataset(ds.Dataset):  # type: ignore[misc] # pyarrow declares no types

@@ -26,6 +26,9 @@ class Source(Protocol):
     async def topic_id(self, topic: str) -> str:
         """Return what a topic made again under the same name has not; empty if nobody knows."""
 
+    async def type_hints(self, topic: str) -> str:
+        """Return the config `table.types`. It is empty if the user may not describe configs."""
+
     async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """Return where each partition begins, and its end or first open transaction."""
 
@@ -43,6 +46,9 @@ class Reader(Protocol):
         """See `Source`."""
 
     def topic_id(self, topic: str) -> str:
+        """See `Source`."""
+
+    def type_hints(self, topic: str) -> str:
         """See `Source`."""
 
     def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
@@ -72,6 +78,10 @@ class LoopReader:
     def topic_id(self, topic: str) -> str:
         """See `Source`."""
         return self._wait(self._source.topic_id(topic))
+
+    def type_hints(self, topic: str) -> str:
+        """See `Source`."""
+        return self._wait(self._source.type_hints(topic))
 
     def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """See `Source`."""

@@ -8,6 +8,7 @@ from tidings.engine.read.reader import RecordBatch
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
 from tidings.protocol.batches.record_batch import read_header
 from tidings.services.iceberg.format import StoredBatch
+from tidings.topics.aborted import is_aborted
 from tidings.types import Offset, TopicPartition
 
 FETCH_BYTES_MAX = 1024 * 1024
@@ -116,12 +117,4 @@ class Committed:
 
 
 def _is_hidden(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> bool:
-    header = read_header(batch.data)
-    return header.is_control or (
-        header.is_transactional
-        and any(
-            each.producer_id == header.producer_id
-            and each.first_offset <= batch.base_offset < each.marker_offset
-            for each in aborted
-        )
-    )
+    return read_header(batch.data).is_control or is_aborted(batch, aborted)

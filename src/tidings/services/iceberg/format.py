@@ -1,12 +1,18 @@
 """The port to what knows a table's files: their contents, and how metadata leads to them."""
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 import msgspec
 
-LISTED_FILES_MAX = 256
-"""A table's document lists up to so many data files, for queries of our own. Each has 30 bytes."""
+
+class TopicInfo(msgspec.Struct, frozen=True, array_like=True):
+    """The topic of a table."""
+
+    name: str
+    topic_id: bytes
+    hints: str = ""
+    """Its config `table.types`."""
 
 
 class StoredBatch(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -37,15 +43,6 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
     size_bytes: int
     file_count: int
     """Of all data files that the newest snapshot has."""
-    added: list[str] = []
-    removed: list[str] = []
-    """The names of data files that it has, and the one before has not, and the other way round."""
-    data_files: list[str] | None = None
-    """After merging, the names of all data files; None if they are many, or rows were dropped."""
-
-
-ReadFile = Callable[[str], Awaitable[bytes]]
-"""Returns a file of the table by its name."""
 
 
 class Addition(Protocol):
@@ -60,10 +57,11 @@ class Addition(Protocol):
     async def close(self, names: Names) -> Mapping[str, bytes]:
         """Return the data files with all rows, by name."""
 
-    async def onto(self, base: bytes | None, names: Names, offsets: Sequence[int]) -> Change:
+    async def onto(self, base: bytes | None, names: Names, offsets: Sequence[int]) -> Change | None:
         """Return a table with these rows and offsets; `base` is its metadata, None for a new one.
 
-        The offsets are only for people who look at a snapshot.
+        Return None if the table was rebuilt meanwhile. The offsets are only for people who look at
+        a snapshot.
         """
 
 
@@ -77,11 +75,24 @@ class Merger(Protocol):
         """Return a table with the new files; None if it lacks one of the old files."""
 
 
+class Rebuild(Protocol):
+    """New data files for all rows of a table."""
+
+    async def next_file(self, names: Names) -> Mapping[str, bytes]:
+        """Rewrite one more data file, and return it by its name. Return nothing at the end."""
+
+    async def onto(self, base: bytes, names: Names) -> Change | None:
+        """Return the table with the new files, or None if it has changed meanwhile."""
+
+
 class TableFormat(Protocol):
     """Makes the files of tables. Names are used in their order, without gaps."""
 
-    async def addition(self, topic: str, topic_id: bytes, base: bytes | None) -> Addition:
+    async def addition(self, topic: TopicInfo, base: bytes | None) -> Addition:
         """Begin to add rows to a table with this metadata; None for a new one."""
+
+    async def rebuild(self, topic: TopicInfo, base: bytes) -> Rebuild:
+        """Begin to rewrite a table with the topic's type hints."""
 
     async def merge(self, base: bytes, names: Names) -> Merger | None:
         """Merge small files; None if there are too few."""

@@ -33,7 +33,8 @@ from tidings.errors import (
 from tidings.ports import BlobStore, Clock
 from tidings.services.iceberg.committed import Committed
 from tidings.services.iceberg.files import Files
-from tidings.services.iceberg.format import LISTED_FILES_MAX, Addition, Change, Merger, TableFormat
+from tidings.services.iceberg.format import Addition, Change, Merger, TableFormat, TopicInfo
+from tidings.topics.configs import TABLE_REBUILD, TABLE_TYPES
 
 TRIES_MAX = 20
 """How often a change is built again because the table has changed."""
@@ -132,7 +133,7 @@ class Table:
         # Without space the work would be for nothing.
         await self._log.check_space(0)
         self._files.forget()
-        addition = await self._format.addition(self._topic, self.topic_id, table.base)
+        addition = await self._format.addition(self._info(), table.base)
         has_rows, is_full = await _fill(addition, reading)
         if has_rows or table.document is None:
             await self._add(table, addition, reading)
@@ -147,6 +148,8 @@ class Table:
         await self._files.store(await addition.close(await self._files.names()))
         for _ in range(TRIES_MAX):
             change = await addition.onto(table.base, await self._files.names(), reading.offsets)
+            if change is None:
+                return
             document = self._moved(table.document, reading, change)
             if await self._commit(table, change, document) or not self._files.may_be_added:
                 return
@@ -158,16 +161,14 @@ class Table:
         self, before: TableDocument | None, reading: Committed, change: Change | None = None
     ) -> TableDocument:
         """Return the document after records were read, which make a change if they have rows."""
-        document = before or TableDocument(self.topic_id, "", [], data_files=[])
+        document = before or TableDocument(self.topic_id, "", [])
         document = replace(
             document,
             offsets=list(reading.offsets),
             missed=document.missed + reading.missed,
             committed_ms=self._clock.now_ms(),
         )
-        if change is None:
-            return document
-        return replace(changed(document, change), records=change.records)
+        return document if change is None else changed(document, change)
 
     async def merge(self) -> bool:
         """Merge small files; return whether there were enough of them.
@@ -200,6 +201,36 @@ class Table:
                 return
             table = await self._load()
 
+    async def rebuild(self) -> None:
+        """Rewrite all rows with the topic's type hints, then clear its config `table.rebuild`.
+
+        If another broker changes the table or a user the hints meanwhile, the config stays set.
+
+        Raises:
+            UnknownTopicOrPartition, Unavailable, Indeterminate, Corrupt: See `append`.
+        """
+        await self._log.barrier()
+        table, topic = await self._load(), self._info()
+        if table.document is not None and table.base is not None:
+            await self._log.check_space(table.document.size_bytes)
+            self._files.forget()
+            rebuild = await self._format.rebuild(topic, table.base)
+            while files := await rebuild.next_file(await self._files.names()):
+                await self._files.store(files)
+            table = await self._load()
+            if table.document is None or table.base is None:
+                return
+            change = await rebuild.onto(table.base, await self._files.names())
+            if not change or not await self._commit(table, change, changed(table.document, change)):
+                return
+        if self._info() == topic:
+            await self._log.alter_topic(self._topic, {TABLE_REBUILD: None}, topic_id=self.topic_id)
+
+    def _info(self) -> TopicInfo:
+        self._check_topic()
+        hints = self._log.state.topics[self._topic].configs.get(TABLE_TYPES, "")
+        return TopicInfo(self._topic, self.topic_id, hints)
+
     async def drop(self, before_ms: int) -> None:
         """Drop the data files whose records are all older than a time.
 
@@ -214,9 +245,7 @@ class Table:
             change = await self._format.drop(table.base, await self._files.names(), before_ms)
             if change is None:
                 return
-            document = replace(
-                changed(table.document, change), records=change.records, data_files=None
-            )
+            document = changed(table.document, change)
             if await self._commit(table, change, document, frees_space=True):
                 return
 
@@ -262,16 +291,13 @@ class Table:
 
 def changed(document: TableDocument, change: Change) -> TableDocument:
     """Return a table's document with the files of its new state."""
-    files = change.data_files if change.file_count <= LISTED_FILES_MAX else None
-    if document.data_files is not None and change.file_count <= LISTED_FILES_MAX:
-        kept = [name for name in document.data_files if name not in change.removed]
-        files = [*kept, *change.added]
     return replace(
         document,
         metadata=change.metadata,
         size_bytes=change.size_bytes,
         files=change.file_count,
-        data_files=files,
+        records=change.records,
+        data_files=None,
     )
 
 

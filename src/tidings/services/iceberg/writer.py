@@ -25,6 +25,7 @@ from tidings.topics.config_type import duration_ms
 from tidings.topics.configs import (
     TABLE_ENABLE,
     TABLE_INTERVAL,
+    TABLE_REBUILD,
     TABLE_RETENTION,
     TOPIC_CONFIGS,
     UNLIMITED,
@@ -41,6 +42,9 @@ STAND_IN_S = 30.0
 """Another broker steps in when a table is behind for so many of its intervals and this long.
 
 The preferred one may write no tables, for example without the packages for them."""
+
+REBUILD_STAND_IN_S = 600.0
+"""Another broker steps in when a requested rebuild has not finished after this long."""
 
 PAUSE_S = 10.0
 """How long a table waits after a failure."""
@@ -96,6 +100,7 @@ class Writer:
         self._drops = 0
         # Since when topics have no table that should have one, in loop time.
         self._without_since_s: dict[str, float] = {}
+        self._rebuild_since_s: dict[str, float] = {}
         # Topics of which the last commit could not take all.
         self._unfinished: dict[str, None] = {}
         self.failures = 0
@@ -118,7 +123,9 @@ class Writer:
     async def _tidy(self, tables: list[str]) -> None:
         """Free what is not needed any more."""
         for topic in [
-            each for each in (*self._tables, *self._without_since_s) if each not in tables
+            each
+            for each in (*self._tables, *self._without_since_s, *self._rebuild_since_s)
+            if each not in tables
         ]:
             self._forget(topic)
         if await self._cleaner.look(self._is_preferred):
@@ -148,6 +155,7 @@ class Writer:
             self._looked_at,
             self._paused_until_s,
             self._without_since_s,
+            self._rebuild_since_s,
             self._unfinished,
         ):
             known.pop(topic, None)
@@ -157,6 +165,13 @@ class Writer:
         known = self._log.state.topics.get(topic)
         if known is None or self._paused_until_s.get(topic, 0) > _now_s():
             return
+        if known.configs.get(TABLE_REBUILD) == "true":
+            # No broker adds records meanwhile, or the rebuild would have to start over.
+            since_s = self._rebuild_since_s.setdefault(topic, _now_s())
+            if self._is_preferred(topic) or _now_s() - since_s > REBUILD_STAND_IN_S:
+                await self._attempt(topic, self._table(topic, known).rebuild())
+            return
+        self._rebuild_since_s.pop(topic, None)
         document = known_table(self._log, topic, known.topic_id).document
         if not self._is_due(topic, known, document):
             return

@@ -48,7 +48,11 @@ def routes(access: Access, queries: Queries) -> list[Route]:
             # A link on another site must not keep this machine busy.
             raise HTTPException(403, f"A query needs the header {HEADER}.")
         asked = request.query_params
-        question = Question(asked.get("q", ""), time_zone=asked.get("time_zone", "UTC"))
+        download = asked.get("download", "")
+        if download not in ("", "csv", "jsonl"):
+            raise HTTPException(400, "The parameter download must be csv or jsonl.")
+        time_zone = asked.get("time_zone", "UTC")
+        question = Question(asked.get("q", ""), time_zone=time_zone, download=download)
         return StreamingResponse(_lines(_steps(question)), media_type="application/x-ndjson")
 
     async def _steps(question: Question) -> AsyncGenerator[Progress | Done, None]:

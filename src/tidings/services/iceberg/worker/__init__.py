@@ -1,13 +1,11 @@
-"""Makes the files of tables, in a child process of the broker.
+"""Creates the files of tables, in a child process of the broker.
 
-`process` is the child's side and `client` the broker's; `frames` are what they say. The child is a
-process because converting records would hold up clients, even from a thread. It keeps nothing: a
-new one can take its place at any time.
+Converting records in a thread would delay the broker's clients. `process` is the child's side,
+`client` the broker's, and `frames` has their messages. The child stores nothing, so a new one can
+replace it at any time.
 
-- `rows` turns stored batches into columns, and `columns` gives keys and values their types.
-- `shapes` has these types, and the rules by which they grow; `types` translates them for Iceberg
-  and Arrow.
-- `schemas` reads what registered schemas wrote, and `schema_shapes` has the types of these.
-- `data_files` writes Parquet, `manifests` lists such files, and `metadata` has snapshots and
-  schemas. `table_io` holds the files, and `maker` puts it all together.
+- `appending` adds records, which `rows` extracts from stored batches and `tidings.data.columns`
+  converts. `rebuilding` rewrites all rows with other types, and `upkeep` merges and drops files.
+- `types` maps column types to Iceberg schemas, and `data_files` writes Parquet.
+- `snapshots` commits files to `manifests` and `metadata`, which `table_io` holds in memory.
 """

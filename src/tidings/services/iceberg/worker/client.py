@@ -18,8 +18,10 @@ from tidings.services.iceberg.format import (
     Change,
     Merger,
     Names,
+    Rebuild,
     StoredBatch,
     TableFormat,
+    TopicInfo,
 )
 from tidings.services.iceberg.worker import frames
 
@@ -53,11 +55,11 @@ class WorkerProcess:
         self._schema_topic = b""
         self._schema_offsets: Sequence[int] = ()
 
-    async def addition(self, topic: str, topic_id: bytes, base: bytes | None) -> Addition:
+    async def addition(self, topic: TopicInfo, base: bytes | None) -> Addition:
         """See `TableFormat`."""
         await self._discard_if_dead()
         await self._teach_schemas()
-        await self._ask(frames.Begin(topic, topic_id, base), type(None))
+        await self._ask(frames.Begin(topic, base), type(None))
         return _Addition(self)
 
     async def _teach_schemas(self) -> None:
@@ -74,6 +76,17 @@ class WorkerProcess:
             await self._ask(frames.Learn(batches), type(None))
             reading.take(batches)
         self._schema_offsets = reading.offsets
+
+    async def rebuild(self, topic: TopicInfo, base: bytes) -> Rebuild:
+        """See `TableFormat`."""
+        await self._discard_if_dead()
+        await self._teach_schemas()
+        await self._ask(frames.BeginRebuild(topic, base), type(None))
+        return _Rebuild(self)
+
+    async def rewrite_file(self, names: Names) -> Mapping[str, bytes]:
+        """See `Rebuild.next_file`."""
+        return await self._ask(frames.RewriteFile(names), dict[str, bytes])
 
     async def merge(self, base: bytes, names: Names) -> Merger | None:
         """See `TableFormat`."""
@@ -97,9 +110,12 @@ class WorkerProcess:
         """See `Addition.close`."""
         return await self._ask(frames.Close(names), dict[str, bytes])
 
-    async def append(self, base: bytes | None, names: Names, offsets: Sequence[int]) -> Change:
+    async def append(
+        self, base: bytes | None, names: Names, offsets: Sequence[int]
+    ) -> Change | None:
         """See `Addition.onto`."""
-        return await self._ask(frames.Append(base, names, offsets, self._clock.now_ms()), Change)
+        request = frames.Append(base, names, offsets, self._clock.now_ms())
+        return await self._ask(request, Change | None)  # type: ignore[arg-type]  # of msgspec
 
     async def replace(self, base: bytes, names: Names) -> Change | None:
         """See `Merger.onto`."""
@@ -165,8 +181,19 @@ class _Addition:
     async def close(self, names: Names) -> Mapping[str, bytes]:
         return await self._worker.finish(names)
 
-    async def onto(self, base: bytes | None, names: Names, offsets: Sequence[int]) -> Change:
+    async def onto(self, base: bytes | None, names: Names, offsets: Sequence[int]) -> Change | None:
         return await self._worker.append(base, names, offsets)
+
+
+class _Rebuild:
+    def __init__(self, worker: WorkerProcess) -> None:
+        self._worker = worker
+
+    async def next_file(self, names: Names) -> Mapping[str, bytes]:
+        return await self._worker.rewrite_file(names)
+
+    async def onto(self, base: bytes, names: Names) -> Change | None:
+        return await self._worker.replace(base, names)
 
 
 class _Merger:

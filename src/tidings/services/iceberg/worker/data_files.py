@@ -1,6 +1,6 @@
-"""Writes rows into Parquet files, and merges such files."""
+"""Writes and reads the Parquet files of a table."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -14,65 +14,59 @@ from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
 from pyiceberg.schema import Schema
 from pyiceberg.typedef import Record
 
+from tidings.data.columns.arrays import arrow_type, conform, row_numbers
+from tidings.data.columns.converter import CELLS_MAX
+from tidings.data.columns.types import reopened
 from tidings.services.iceberg.worker.table_io import TableIO
-from tidings.services.iceberg.worker.types import (
-    arrow_schema,
-    by_id,
-    by_name,
-    conformed,
-    file_schema,
-)
+from tidings.services.iceberg.worker.types import arrow_schema, columns_of, field_id, file_schema
 
 GROUP_ROWS = 256 * 1024
-GROUP_BYTES = 64 * 1024 * 1024
-"""Rows that are sorted and written at once; memory holds them."""
-
-SPARSE_ROW_BYTES = 1024
-"""Rows that take more are compressed until they are written."""
+GROUP_BYTES = 32 * 1024 * 1024
+"""The size of a row group, which is sorted in memory."""
 
 ORDER = [("partition", "ascending"), ("offset", "ascending")]
 
 
-def packed(rows: pa.Table) -> pa.Table | pa.Buffer:
-    """Return rows in little memory: with many fields, most of it would be for empty ones."""
-    if rows.nbytes < SPARSE_ROW_BYTES * len(rows):
-        return rows
-    sink = pa.BufferOutputStream()
-    options = pa.ipc.IpcWriteOptions(compression="lz4")
-    with pa.ipc.new_stream(sink, rows.schema, options=options) as stream:
-        stream.write_table(rows)
-    return sink.getvalue()
+def read_rows(file: bytes, schema: Schema) -> Iterator[pa.RecordBatch]:
+    """Yield the rows of a data file, with the columns of the table's current schema."""
+    columns = arrow_schema(schema)
+    parquet = pq.ParquetFile(pa.BufferReader(file))
+    count = min(max(CELLS_MAX // len(schema.field_ids), 1), GROUP_ROWS // 16)
+    for number in range(parquet.num_row_groups):
+        for rows in parquet.iter_batches(count, [number], use_threads=False):
+            yield _conformed(rows, columns, field_id)
 
 
-def write_rows(parts: Sequence[pa.Table | pa.Buffer], schema: Schema, io: TableIO) -> DataFile:
-    """Write tables with columns of this schema, or of earlier ones, into a new file."""
-    named = arrow_schema(schema)
-    return _write((_conformed(_unpacked(part), named) for part in parts), schema, io)
+def without_placeholders(rows: pa.RecordBatch, schema: Schema) -> pa.RecordBatch:
+    """Return rows of a table in a form that converts to any type that its placeholders may get."""
+    types = columns_of(schema)
+    return _conformed(
+        rows,
+        pa.schema(
+            (field.name, arrow_type(reopened(types[field.name])))
+            if field.name in ("key", "value")
+            else field
+            for field in rows.schema
+        ),
+    )
 
 
-def _unpacked(rows: pa.Table | pa.Buffer) -> pa.Table:
-    return rows if isinstance(rows, pa.Table) else pa.ipc.open_stream(rows).read_all()
-
-
-def merge_files(files: Iterable[bytes], schema: Schema, io: TableIO) -> DataFile:
-    """Write the rows of data files into a new one."""
-    return _write(_row_groups(files), schema, io)
-
-
-def _row_groups(files: Iterable[bytes]) -> Iterator[pa.Table]:
-    for data in files:
-        file = pq.ParquetFile(pa.BufferReader(data))
-        for number in range(file.num_row_groups):
-            yield file.read_row_group(number, use_threads=False)
-
-
-def _write(parts: Iterator[pa.Table], schema: Schema, io: TableIO) -> DataFile:
+def write_rows(batches: Iterable[pa.RecordBatch], schema: Schema, io: TableIO) -> DataFile:
+    """Write rows to a new data file. Their columns are matched with the schema by name."""
     in_file = file_schema(schema)
-    columns = arrow_schema(in_file)
+    named, sanitized = arrow_schema(schema), arrow_schema(in_file)
+    rows = (_conformed(_conformed(batch, named), sanitized, field_id) for batch in batches)
     output = io.next_output()
     with output.create() as stream:
-        writer = pq.ParquetWriter(stream, columns, compression="zstd", write_page_index=True)
-        for group in _groups(parts, columns):
+        # The specification stores decimals of up to 18 digits as integers.
+        writer = pq.ParquetWriter(
+            stream,
+            sanitized,
+            compression="zstd",
+            write_page_index=True,
+            store_decimal_as_integer=True,
+        )
+        for group in _row_groups(rows):
             writer.write_table(group, row_group_size=len(group))
         writer.close()
     statistics = data_file_statistics_from_parquet_metadata(
@@ -94,28 +88,28 @@ def _write(parts: Iterator[pa.Table], schema: Schema, io: TableIO) -> DataFile:
     )
 
 
-def _groups(parts: Iterator[pa.Table], columns: pa.Schema) -> Iterator[pa.Table]:
-    """Return the rows in sorted groups."""
-    held: list[pa.Table] = []
-    for part in parts:
-        held.append(_conformed(part, columns, by_id))
-        if sum(map(len, held)) >= GROUP_ROWS or sum(each.nbytes for each in held) >= GROUP_BYTES:
-            yield _sorted(pa.concat_tables(held))
-            held = []
-    if held:
-        yield _sorted(pa.concat_tables(held))
+def _row_groups(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.Table]:
+    group: list[pa.RecordBatch] = []
+    count = size_bytes = 0
+    for batch in filter(len, batches):
+        group.append(batch)
+        count, size_bytes = count + len(batch), size_bytes + batch.nbytes
+        if count >= GROUP_ROWS or size_bytes >= GROUP_BYTES:
+            yield _sorted(pa.Table.from_batches(group))
+            group, count, size_bytes = [], 0, 0
+    if group:
+        yield _sorted(pa.Table.from_batches(group))
 
 
 def _sorted(rows: pa.Table) -> pa.Table:
-    order = pc.sort_indices(rows, ORDER)
-    is_sorted = order.equals(pa.array(range(len(rows)), pa.uint64()))
-    return rows if is_sorted else rows.take(order)
+    order = pc.sort_indices(rows, ORDER).cast(pa.int64())
+    return rows if order.equals(row_numbers(len(rows))) else rows.take(order)
 
 
 def _conformed(
-    rows: pa.Table, columns: pa.Schema, key: Callable[[pa.Field], object] = by_name
-) -> pa.Table:
-    array = rows.combine_chunks().to_struct_array()
-    array = array.combine_chunks() if isinstance(array, pa.ChunkedArray) else array
-    found = conformed(array, pa.struct(list(columns)), key)
-    return pa.Table.from_arrays(found.flatten(), schema=columns)
+    rows: pa.RecordBatch,
+    columns: pa.Schema,
+    identify: Callable[[pa.Field], object] = lambda field: field.name,
+) -> pa.RecordBatch:
+    struct = conform(rows.to_struct_array(), pa.struct(list(columns)), "", identify).array
+    return pa.RecordBatch.from_arrays(struct.flatten(), schema=columns)

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from tidings.services.iceberg.format import Names, StoredBatch
+from tidings.services.iceberg.format import Names, StoredBatch, TopicInfo
 
 MESSAGE_BYTES_MAX = 1024 * 1024 * 1024
 """Far more than a commit or a merged file."""
@@ -28,8 +28,7 @@ class Learn(_Message, frozen=True):
 class Begin(_Message, frozen=True):
     """Begin to add rows to a table."""
 
-    topic: str
-    topic_id: bytes
+    topic: TopicInfo
     base: bytes | None
 
 
@@ -62,11 +61,24 @@ class Merge(_Message, frozen=True):
 
 
 class Replace(_Message, frozen=True):
-    """Return the table with the merged files."""
+    """Return the table with the merged or rewritten files."""
 
     base: bytes
     names: Names
     now_ms: int
+
+
+class BeginRebuild(_Message, frozen=True):
+    """Begin to rewrite a table."""
+
+    topic: TopicInfo
+    base: bytes
+
+
+class RewriteFile(_Message, frozen=True):
+    """Rewrite its next data file."""
+
+    names: Names
 
 
 class Drop(_Message, frozen=True):
@@ -90,7 +102,20 @@ class File(_Message, frozen=True):
     data: bytes | None
 
 
-Question = Learn | Begin | Add | Close | Append | Merge | Replace | Drop | FilesOf | File
+Question = (
+    Learn
+    | Begin
+    | Add
+    | Close
+    | Append
+    | Merge
+    | Replace
+    | BeginRebuild
+    | RewriteFile
+    | Drop
+    | FilesOf
+    | File
+)
 
 
 class Read(_Message, frozen=True):

@@ -5,6 +5,7 @@ they had.
 """
 
 from collections.abc import Mapping
+from functools import cached_property
 from typing import Any
 from uuid import UUID
 
@@ -76,7 +77,7 @@ class Metadata:
         found: dict[str, str] = self._fields["properties"]
         return found
 
-    @property
+    @cached_property
     def schema(self) -> Schema | None:
         """The current schema; None if there never was one."""
         current = self._fields["current-schema-id"]
@@ -111,11 +112,13 @@ class Metadata:
         return int(snapshot["summary"][name]) if snapshot else 0
 
     def set_schema(self, schema: Schema, last_column_id: int) -> None:
-        """Make a schema the current one."""
-        known = [each["schema-id"] for each in self._fields["schemas"]]
-        if schema.schema_id not in known:
-            self._fields["schemas"].append(msgspec.json.decode(schema.model_dump_json()))
-        self._fields["current-schema-id"] = schema.schema_id
+        """Make a schema the current one, with a new id unless it is that already."""
+        if schema != self.schema:
+            schemas = self._fields["schemas"]
+            schema_id = 1 + max((known["schema-id"] for known in schemas), default=-1)
+            schemas.append(msgspec.json.decode(schema.model_dump_json()) | {"schema-id": schema_id})
+            self._fields["current-schema-id"] = schema_id
+            self.__dict__.pop("schema")
         self._fields["last-column-id"] = last_column_id
 
     def add_snapshot(

@@ -1,106 +1,115 @@
-"""The child process: carries out what the broker asks, until that closes its end.
+"""The child process, which executes the broker's requests until the broker exits.
 
-`python -m tidings.services.iceberg.worker.process PREFIX SUFFIX`, the two parts around the name of
-a file in its address.
+Its arguments are the prefix and suffix of the addresses of files.
 """
 
 import logging
 import sys
+from collections.abc import Sequence
 from contextlib import suppress
 
 import msgspec
 import pyarrow as pa
 
+from tidings import extras
 from tidings.child_process import Channel, ChildExited, connect_to_parent
+from tidings.data.columns.registered.schemas import Schemas, apply_records
+from tidings.data.schemas.catalog import Catalog
 from tidings.errors import Unavailable
 from tidings.services.iceberg.addresses import Addresses
-from tidings.services.iceberg.format import Change
+from tidings.services.iceberg.format import StoredBatch
 from tidings.services.iceberg.worker import frames
-from tidings.services.iceberg.worker.maker import Addition, Merger, files_of, without_old
-from tidings.services.iceberg.worker.schemas import Schemas
+from tidings.services.iceberg.worker.appending import Addition
+from tidings.services.iceberg.worker.rebuilding import Rebuild
+from tidings.services.iceberg.worker.rows import rows_of
+from tidings.services.iceberg.worker.table_io import Store
+from tidings.services.iceberg.worker.upkeep import Merger, files_of, without_old
 
 NICENESS = 10
-"""Where cores are scarce, the broker comes first."""
+"""When cores are scarce, the broker has priority."""
 
-_QUESTIONS: msgspec.msgpack.Decoder[frames.Question] = msgspec.msgpack.Decoder(frames.Question)
+_REQUESTS: msgspec.msgpack.Decoder[frames.Question] = msgspec.msgpack.Decoder(frames.Question)
 
 logger = logging.getLogger(__name__)
 
 
 class Worker:
-    """Answers the broker."""
+    """Responds to the broker."""
 
-    def __init__(self, channel: Channel, places: Addresses) -> None:
+    def __init__(self, channel: Channel, addresses: Addresses) -> None:
         self._channel = channel
-        self._places = places
-        self._schemas = Schemas()
-        self._addition: Addition | None = None
-        self._merger: Merger | None = None
+        self._store = Store(addresses, self._read_file)
+        self._catalog = Catalog()
+        self._schemas = Schemas(lambda: self._catalog)
+        self._job: Addition | Merger | Rebuild | None = None
 
     def run(self) -> None:
-        """Answer until the broker has gone."""
+        """Respond until the broker exits."""
         with suppress(ChildExited):
             while True:
-                question = self._channel.receive(_QUESTIONS)
-                try:
-                    answer: frames.Answer = frames.Done(self._answer(question))
-                except ChildExited:
-                    raise
-                except Unavailable as error:
-                    answer = frames.Failed(str(error))
-                except Exception as error:
-                    logger.exception("a table could not be made")
-                    answer = frames.Failed(f"{type(error).__name__}: {error}")
-                self._channel.send(answer)
+                self._channel.send(self._respond(self._channel.receive(_REQUESTS)))
 
-    def _file(self, name: str) -> bytes:
+    def _respond(self, request: frames.Question) -> frames.Done | frames.Failed:
+        try:
+            return frames.Done(self._execute(request))
+        except ChildExited:
+            raise
+        except Unavailable as error:
+            return frames.Failed(str(error))
+        except Exception as error:
+            logger.exception("the table worker failed")
+            return frames.Failed(f"{type(error).__name__}: {error}")
+
+    def _read_file(self, name: str) -> bytes:
         self._channel.send(frames.Read(name))
-        answer = self._channel.receive(_QUESTIONS)
-        assert isinstance(answer, frames.File), "the broker sends what was asked for"
-        if answer.data is None:
+        response = self._channel.receive(_REQUESTS)
+        assert isinstance(response, frames.File), "the broker sends the requested file"
+        if response.data is None:
             raise FileNotFoundError(name)
-        return answer.data
+        return response.data
 
-    def _answer(self, question: frames.Question) -> object:
-        match question:
-            case frames.Learn(batches):
-                self._schemas.learn(batches)
-                return None
-            case frames.Begin(topic, topic_id, base):
-                self._addition = Addition(
-                    topic, topic_id, base, self._schemas, places=self._places, read=self._file
-                )
-                return None
-            case frames.Add(batches):
-                return self._current().add(batches)
-            case frames.Close(names):
-                return self._current().close(names)
-            case frames.Append(base, names, offsets, now_ms):
-                return self._current().onto(base, names, offsets, now_ms)
-            case frames.Merge(base, names):
-                self._merger = Merger(base, names, self._places, self._file)
-                return self._merger.files
-            case frames.Replace(base, names, now_ms):
-                assert self._merger is not None, "files were merged"
-                change: Change | None = self._merger.onto(base, names, now_ms)
-                return change
-            case frames.Drop(base, names, before_ms, now_ms):
-                return without_old(base, names, before_ms, now_ms, (self._places, self._file))
-            case frames.FilesOf(base):
-                return files_of(base, self._places, self._file)
-            case frames.File():
-                raise AssertionError("nobody asked for a file")
+    def _learn(self, batches: Sequence[StoredBatch]) -> None:
+        if not extras.REGISTRY.is_installed():
+            logger.warning("%s", extras.REGISTRY.missing_message("Decoding values for tables"))
+            return
+        apply_records(self._catalog, (rows for _, rows in rows_of(batches)))
+        self._schemas = Schemas(lambda: self._catalog)
 
-    def _current(self) -> Addition:
-        assert self._addition is not None, "rows were begun"
-        return self._addition
+    def _execute(self, request: frames.Question) -> object:
+        match request, self._job:
+            case frames.Learn(batches), _:
+                self._learn(batches)
+            case frames.Begin(topic, base), _:
+                self._job = Addition(topic, base, self._schemas, self._store)
+            case frames.Add(batches), Addition() as addition:
+                return addition.add(batches)
+            case frames.Close(names), Addition() as addition:
+                return addition.close(names)
+            case frames.Append(base, names, offsets, now_ms), Addition() as addition:
+                return addition.onto(base, names, offsets, now_ms)
+            case frames.Merge(base, names), _:
+                self._job = Merger(base, names, self._store)
+                return self._job.files
+            case frames.BeginRebuild(topic, base), _:
+                self._job = Rebuild(topic, base, self._schemas, self._store)
+            case frames.RewriteFile(names), Rebuild() as rebuild:
+                return rebuild.next_file(names)
+            case frames.Replace(base, names, now_ms), (Merger() | Rebuild()) as job:
+                return job.onto(base, names, now_ms)
+            case frames.Drop(base, names, before_ms, now_ms), _:
+                return without_old(base, names, before_ms, now_ms, self._store)
+            case frames.FilesOf(base), _:
+                return files_of(base, self._store)
+            case _:
+                raise AssertionError(f"{type(request).__name__} is out of order")
+        return None
 
 
 class _ToBroker(logging.Handler):
-    """Lets the broker log what is logged here."""
+    """Forwards log records to the broker."""
 
     def __init__(self, channel: Channel) -> None:
-        super().__init__(logging.WARNING)
+        super().__init__()
         self._channel = channel
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -108,12 +117,12 @@ class _ToBroker(logging.Handler):
 
 
 def main() -> None:
-    """Be the child process."""
+    """Run the child process."""
     channel = connect_to_parent(niceness=NICENESS)
     pa.set_cpu_count(1)
-    worker = Worker(channel, Addresses(*sys.argv[1:3]))
     logging.getLogger().addHandler(_ToBroker(channel))
-    worker.run()
+    logging.getLogger("tidings").setLevel(logging.INFO)
+    Worker(channel, Addresses(*sys.argv[1:3])).run()
 
 
 if __name__ == "__main__":

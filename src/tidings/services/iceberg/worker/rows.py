@@ -5,14 +5,11 @@ from collections.abc import Iterator, Sequence
 
 import pyarrow as pa
 
-from tidings.data.columns.batches import RAW, Stored, record_batches, text_in
+from tidings.data.columns.batches import RAW, Stored, record_batches
 from tidings.errors import InvalidRequest
 from tidings.services.iceberg.format import StoredBatch
 
 OFFSET_END = 2**63 - 1
-
-HEADERS = pa.list_(pa.struct([("key", pa.string()), ("value", pa.string()), ("raw", pa.binary())]))
-"""The headers of a record. `raw` has a value that is no text."""
 
 logger = logging.getLogger(__name__)
 
@@ -75,18 +72,3 @@ def _alone(batch: StoredBatch, spans: dict[int, range]) -> pa.RecordBatch:
         columns = [pa.array([each], field.type) for each, field in zip(row, RAW, strict=True)]
         return pa.record_batch(columns, schema=RAW)
     return found[0] if found else pa.record_batch([[] for _ in RAW], schema=RAW)
-
-
-def headers_column(headers: pa.Array) -> pa.Array:
-    """Return the headers of records, with their values as text where they are some."""
-    keys, values = headers.values.field("key"), headers.values.field("value")
-    try:
-        texts, raw = values.cast(pa.string()), pa.nulls(len(values), pa.binary())
-    except pa.ArrowInvalid:
-        decoded = [(text_in(value), value) for value in values.to_pylist()]
-        texts = pa.array([text for text, _ in decoded], pa.string())
-        others = [value if text is None else None for text, value in decoded]
-        raw = pa.array(others, pa.binary())
-    fields = pa.StructArray.from_arrays([keys, texts, raw], fields=list(HEADERS.value_type))
-    mask = headers.is_null() if headers.null_count else None
-    return pa.ListArray.from_arrays(headers.offsets, fields, type=HEADERS, mask=mask)

@@ -2,12 +2,24 @@
 
 from collections.abc import Callable
 from io import BytesIO
+from typing import NamedTuple
 
 from pyiceberg.io import FileIO, InputFile, InputStream, OutputFile, OutputStream
-from pyiceberg.manifest import DataFile
 
 from tidings.services.iceberg.addresses import Addresses, name_in
 from tidings.services.iceberg.format import Names
+
+
+class Store(NamedTuple):
+    """The files of all tables."""
+
+    addresses: Addresses
+    read: Callable[[str], bytes]
+    """Returns a file by its name."""
+
+    def open(self, location: str, names: Names) -> "TableIO":
+        """Return the files of the table at a location. New ones get these names."""
+        return TableIO(self.addresses.at(location), self.read, names)
 
 
 class TableIO(FileIO):
@@ -21,10 +33,6 @@ class TableIO(FileIO):
         self._names = names
         self.written: dict[str, bytes] = {}
         """The new files, by name."""
-
-    def name_of(self, file: DataFile) -> str:
-        """Return the name of a data file."""
-        return name_in(file.file_path)
 
     def read(self, name: str) -> bytes:
         """Return a file."""

@@ -1,270 +1,183 @@
-"""Shapes as types of Iceberg and of Arrow."""
+"""Maps column types to Iceberg schemas, and these to the schemas of data files."""
 
 import itertools
 import re
-from collections.abc import Callable, Iterator, Sequence
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
 
 import pyarrow as pa
+from pyiceberg import types as iceberg
 from pyiceberg.schema import Schema
-from pyiceberg.types import (
-    BinaryType,
-    BooleanType,
-    DateType,
-    DecimalType,
-    DoubleType,
-    FloatType,
-    IcebergType,
-    IntegerType,
-    ListType,
-    LongType,
-    MapType,
-    NestedField,
-    PrimitiveType,
-    StringType,
-    StructType,
-    TimestampType,
-    TimestamptzType,
-)
+from pyiceberg.types import IcebergType, ListType, MapType, NestedField, StructType
 
-from tidings.services.iceberg.worker.shapes import DECIMAL, Leaf, List, Map, Shape, Struct
+from tidings.data.columns import types
+from tidings.data.columns.arrays import arrow_type
+from tidings.data.columns.types import List, Map, Scalar, Struct, Type
 
-_PRIMITIVES: dict[str, tuple[PrimitiveType, pa.DataType]] = {
-    "boolean": (BooleanType(), pa.bool_()),
-    "int": (IntegerType(), pa.int32()),
-    "long": (LongType(), pa.int64()),
-    "float": (FloatType(), pa.float32()),
-    "double": (DoubleType(), pa.float64()),
-    "string": (StringType(), pa.string()),
-    "binary": (BinaryType(), pa.binary()),
-    "date": (DateType(), pa.date32()),
-    "timestamp": (TimestampType(), pa.timestamp("us")),
-    "timestamptz": (TimestamptzType(), pa.timestamp("us", "UTC")),
+INT = Scalar("int")
+"""The type of the column `partition`, and of no other."""
+
+_PRIMITIVES: Mapping[Type, IcebergType] = {
+    INT: iceberg.IntegerType(),
+    types.BOOLEAN: iceberg.BooleanType(),
+    types.LONG: iceberg.LongType(),
+    types.DOUBLE: iceberg.DoubleType(),
+    types.BINARY: iceberg.BinaryType(),
+    types.DATE: iceberg.DateType(),
+    types.TIMESTAMP: iceberg.TimestampType(),
+    types.TIMESTAMPTZ: iceberg.TimestamptzType(),
+    **dict.fromkeys((*types.STRINGS, types.UNTYPED, types.EMPTY), iceberg.StringType()),
 }
 
+_DOCS: Mapping[Type, str] = {
+    types.JSON: "Strings, and other values in JSON",
+    types.UNTYPED: "No type yet: only nulls or empty lists so far",
+    types.EMPTY: "No type yet: only empty objects so far",
+}
+"""The doc of a field says what the strings in it stand for. These texts are stored."""
+
+_DOCUMENTED = {doc: type_ for type_, doc in _DOCS.items()}
+
 _FIELD_ID = b"PARQUET:field_id"
-
-
-def arrow_type(shape: Shape) -> pa.DataType:
-    """Return the Arrow type of a storable shape."""
-    match shape:
-        case Struct(fields):
-            return pa.struct([(name, arrow_type(each)) for name, each in fields.items() if each])
-        case List(item):
-            assert item is not None, "it is storable"
-            return pa.list_(arrow_type(item))
-        case Map(value):
-            assert value is not None, "it is storable"
-            return pa.map_(pa.string(), arrow_type(value))
-        case Leaf(name) if name.startswith(DECIMAL):
-            return pa.decimal128(*_digits(name))
-        case Leaf(name):
-            return _PRIMITIVES[name][1]
-
-
-def seen_type(shape: Shape | None) -> pa.DataType:
-    """Return the Arrow type of a shape with what has no type yet: null, or a struct without fields.
-
-    Only for JSON objects as a whole.
-    """
-    match shape:
-        case None:
-            return pa.null()
-        case Struct(fields):
-            return pa.struct([(name, seen_type(each)) for name, each in fields.items()])
-        case List(item):
-            return pa.list_(seen_type(item))
-        case _:
-            return arrow_type(shape)
-
-
-def _digits(name: str) -> tuple[int, int]:
-    precision, scale = name.removeprefix(f"{DECIMAL}(").removesuffix(")").split(",")
-    return int(precision), int(scale)
-
-
-def shape_of(kind: IcebergType) -> Shape:
-    """Return the shape of a column."""
-    match kind:
-        case StructType():
-            return Struct({field.name: shape_of(field.field_type) for field in kind.fields})
-        case ListType():
-            return List(shape_of(kind.element_type))
-        case MapType():
-            return Map(shape_of(kind.value_type))
-        case _:
-            return Leaf(str(kind))
-
-
-class Column(NamedTuple):
-    """A column of a table."""
-
-    name: str
-    shape: Shape
-
-
-def evolved(columns: list[Column], before: Schema | None, last_id: int) -> tuple[Schema, int]:
-    """Return a schema with these columns, and the highest id that a field has ever had.
-
-    What was there before keeps its id, and nothing is ever removed.
-    """
-    ids = itertools.count(last_id + 1)
-    known = {field.name: field for field in before.fields} if before else {}
-    fields = [_field(column.name, column.shape, known.get(column.name), ids) for column in columns]
-    schema = Schema(*fields, schema_id=before.schema_id + 1 if before else 0)
-    if before is not None and schema.fields == before.fields:
-        return before, last_id
-    return schema, next(ids) - 1
-
-
-def _field(name: str, shape: Shape, before: NestedField | None, ids: Iterator[int]) -> NestedField:
-    field_id = before.field_id if before else next(ids)
-    kind = _iceberg_type(shape, before.field_type if before else None, ids)
-    return NestedField(field_id=field_id, name=name, field_type=kind, required=False)
-
-
-def _iceberg_type(shape: Shape, before: IcebergType | None, ids: Iterator[int]) -> IcebergType:
-    match shape:
-        case Struct(fields):
-            known = {field.name: field for field in getattr(before, "fields", ())}
-            return StructType(
-                *(_field(name, each, known.get(name), ids) for name, each in fields.items() if each)
-            )
-        case List(item):
-            assert item is not None, "it is storable"
-            element_id = before.element_id if isinstance(before, ListType) else next(ids)
-            inner = before.element_type if isinstance(before, ListType) else None
-            return ListType(
-                element_id=element_id,
-                element_type=_iceberg_type(item, inner, ids),
-                element_required=False,
-            )
-        case Map(value):
-            assert value is not None, "it is storable"
-            known_map = before if isinstance(before, MapType) else None
-            key_id = known_map.key_id if known_map else next(ids)
-            value_id = known_map.value_id if known_map else next(ids)
-            inner = known_map.value_type if known_map else None
-            return MapType(
-                key_id=key_id,
-                key_type=StringType(),
-                value_id=value_id,
-                value_type=_iceberg_type(value, inner, ids),
-                value_required=False,
-            )
-        case Leaf(name) if name.startswith(DECIMAL):
-            return DecimalType(*_digits(name))
-        case Leaf(name):
-            return _PRIMITIVES[name][0]
-
-
-def file_schema(schema: Schema) -> Schema:
-    """Return the schema with the names that a data file has: some readers take no others."""
-    return Schema(*_plainly_named(schema.fields), schema_id=schema.schema_id)
-
-
-def _plainly_named(fields: Sequence[NestedField]) -> list[NestedField]:
-    """Return fields whose names have only letters, digits and underscores of ASCII."""
-    found: dict[str, NestedField] = {}
-    for field in fields:
-        name = _UNUSUAL.sub(lambda sign: f"_x{ord(sign[0]):X}", field.name)
-        name = f"_{name}" if name[0].isdigit() else name
-        while name in found:
-            name = f"{name}_{field.field_id}"
-        kind = _with_plain_names(field.field_type)
-        found[name] = NestedField(
-            field_id=field.field_id, name=name, field_type=kind, required=field.required
-        )
-    return list(found.values())
-
-
-def _with_plain_names(kind: IcebergType) -> IcebergType:
-    match kind:
-        case StructType():
-            return StructType(*_plainly_named(kind.fields))
-        case ListType():
-            return ListType(
-                element_id=kind.element_id,
-                element_type=_with_plain_names(kind.element_type),
-                element_required=kind.element_required,
-            )
-        case MapType():
-            return MapType(
-                key_id=kind.key_id,
-                key_type=kind.key_type,
-                value_id=kind.value_id,
-                value_type=_with_plain_names(kind.value_type),
-                value_required=kind.value_required,
-            )
-        case _:
-            return kind
-
 
 _UNUSUAL = re.compile(r"[^A-Za-z0-9_]")
 
 
+def columns_of(schema: Schema | None) -> dict[str, Type]:
+    """Return the type of each column of a table."""
+    return (
+        {field.name: _type_of(field.field_type, field.doc) for field in schema.fields}
+        if schema
+        else {}
+    )
+
+
+def _type_of(type_: IcebergType, doc: str | None = None) -> Type:
+    match type_:
+        case StructType():
+            return Struct(
+                {field.name: _type_of(field.field_type, field.doc) for field in type_.fields}
+            )
+        case ListType():
+            return List(_type_of(type_.element_type, doc))
+        case MapType():
+            return Map(_type_of(type_.value_type, doc))
+        case iceberg.DecimalType():
+            return Scalar(types.DECIMAL, type_.precision, type_.scale)
+        case _:
+            return _DOCUMENTED.get(doc or "") or Scalar(str(type_))
+
+
+def evolved(columns: Mapping[str, Type], before: Schema | None, last_id: int) -> tuple[Schema, int]:
+    """Return a schema with these columns, and the highest field id that was ever assigned.
+
+    The fields of `before` keep their ids, unless they were placeholders for another type.
+    The caller assigns the id of the schema.
+    """
+    ids = itertools.count(last_id + 1)
+    struct = _iceberg_type(Struct(columns), before.as_struct() if before else None, ids)
+    assert isinstance(struct, StructType), "it was given a struct"
+    return Schema(*struct.fields), next(ids) - 1
+
+
+def _iceberg_type(type_: Type, before: IcebergType | None, ids: Iterator[int]) -> IcebergType:
+    def field(name: str, part: Type, known: NestedField | None) -> NestedField:
+        if known is not None and _is_retyped(known, part):
+            known = None
+        field_id = known.field_id if known else next(ids)
+        part_type = _iceberg_type(part, known.field_type if known else None, ids)
+        return NestedField(
+            field_id, name, part_type, required=False, doc=_doc(part)
+        )
+
+    match type_:
+        case Struct(fields):
+            known = {old.name: old for old in getattr(before, "fields", ())}
+            return StructType(*(field(name, fields[name], known.get(name)) for name in fields))
+        case List(item):
+            element = field("element", item, getattr(before, "element_field", None))
+            return ListType(element.field_id, element.field_type, element_required=False)
+        case Map(item):
+            key = field("key", types.STRING, getattr(before, "key_field", None))
+            value = field("value", item, getattr(before, "value_field", None))
+            return MapType(
+                key.field_id, key.field_type, value.field_id, value.field_type, value_required=False
+            )
+        case Scalar("decimal", precision, scale):
+            return iceberg.DecimalType(precision, scale)
+        case _:
+            return _PRIMITIVES[type_]
+
+
+def _doc(type_: Type) -> str | None:
+    if isinstance(type_, List | Map):
+        return _doc(type_.item)
+    return _DOCS.get(type_) if isinstance(type_, Scalar) else None
+
+
+def _is_retyped(field: NestedField, new: Type) -> bool:
+    """Whether a placeholder gets a type that is not stored as it is. It is a new field then."""
+    old = _type_of(field.field_type, field.doc)
+    while isinstance(old, List | Map) and isinstance(new, List | Map):
+        old, new = old.item, new.item
+    placeholders = (types.UNTYPED, types.EMPTY)
+    return old in placeholders and new not in (*placeholders, *types.STRINGS)
+
+
+def file_schema(schema: Schema) -> Schema:
+    """Return the schema with the names that data files use, as some readers accept no others."""
+    return Schema(*_sanitized_fields(schema.fields))
+
+
+def _sanitized_fields(fields: Sequence[NestedField]) -> list[NestedField]:
+    """Return fields whose names have only ASCII letters, digits and underscores."""
+    sanitized: dict[str, NestedField] = {}
+    for field in fields:
+        name = _UNUSUAL.sub(lambda character: f"_x{ord(character[0]):X}", field.name)
+        name = f"_{name}" if name[0].isdigit() else name
+        while name in sanitized:
+            name = f"{name}_{field.field_id}"
+        type_ = _sanitized(field.field_type)
+        sanitized[name] = NestedField(field.field_id, name, type_, required=False)
+    return list(sanitized.values())
+
+
+def _sanitized(type_: IcebergType) -> IcebergType:
+    match type_:
+        case StructType():
+            return StructType(*_sanitized_fields(type_.fields))
+        case ListType():
+            return ListType(
+                type_.element_id, _sanitized(type_.element_type), element_required=False
+            )
+        case MapType():
+            value = _sanitized(type_.value_type)
+            return MapType(
+                type_.key_id, type_.key_type, type_.value_id, value, value_required=False
+            )
+        case _:
+            return type_
+
+
 def arrow_schema(schema: Schema) -> pa.Schema:
-    """Return the columns of a data file, with the ids by which readers find them."""
-    return pa.schema([_arrow_field(field) for field in schema.fields])
+    """Return the Arrow schema of a table, with the field ids by which readers find columns."""
+    return pa.schema(map(_arrow_field, schema.fields))
 
 
 def _arrow_field(field: NestedField) -> pa.Field:
-    return _with_id(field.name, _arrow_with_ids(field.field_type), field.field_id)
-
-
-def _with_id(name: str, kind: pa.DataType, field_id: int, *, is_null: bool = True) -> pa.Field:
-    return pa.field(name, kind, is_null, {_FIELD_ID: str(field_id).encode()})
-
-
-def _arrow_with_ids(kind: IcebergType) -> pa.DataType:
-    match kind:
+    match type_ := field.field_type:
         case StructType():
-            return pa.struct([_arrow_field(field) for field in kind.fields])
+            arrow = pa.struct(map(_arrow_field, type_.fields))
         case ListType():
-            item = _arrow_with_ids(kind.element_type)
-            return pa.list_(_with_id("element", item, kind.element_id))
+            arrow = pa.list_(_arrow_field(type_.element_field))
         case MapType():
-            return pa.map_(
-                _with_id("key", _arrow_with_ids(kind.key_type), kind.key_id, is_null=False),
-                _with_id("value", _arrow_with_ids(kind.value_type), kind.value_id),
-            )
+            arrow = pa.map_(_arrow_field(type_.key_field), _arrow_field(type_.value_field))
+        case iceberg.IntegerType():
+            arrow = pa.int32()
         case _:
-            return arrow_type(Leaf(str(kind)))
+            arrow = arrow_type(_type_of(type_))
+    return pa.field(field.name, arrow, not field.required, {_FIELD_ID: str(field.field_id)})
 
 
-def by_name(field: pa.Field) -> object:
-    """Find fields by their names."""
-    return field.name
-
-
-def by_id(field: pa.Field) -> object:
-    """Find fields by their ids: they may have other names."""
-    return (field.metadata or {}).get(_FIELD_ID)
-
-
-def conformed(
-    array: pa.Array, kind: pa.DataType, key: Callable[[pa.Field], object] = by_name
-) -> pa.Array:
-    """Return an array with a type that has the same fields, and perhaps more."""
-    if array.type.equals(kind, check_metadata=True):
-        return array
-    if pa.types.is_struct(kind):
-        places = {key(array.type.field(place)): place for place in range(array.type.num_fields)}
-        parts = [
-            conformed(array.field(places[key(field)]), field.type, key)
-            if key(field) in places
-            else pa.nulls(len(array), field.type)
-            for field in kind
-        ]
-        return pa.StructArray.from_arrays(parts, fields=list(kind), mask=_nulls(array))
-    if pa.types.is_list(kind):
-        values = conformed(array.values, kind.value_type, key)
-        return pa.ListArray.from_arrays(array.offsets, values, type=kind, mask=_nulls(array))
-    if pa.types.is_map(kind):
-        items = conformed(array.items, kind.item_type, key)
-        return pa.MapArray.from_arrays(array.offsets, array.keys, items, kind, mask=_nulls(array))
-    return array.cast(kind)
-
-
-def _nulls(array: pa.Array) -> pa.Array | None:
-    return array.is_null() if array.null_count else None
+def field_id(field: pa.Field) -> object:
+    """Return the id of a field of `arrow_schema`, or of a data file."""
+    return field.metadata[_FIELD_ID]

@@ -1,13 +1,18 @@
-// Queries on topics: what can be asked, and the answer as a table and a chart.
+// Queries on topics: the editor, the fields of each topic, and the result as a table and a chart.
 
 import { get, lines } from "../api.js";
-import { h, say } from "../dom.js";
+import { h, save, say } from "../dom.js";
 import { count, moment, plural } from "../format.js";
 import { remember } from "../navigate.js";
 import { fixedTable } from "../table.js";
 import { picture } from "./picture.js";
 
 const EXAMPLE = "select * from TOPIC limit 100";
+
+const DOWNLOADS = {
+  csv: { label: "Download CSV", type: "text/csv" },
+  jsonl: { label: "Download JSON Lines", type: "application/x-ndjson" },
+};
 
 export async function showSql(main, signal) {
   const { topics } = await get("sql/topics", {}, signal);
@@ -50,7 +55,7 @@ export async function showSql(main, signal) {
     try {
       for await (const steps of lines("sql", asked, mine.signal)) {
         const step = steps.at(-1);
-        if (step.columns) show(step, (performance.now() - begun) / 1000);
+        if (step.columns) show(step, (performance.now() - begun) / 1000, asked);
         else if (step.count)
           progress.textContent = `Read ${count(step.read)} of ${plural(step.count, "record")}…`;
       }
@@ -65,22 +70,42 @@ export async function showSql(main, signal) {
     go.textContent = "Run";
   }
 
-  function show({ columns, rows, is_cut: isCut, read, misfits }, seconds) {
+  function show({ columns, rows, is_cut: isCut, read, warnings }, seconds, asked) {
     const looked = Object.entries(read).map(
       ([topic, records]) => `${plural(records, "record")} of ${topic}`,
     );
-    const odd = Object.entries(misfits).map(
-      ([topic, values]) =>
-        ` ${plural(values, "value")} of ${topic} did not fit: see the column raw.`,
-    );
-    progress.textContent = `${isCut ? "The first " : ""}${plural(rows.length, "row")}. Read ${looked.join(" and ") || "no topic"} in ${seconds.toFixed(1)} s.${odd.join("")}`;
+    progress.textContent = `${isCut ? "The first " : ""}${plural(rows.length, "row")}. Read ${looked.join(" and ") || "no topic"} in ${seconds.toFixed(1)} s. ${warnings.join(" ")}`;
     const shown = columns.map(({ name, type }, place) => ({
       head: name,
       kind: type === "number" ? "number" : "text",
       cell: (row) => told(row[place], type),
       by: (row) => comparable(row[place], type),
     }));
-    answer.append(...picture(columns, rows), fixedTable(shown, rows, { className: "answer" }));
+    answer.append(
+      h(
+        "div",
+        { class: "downloads" },
+        Object.entries(DOWNLOADS).map(([format, { label }]) =>
+          h("button", { onclick: (event) => download(asked, format, event.target) }, label),
+        ),
+      ),
+      ...picture(columns, rows),
+      fixedTable(shown, rows, { className: "answer" }),
+    );
+  }
+
+  /** Run a query again, and save all its rows. */
+  async function download(asked, format, button) {
+    button.disabled = true;
+    try {
+      for await (const steps of lines("sql", { ...asked, download: format }, signal)) {
+        const { file } = steps.at(-1);
+        if (file !== undefined) save(`result.${format}`, DOWNLOADS[format].type, [file]);
+      }
+    } catch (error) {
+      if (!signal.aborted) say(error.message, true);
+    }
+    button.disabled = false;
   }
 
   /** Put a name where the cursor is. */

@@ -1,8 +1,4 @@
-"""Reads many Avro values of one schema at once.
-
-The columns have the types that `tidings.data.columns.shapes` finds for the values that fastavro
-reads.
-"""
+"""Reads many Avro values of one schema at once, with the types that `declared` gives them."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -10,19 +6,19 @@ from functools import partial
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from tidings.data.columns.kinds import DEPTH_MAX, FLOAT, TEXT, WHOLE
-from tidings.data.schemas.avro import AvroSchema
-from tidings.data.schemas.avro_types import AvroType
-from tidings.data.schemas.parsed import ParsedSchema
-from tidings.data.sql.registered.cursors import (
+from tidings.data.columns.arrays import Irregular
+from tidings.data.columns.registered.cursors import (
     ITEMS_MAX,
     Cursors,
     Read,
-    Unclear,
     are_few_and_known,
     joined,
     spread,
 )
+from tidings.data.schemas.avro import AvroSchema
+from tidings.data.schemas.avro_types import AvroType
+from tidings.data.schemas.parsed import ParsedSchema
+from tidings.inputs.type_hints import DEPTH_MAX
 
 _TIMES: dict[str, tuple[int, pa.DataType, int, int]] = {
     "date": (1, pa.date32(), -719_162, 2_932_896),
@@ -77,7 +73,7 @@ def column(values: Cursors, schema: AvroType) -> pa.Array:
     """Read the next part of some values.
 
     Raises:
-        Unclear, ArrowException: Some value must be read alone.
+        Irregular, ArrowException: Some value must be read alone.
     """
     match schema.kind:
         case "record":
@@ -90,21 +86,21 @@ def column(values: Cursors, schema: AvroType) -> pa.Array:
         case "int" | "long":
             return _number(values.signed(), schema.logical)
         case "string":
-            return values.bytes_of(values.signed()).cast(TEXT)
+            return values.bytes_of(values.signed()).cast(pa.string())
         case "bytes":
             return values.bytes_of(values.signed())
         case "fixed":
             return values.bytes_of(schema.size)
         case "enum":
-            return pa.array(schema.symbols, TEXT).take(values.signed())
+            return pa.array(schema.symbols, pa.string()).take(values.signed())
         case "boolean":
             return pc.not_equal(values.fixed(pa.uint8()), 0)
         case "float":
-            return values.fixed(pa.float32()).cast(FLOAT)
+            return values.fixed(pa.float32()).cast(pa.float64())
         case "double":
-            return values.fixed(FLOAT)
+            return values.fixed(pa.float64())
         case _:
-            raise Unclear
+            raise Irregular
 
 
 def _number(numbers: pa.Int64Array, logical: str) -> pa.Array:
@@ -113,10 +109,10 @@ def _number(numbers: pa.Int64Array, logical: str) -> pa.Array:
     factor, kind, first, last = _TIMES[logical]
     ends = pc.min_max(numbers).as_py()
     if len(numbers) and not first <= ends["min"] <= ends["max"] <= last:
-        raise Unclear
+        raise Irregular
     if kind == pa.date32():
         return numbers.cast(pa.int32()).cast(kind)
-    return pc.multiply(numbers, pa.scalar(factor, WHOLE)).cast(kind)
+    return pc.multiply(numbers, pa.scalar(factor, pa.int64())).cast(kind)
 
 
 def _optional(values: Cursors, schema: AvroType) -> pa.Array:
@@ -124,7 +120,7 @@ def _optional(values: Cursors, schema: AvroType) -> pa.Array:
     member = values.signed()
     there = 1 - kinds.index("null")
     if pc.any(pc.not_equal(pc.bit_wise_and(member, -2), 0)).as_py():
-        raise Unclear
+        raise Irregular
     mask = pc.equal(member, there)
     if pc.all(mask).as_py():
         return column(values, schema.parts[there])
@@ -139,8 +135,8 @@ def _array(values: Cursors, item: AvroType) -> pa.Array:
     left = values.signed()
     ends = pc.min_max(left).as_py()
     if len(left) and not 0 <= ends["min"] <= ends["max"] <= ITEMS_MAX:
-        raise Unclear
-    numbers = pa.array(range(len(values)), WHOLE)
+        raise Irregular
+    numbers = pa.array(range(len(values)), pa.int64())
     has_items = pc.greater(left, 0)
     rows, items = [numbers[:0]], [column(values.some(pc.less(left, 0)), item)]
     while pc.any(mask := pc.greater(left, 0)).as_py():
@@ -151,6 +147,6 @@ def _array(values: Cursors, item: AvroType) -> pa.Array:
         left = pc.subtract(left, 1)
     some = values.some(has_items)
     if pc.any(pc.not_equal(some.signed(), 0)).as_py():
-        raise Unclear
+        raise Irregular
     values.follow(some, has_items)
     return joined(rows, items, len(values))

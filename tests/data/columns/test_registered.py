@@ -4,20 +4,24 @@ import io
 import json
 import random
 from collections.abc import Callable
+from datetime import UTC, date, datetime
+from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
 import fastavro
 import pyarrow as pa
 import pyarrow.compute as pc
 import pytest
 
+from tidings.data.columns import column
 from tidings.data.columns.batches import HEADERS
-from tidings.data.columns.contents import Contents
+from tidings.data.columns.column import Column, Target
+from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.decoding import Decoder
+from tidings.data.schemas.guids import guid_of
 from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
-from tidings.data.sql.registered import columns
-from tidings.data.sql.registered.columns import Registered, RegisteredContents
 
 ITEM = {
     "type": "record",
@@ -124,7 +128,9 @@ def protobuf(rng: random.Random) -> bytes:
         "data": rng.choice(["", "AAE="]),
         "name": rng.choice(["", "ü" * rng.randrange(200)]),
         "big": rng.getrandbits(40),
-        "at": rng.choice([None, "1999-12-31T23:59:59.000001Z"]),
+        "at": rng.choice(
+            [None, "1999-12-31T23:59:59.000001Z"] * 30 + ["2000-01-01T00:00:00.000000001Z"]
+        ),
         "numbers": [rng.randrange(-5, 500) for _ in range(rng.randrange(4))],
         "items": [{"sku": str(n), "tags": ["a"] * n} for n in range(rng.randrange(3))],
         "last": rng.choice([None, {"sku": "x"}]),
@@ -161,39 +167,97 @@ def in_json(rng: random.Random) -> bytes:
 def test_values_read_together_are_what_each_is_alone(
     schema_id: int, write: Callable[[random.Random], bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(columns, "ALONE_MIN", 4)
+    monkeypatch.setattr(column, "SINGLY_MIN", 2)
     rng = random.Random(schema_id)
     values = [bytes([0, 0, 0, 0, schema_id]) + write(rng) for _ in range(120)]
     for place in (7, 50, 51):
         values[place] = values[place][:-1]  # cut off
     data = pa.array([*values, None, b"\0\0\0\0\x63?", b"\0"], pa.binary())
     headers = pa.array([[]] * len(data), HEADERS)
-
-    registered = Registered(catalog())
-    alone = Contents("value", registered.decode)
-    together = RegisteredContents("value", lambda: registered)
-    together.learn(data[:7], headers[:7])
-    assert pa.types.is_struct(together.kind)
-    alone.kind = together.kind = together.column(data, headers).seen
-    quick = together.column(data, headers)
-    slow = alone.column(data, headers)
-    assert quick.fits.to_pylist() == slow.fits.to_pylist()
-    assert quick.values.to_pylist() == slow.values.to_pylist()
-    assert pc.sum(quick.fits).as_py() > 110
+    values_column = Column("value", Schemas(catalog), Target.QUERY)
+    values_column.learn(values_column.decode(data, headers))
+    singly = values_column.fit(values_column.decode(data, headers))
+    decoded, decode = [], values_column.decode_one
+    values_column.decode_one = lambda *record: decoded.append(record) or decode(*record)
+    together = values_column.convert(data, headers)
+    assert len(decoded) < 60, "most were read together"
+    assert together.misfits.to_pylist() == singly.misfits.to_pylist()
+    assert together.array.to_pylist() == singly.array.to_pylist()
+    assert 4 <= pc.sum(together.misfits).as_py() < 15
 
 
-def test_numbers_have_no_place_among_texts_without_a_schema() -> None:
-    """A topic whose first keys a schema wrote as numbers, and later ones nobody did."""
-    schema = SchemaVersion("order-key", 1, 1, '"long"')
+def converted(schema, payloads, target, kind="AVRO", headers=()) -> tuple[list, list[bool]]:
+    """Return the cells of records of a schema, and which of them need `raw`."""
+    text = schema if isinstance(schema, str) else json.dumps(schema)
     known = Catalog()
-    for record in known.records({Key(SCHEMA, "order-key", 1): schema}):
+    for record in known.records({Key(SCHEMA, "s", 1): SchemaVersion("s", 1, 1, text, kind)}):
         known.apply(*record)
-    contents = RegisteredContents("key", lambda: Registered(known))
-    data = pa.array([b"\0\0\0\0\1\6", b"ada"], pa.binary())
-    headers = pa.array([[], []], HEADERS)
-    contents.learn(data[:1], headers[:1])
-    found = contents.column(data[:1], headers[:1])
-    assert found.values.to_pylist() == [3]
-    found = contents.column(data[1:], headers[1:])
-    assert (found.values.to_pylist(), found.fits.to_pylist()) == ([None], [False])
-    assert found.values.type == pa.int64()
+    prefix = b"" if headers else b"\0\0\0\0\1"
+    data = pa.array([prefix + payload for payload in payloads])
+    all_headers = pa.array([list(headers)] * len(data), HEADERS)
+    values = Column("value", Schemas(lambda: known), target)
+    values.learn(values.decode(data, all_headers))
+    array, misfits, _ = values.convert(data, all_headers)
+    return array.to_pylist(), misfits.to_pylist()
+
+
+def record_of(**fields) -> dict:
+    listed = [{"name": name, "type": type_} for name, type_ in fields.items()]
+    return {"type": "record", "name": "R", "fields": listed}
+
+
+@pytest.mark.parametrize("target", Target)
+def test_date_after_9999_costs_only_its_field(target):
+    schema = record_of(id="int", ends={"type": "int", "logicalType": "date"})
+    assert converted(schema, [b"\2\0", b"\4\xfe\xff\xff\xff\x0f", b""], target) == (
+        [{"id": 1, "ends": date(1970, 1, 1)}, {"id": 2, "ends": None}, None],
+        [False, True, True],
+    )
+
+
+@pytest.mark.parametrize("target", Target)
+def test_decimal_of_precision_64_is_a_number_up_to_38_digits(target):
+    price = {"type": "bytes", "logicalType": "decimal", "precision": 64, "scale": 2}
+    payloads = [b"\4\0\x96", b"\x28" + (10**42).to_bytes(20, "big")]
+    assert converted(record_of(price=price), payloads, target) == (
+        [{"price": Decimal("1.50")}, {"price": None}],
+        [False, True],
+    )
+
+
+@pytest.mark.parametrize("target", Target)
+def test_all_messages_of_a_schema_and_all_members_of_a_oneof_have_fields(target):
+    schema = (
+        'syntax = "proto3"; message Created { oneof by { string user = 1; Nobody nobody = 2; } } '
+        "message Paid { int64 cents = 1; } message Nobody {}"
+    )
+    cells, misfits = converted(schema, [b"\0\x12\0", b"\2\2\x08\x09"], target, "PROTOBUF")
+    assert cells == [
+        {"user": None, "nobody": "{}", "cents": None},
+        {"user": None, "nobody": None, "cents": 9},
+    ]
+    assert misfits == [False, False]
+
+
+def test_timestamp_with_nanoseconds_is_rounded_and_kept():
+    schema = (
+        'syntax = "proto3"; import "google/protobuf/timestamp.proto"; '
+        "message M { google.protobuf.Timestamp at = 1; }"
+    )
+    payloads = [b"\0\x0a\x03\x10\xe8\x07", b"\0\x0a\x03\x10\xe9\x07", b"\0"]
+    at = datetime(1970, 1, 1, microsecond=1, tzinfo=UTC)
+    assert converted(schema, payloads, Target.QUERY, "PROTOBUF") == (
+        [{"at": at}, {"at": at}, {"at": None}],
+        [False, True, False],
+    )
+
+
+def test_header_can_name_the_schema():
+    schema = json.dumps(record_of(id="int"))
+    guid = UUID(guid_of(SchemaVersion("s", 1, 1, schema))).bytes
+    headers = [("__value_schema_id", b"\1" + guid)]
+    assert converted(schema, [b"\2"], Target.EXPORT, headers=headers) == ([{"id": 1}], [False])
+
+
+def test_schema_can_be_a_single_number():
+    assert converted('"long"', [b"\6"], Target.QUERY) == ([3], [False])

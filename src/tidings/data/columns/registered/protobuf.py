@@ -1,8 +1,7 @@
-"""Reads many Protobuf messages of one type at once.
+"""Reads many Protobuf messages of one type at once, with the types that `declared` gives them.
 
-Libraries write the fields of a message in the order of their numbers. What comes in another order,
-and fields that the schema lacks, make it `Unclear`. The columns have the types that
-`tidings.data.columns.shapes` finds for what `tidings.data.schemas.proto_json` reads.
+Libraries write the fields of a message in the order of their numbers. A message with another order,
+or with fields that the schema lacks, is `Irregular`.
 """
 
 from collections.abc import Iterator
@@ -11,20 +10,20 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
-from tidings.data.columns.kinds import DEPTH_MAX, FLOAT, TEXT, WHOLE
-from tidings.data.schemas.parsed import ParsedSchema
-from tidings.data.schemas.protobuf import ProtobufSchema
-from tidings.data.schemas.varints import read_indexes
-from tidings.data.sql.registered.cursors import (
+from tidings.data.columns.arrays import Irregular
+from tidings.data.columns.registered.cursors import (
     ITEMS_MAX,
     Cursors,
     Read,
-    Unclear,
     are_few_and_known,
     joined,
     spread,
     unfolded,
 )
+from tidings.data.schemas.parsed import ParsedSchema
+from tidings.data.schemas.protobuf import ProtobufSchema
+from tidings.data.schemas.varints import read_indexes
+from tidings.inputs.type_hints import DEPTH_MAX
 
 Field = FieldDescriptor
 
@@ -58,7 +57,7 @@ def reader(schema: ParsedSchema, payload: bytes) -> Read | None:
 
     def read(values: Cursors) -> pa.Array:
         if pc.any(pc.not_equal(values.bytes_of(len(indexes)), indexes)).as_py():
-            raise Unclear  # It is a message of another type.
+            raise Irregular  # It is a message of another type.
         return column(values, kind)
 
     return read
@@ -88,7 +87,7 @@ def column(values: Cursors, kind: Descriptor) -> pa.Array:
     """Read messages to their ends.
 
     Raises:
-        Unclear, ArrowException: Some message must be read alone.
+        Irregular, ArrowException: Some message must be read alone.
     """
     reading = _Messages(values)
     found = {
@@ -96,8 +95,10 @@ def column(values: Cursors, kind: Descriptor) -> pa.Array:
         for field in sorted(kind.fields, key=lambda each: int(each.number))
     }
     if not reading.are_done:
-        raise Unclear
+        raise Irregular
     if kind.full_name == _TIMESTAMP:
+        nanos = found["nanos"]
+        values.note_rounded(pc.not_equal(pc.multiply(pc.divide(nanos, 1000), 1000), nanos))
         return _times(found["seconds"], found["nanos"])
     names = [field.name for field in kind.fields]
     return pa.StructArray.from_arrays([found[name] for name in names], names)
@@ -136,7 +137,7 @@ class _Messages:
 
     def _items(self, field: Field) -> pa.Array:
         packed = field.number << 3 | _BYTES
-        numbers = pa.array(range(len(self._values)), WHOLE)
+        numbers = pa.array(range(len(self._values)), pa.int64())
         if _tag_of(field) != packed:
             mask = pc.equal(self._tags, packed)
             if pc.any(mask).as_py():
@@ -145,7 +146,7 @@ class _Messages:
         rows, items = [numbers[:0]], [_one(self._values.some(pc.less(numbers, 0)), field)]
         while pc.any(mask := pc.equal(self._tags, _tag_of(field))).as_py():
             if len(rows) > ITEMS_MAX:
-                raise Unclear
+                raise Irregular
             rows.append(numbers.filter(mask))
             items.append(self._read(field, mask, _tag_of(field)))
         return joined(rows, items, len(numbers))
@@ -173,11 +174,11 @@ def _tag_of(field: Field) -> int:
 def _packed(values: Cursors, field: Field) -> pa.ListArray:
     """Read numbers that stand behind each other without tags."""
     inner = values.within(values.numbers())
-    numbers = pa.array(range(len(values)), WHOLE)
+    numbers = pa.array(range(len(values)), pa.int64())
     rows, items = [numbers[:0]], [_one(inner.some(pc.less(numbers, 0)), field)]
     while pc.any(mask := inner.have_more).as_py():
         if len(rows) > ITEMS_MAX:
-            raise Unclear
+            raise Irregular
         some = inner.some(mask)
         rows.append(numbers.filter(mask))
         items.append(_one(some, field))
@@ -189,18 +190,18 @@ def _one(values: Cursors, field: Field) -> pa.Array:
     match field.type:
         case kind if kind in _FIXED:
             found = values.fixed(_FIXED[kind])
-            return found.cast(FLOAT if pa.types.is_floating(found.type) else WHOLE)
+            return found.cast(pa.float64() if pa.types.is_floating(found.type) else pa.int64())
         case kind if kind in _VARINTS:
             found = values.numbers()
             if kind == Field.TYPE_UINT64 and pc.any(pc.less(found, 0)).as_py():
-                raise Unclear  # It is larger than any number of this column.
+                raise Irregular  # It is larger than any number of this column.
             return found
         case Field.TYPE_SINT32 | Field.TYPE_SINT64:
             return unfolded(values.numbers())
         case Field.TYPE_BOOL:
             return pc.not_equal(values.numbers(), 0)
         case Field.TYPE_STRING:
-            return values.bytes_of(values.numbers()).cast(TEXT)
+            return values.bytes_of(values.numbers()).cast(pa.string())
         case Field.TYPE_BYTES:
             return values.bytes_of(values.numbers())
         case Field.TYPE_ENUM:
@@ -209,21 +210,21 @@ def _one(values: Cursors, field: Field) -> pa.Array:
             assert field.message_type is not None, "it is a message"
             return column(values.within(values.numbers()), field.message_type)
         case _:
-            raise Unclear
+            raise Irregular
 
 
 def _names(numbers: pa.Int64Array, field: Field) -> pa.StringArray:
     assert field.enum_type is not None, "it is an enum"
     known = field.enum_type.values_by_number
-    places = pc.index_in(numbers, pa.array(list(known), WHOLE))
+    places = pc.index_in(numbers, pa.array(list(known), pa.int64()))
     if places.null_count:
-        raise Unclear
-    return pa.array([each.name for each in known.values()], TEXT).take(places)
+        raise Irregular
+    return pa.array([each.name for each in known.values()], pa.string()).take(places)
 
 
 def _default_of(field: Field) -> pa.Scalar:
     if field.enum_type is not None:
-        return pa.scalar(field.enum_type.values_by_number[field.default_value].name, TEXT)
+        return pa.scalar(field.enum_type.values_by_number[field.default_value].name, pa.string())
     return pa.scalar(field.default_value)
 
 
@@ -233,6 +234,6 @@ def _times(seconds: pa.Int64Array, nanos: pa.Int64Array) -> pa.Array:
     if len(seconds) and not (
         first <= ends["min"] <= ends["max"] <= last and 0 <= parts["min"] <= parts["max"] < 10**9
     ):
-        raise Unclear
+        raise Irregular
     micros = pc.add(pc.multiply(seconds, 10**6), pc.divide(nanos, 1000))
     return micros.cast(_TIME)

@@ -1,10 +1,13 @@
 """Reads many values at once that were written in the same way."""
 
+from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 
 import pyarrow as pa
 import pyarrow.compute as pc
+
+from tidings.data.columns.arrays import Irregular
 
 _WHOLE, _UNSIGNED = pa.int64(), pa.uint64()
 
@@ -19,18 +22,17 @@ PARTS_MAX = 5000
 billions."""
 
 
-class Unclear(Exception):
-    """Some value does not fit its schema, or must be read alone."""
-
-
 class Cursors:
     """A place in each of many values, which lie behind each other in one buffer.
 
     Nothing is read beyond the end of a value, and a place only moves forward.
     """
 
-    def __init__(self, data: pa.Buffer, at: pa.Int64Array, ends: pa.Int64Array) -> None:
-        """Begin `at` these places."""
+    def __init__(
+        self, data: pa.Buffer, at: pa.Int64Array, ends: pa.Int64Array, rounded: list[int]
+    ) -> None:
+        """Begin `at` these positions. `rounded` is shared by all cursors in the same records."""
+        self._rounded = rounded
         self._data = data
         self._bytes = pa.Array.from_buffers(pa.uint8(), data.size, [None, data])
         self._ends = ends
@@ -43,7 +45,7 @@ class Cursors:
         ends = pa.Array.from_buffers(
             pa.int32(), len(values) + 1, [None, offsets], offset=values.offset
         ).cast(_WHOLE)
-        return cls(data if data is not None else pa.py_buffer(b""), ends[:-1], ends[1:])
+        return cls(data if data is not None else pa.py_buffer(b""), ends[:-1], ends[1:], [])
 
     def __len__(self) -> int:
         return len(self.at)
@@ -62,12 +64,12 @@ class Cursors:
         """Move forward by some bytes.
 
         Raises:
-            Unclear: A value ends before.
+            Irregular: A value ends before.
         """
         after = pc.add(self.at, counts)
         is_wrong = pc.or_(pc.less(after, self.at), pc.greater(after, self._ends))
         if pc.any(is_wrong).as_py():
-            raise Unclear
+            raise Irregular
         self.at = after
 
     def _byte(self) -> pa.Int64Array:
@@ -80,7 +82,7 @@ class Cursors:
         if not len(self):
             return self.at
         if not len(self._bytes):
-            raise Unclear
+            raise Irregular
         byte = self._byte()
         found = pc.bit_wise_and(byte, 0x7F)
         goes_on = pc.greater(byte, 0x7F)
@@ -96,7 +98,7 @@ class Cursors:
             self.move(goes_on.cast(_WHOLE))
             goes_on = pc.and_(goes_on, pc.greater(byte, 0x7F))
         if pc.any(goes_on).as_py():
-            raise Unclear
+            raise Irregular
         return found
 
     def signed(self) -> pa.Int64Array:
@@ -124,13 +126,22 @@ class Cursors:
 
     def some(self, mask: pa.BooleanArray) -> "Cursors":
         """Return cursors in some of the values."""
-        return Cursors(self._data, self.at.filter(mask), self._ends.filter(mask))
+        return Cursors(self._data, self.at.filter(mask), self._ends.filter(mask), self._rounded)
 
     def within(self, sizes: pa.Int64Array) -> "Cursors":
         """Return cursors for the next bytes, so many of each, and move behind them."""
         before = self.at
         self.move(sizes)
-        return Cursors(self._data, before, self.at)
+        return Cursors(self._data, before, self.at, self._rounded)
+
+    def note_rounded(self, mask: pa.BooleanArray) -> None:
+        """Note the cursors whose last value has lost precision."""
+        self._rounded += self.at.filter(mask).to_pylist()
+
+    def rounded_rows(self) -> list[int]:
+        """Return the rows in which `note_rounded` was called, on these cursors or derived ones."""
+        ends = self._ends.to_pylist() if self._rounded else []
+        return [bisect_left(ends, position) for position in self._rounded]
 
     def follow(self, others: "Cursors", mask: pa.BooleanArray) -> None:
         """Move to where those are that `some` returned for the same mask."""
@@ -138,7 +149,7 @@ class Cursors:
 
 
 Read = Callable[[Cursors], pa.Array]
-"""Reads values of one schema; raises Unclear or ArrowException if some must be read alone."""
+"""Reads values of one schema; raises Irregular or ArrowException if some must be read alone."""
 
 
 def are_few_and_known(parts: Iterator[bool]) -> bool:

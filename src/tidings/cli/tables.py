@@ -1,0 +1,62 @@
+"""`tidings tables`: maintains the Iceberg tables of topics."""
+
+import asyncio
+
+import click
+
+from tidings.cli.asking import Brokers, ask, broker_option
+from tidings.cli.completing import topic_argument
+from tidings.cli.output import say
+from tidings.client import admin
+from tidings.client.cluster import Cluster
+from tidings.client.configs import Owner, change_configs
+from tidings.errors import InvalidRequest
+from tidings.topics.configs import TABLE_ENABLE, TABLE_REBUILD, TABLE_TYPES
+
+POLL_INTERVAL_S = 0.5
+
+
+@click.group()
+def tables() -> None:
+    """Maintain the Iceberg tables of topics."""
+
+
+@tables.command()
+@topic_argument
+@click.option(
+    "--types",
+    metavar="FIELD:TYPE,...",
+    help=f"First replace the topic config {TABLE_TYPES}, for example with value.total:double.",
+)
+@click.option("--no-wait", is_flag=True, help="Request the rebuild, and exit.")
+@broker_option
+def rebuild(*, topic: str, types: str | None, no_wait: bool, broker: Brokers) -> None:
+    """Rewrite the table of TOPIC with the types in its config table.types.
+
+    The broker converts the table's own rows and their originals in the column raw, so the topic
+    does not need to have the records. Readers see the old table until the new one is complete.
+    """
+
+    async def act(cluster: Cluster) -> None:
+        if await _config(cluster, topic, TABLE_ENABLE) != "true":
+            raise InvalidRequest(
+                f"{topic} has no active table. Enable it with: "
+                f"tidings topics alter {topic} --config {TABLE_ENABLE}=true"
+            )
+        changes = {TABLE_REBUILD: "true"} | ({} if types is None else {TABLE_TYPES: types})
+        await change_configs(cluster, Owner.TOPIC, topic, changes)
+        say(f"requested a rebuild of the table {topic}")
+        if no_wait:
+            return
+        while await _config(cluster, topic, TABLE_REBUILD) == "true":  # noqa: ASYNC110 -- remote
+            await asyncio.sleep(POLL_INTERVAL_S)
+        say(f"rebuilt the table {topic}")
+
+    ask(broker, act)
+
+
+async def _config(cluster: Cluster, topic: str, name: str) -> str | None:
+    configs = await admin.topic_configs(cluster, topic)
+    if configs is None:
+        raise InvalidRequest(f"you need the right to describe the configs of {topic}")
+    return configs.get(name)

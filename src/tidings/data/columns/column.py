@@ -1,0 +1,324 @@
+"""Converts the keys or the values of a topic to a typed column."""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from enum import Enum, auto
+from functools import partial
+from typing import Any, NamedTuple
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from tidings.data.columns import types
+from tidings.data.columns.arrays import Conformed, Irregular, any_of, arrow_type, conform, rows_in
+from tidings.data.columns.batches import text_in
+from tidings.data.columns.fitting import Fitter
+from tidings.data.columns.inference import Profile, infer
+from tidings.data.columns.json_records import are_objects, parse_json, parse_objects
+from tidings.data.columns.registered.cursors import Cursors, Read
+from tidings.data.columns.registered.schemas import PREFIX_BYTES, Layout, Schemas
+from tidings.data.columns.types import BINARY, STRING, STRINGS, Struct, Type
+from tidings.data.schemas.decoding import header_name
+
+SINGLY_MIN, SINGLY_MAX = 32, 4096
+"""The number of records that are converted one at a time around an irregular one."""
+
+GROUPS_MAX = 16
+"""A batch with more schemas is converted one record at a time."""
+
+FIELDS_REPORTED_MAX = 10
+"""The most fields whose misfits are reported by name."""
+
+_PLAIN = (*STRINGS, BINARY)
+
+_ReadMany = Callable[[pa.BinaryArray], Conformed]
+
+
+class Target(Enum):
+    """The use of a column, which determines how its type is chosen."""
+
+    QUERY = auto()
+    """A field gets its most common type."""
+    TABLE = auto()
+    """The same, within the types and names that Iceberg can store."""
+    EXPORT = auto()
+    """A field gets a type that fits all its values."""
+
+
+class Decoded(NamedTuple):
+    """A key or value that is not null."""
+
+    value: Any = None
+    declared: Profile | None = None
+    """The types of its schema."""
+    data: bytes | None = None
+    """Its bytes, if it is not an object and has no schema."""
+
+
+_UNDECODABLE = object()
+
+
+class Converted(NamedTuple):
+    """Keys or values as a column."""
+
+    array: pa.Array
+    misfits: pa.BooleanArray
+    """The rows that differ from their record, in any field."""
+    fields: Sequence[str] = ()
+    """The paths of some of these fields."""
+
+
+class Column:
+    """Infers the type of the keys or values, and converts them to it."""
+
+    def __init__(
+        self,
+        name: str,
+        schemas: Schemas,
+        target: Target,
+        hint: Type = None,
+        stored: Type = None,
+        *,
+        can_retype: bool = False,
+    ) -> None:
+        """Convert `key` or `value`. `stored` is the type that a table has for it already.
+
+        With `can_retype`, its placeholders can get any type, because the caller rewrites the table.
+        """
+        self.name = name
+        self._schemas = schemas
+        self._target = target
+        self._hint = hint
+        self._stored = stored
+        self._fixed = types.reopened(stored) if can_retype else stored
+        self._profile = Profile()
+        self._unknown = STRING
+        self._adopt(types.reopened(stored))
+
+    def _adopt(self, inferred: Type) -> None:
+        self._inferred = types.promoted(self._fixed, types.pinned(inferred, self._hint))
+        self.type = (
+            types.storable(self._inferred, self._stored)
+            if self._target is Target.TABLE
+            else types.filled(self._inferred, self._unknown)
+        )
+        """The type of the column so far. None if a table cannot have the column yet."""
+        self.arrow_type = arrow_type(self.type)
+        self.width = types.width(self._inferred)
+        # Only the fitter notices the ambiguous strings in such a field.
+        self._has_json = any(part == types.JSON for _, part in types.walk(self._inferred))
+        self._fitter = Fitter(self.type, self.name)
+
+    def _infer(self) -> None:
+        fits_all = self._target is Target.EXPORT
+        inferred = infer(
+            self._profile, self._hint if fits_all else self._inferred, fits_all=fits_all
+        )
+        if inferred != self._inferred:
+            self._adopt(inferred)
+
+    @property
+    def is_complete(self) -> bool:
+        """False while some field has been null in all records, and so has no type."""
+        return all(part not in (None, Struct({})) for _, part in types.walk(self._inferred))
+
+    def assume_null(self) -> None:
+        """Give such fields the null type, which any SQL expression accepts."""
+        self._unknown = types.NULL
+        self._adopt(self._inferred)
+
+    # One record at a time ---------------------------------------------------------------------
+
+    def decode(self, records: pa.BinaryArray, headers: pa.ListArray) -> list[Decoded | None]:
+        """Decode keys or values, each with the headers of its record."""
+        schema_ids = schema_headers(self.name, headers) or [None] * len(records)
+        return [
+            None if record is None else self.decode_one(record, header)
+            for record, header in zip(records.to_pylist(), schema_ids, strict=True)
+        ]
+
+    def decode_one(self, record: bytes, schema_header: bytes | None = None) -> Decoded:
+        """Decode a key or value. Raises what `Schemas.find` raises."""
+        if (record[:1] == b"\0" or schema_header) and (
+            registered := self._schemas.find(record, schema_header)
+        ):
+            layout, payload = registered
+            try:
+                value = layout.decode(payload)
+            except Exception:  # noqa: BLE001 -- see `Layout.decode`
+                value = _UNDECODABLE
+            if self._inferred == BINARY and not isinstance(value, bytes):
+                return Decoded(data=record)
+            return Decoded(value, None if value is _UNDECODABLE else layout.declared)
+        if self._inferred not in _PLAIN and record.lstrip()[:1] == b"{":
+            try:
+                return Decoded(parse_json(record.decode()))
+            except ValueError:
+                pass
+        return Decoded(data=record)
+
+    def learn(self, records: Sequence[Decoded | None]) -> None:
+        """Infer the type from decoded records, and from all earlier ones."""
+        schemas = Counter(record.declared for record in records if record and record.declared)
+        for declared, count in schemas.items():
+            self._profile.merge(declared, count)
+        for value, _, data in filter(None, records):
+            if data is None:
+                self._profile.add(value)
+            else:
+                # Many clients write small integers as bytes that are valid UTF-8, with NUL.
+                is_integer = b"\0" in data and self._target is not Target.EXPORT
+                self._profile.counts[BINARY if is_integer or text_in(data) is None else STRING] += 1
+        self._infer()
+
+    def fit(self, records: Sequence[Decoded | None]) -> Converted:
+        """Convert decoded records to the current type."""
+        fit, paths = self._fitter.fit, self._fitter.misfits
+        values, misfits = [], []
+        for record in records:
+            known = len(paths)
+            value = None if record is None else record.value
+            if record is not None and record.data is not None:
+                value = self._plain_value(record.data)
+            if value is _UNDECODABLE:
+                paths.append(self.name)
+                value = None
+            values.append(None if value is None else fit(value))
+            misfits.append(len(paths) > known)
+        fields = list(dict.fromkeys(paths))[:FIELDS_REPORTED_MAX]
+        paths.clear()
+        return Converted(pa.array(values, self.arrow_type), pa.array(misfits, pa.bool_()), fields)
+
+    def _plain_value(self, data: bytes) -> object:
+        if self.type == BINARY:
+            return data
+        text = text_in(data) if self.type in STRINGS else None
+        return _UNDECODABLE if text is None else text
+
+    # Many records at once ---------------------------------------------------------------------
+
+    def convert(self, records: pa.BinaryArray, headers: pa.ListArray) -> Converted | None:
+        """Convert keys or values. Return None if they have changed the type.
+
+        Raises:
+            InvalidRequest, Unavailable: See `Schemas.find`.
+        """
+        type_before = self.type
+        rows: list[pa.Array] = []
+        parts: list[Converted] = []
+        for mask, read in self._groups(records, headers):
+            rows.append(pc.indices_nonzero(mask))
+            if len(rows[-1]) == len(records):
+                parts += self._convert_group(records, headers, read)
+            elif len(rows[-1]):
+                parts += self._convert_group(records.filter(mask), headers.filter(mask), read)
+        if self.type != type_before or any(part.array.type != self.arrow_type for part in parts):
+            return None
+        array = pa.concat_arrays([part.array for part in parts])
+        misfits = pa.concat_arrays([part.misfits for part in parts])
+        if max(map(len, rows)) < len(records):
+            order = pc.sort_indices(pa.concat_arrays(rows))
+            array, misfits = array.take(order), misfits.take(order)
+        return Converted(array, misfits, [field for part in parts for field in part.fields])
+
+    def _groups(
+        self, records: pa.BinaryArray, headers: pa.ListArray
+    ) -> Iterator[tuple[pa.BooleanArray, _ReadMany | None]]:
+        """Partition the records by the way in which many of them can be read at once."""
+        yield records.is_null(), lambda nulls: Conformed(pa.nulls(len(nulls), self.arrow_type), {})
+        rest = records.is_valid()
+        prefixes = self._schema_prefixes(records)
+        if len(prefixes) > GROUPS_MAX or schema_headers(self.name, headers):
+            yield rest, None
+            return
+        for prefix in prefixes:
+            mask = pc.starts_with(records, prefix).fill_null(fill_value=False)
+            rest = pc.and_not(rest, mask)
+            registered = self._schemas.find(records[pc.index(mask, value=True).as_py()].as_py())
+            assert registered is not None, "its prefix is known"
+            yield mask, self._reader(registered[0], pc.sum(mask).as_py())
+        if self._inferred in _PLAIN:
+            yield rest, self._read_plain
+            return
+        objects = pc.and_kleene(rest, are_objects(records))
+        yield objects, self._read_json
+        yield pc.and_not(rest, objects), None
+
+    def _schema_prefixes(self, records: pa.BinaryArray) -> list[bytes]:
+        framed = records.filter(pc.starts_with(records, b"\0"))
+        prefixes = pc.binary_slice(framed, 0, PREFIX_BYTES).unique().to_pylist()
+        return [prefix for prefix in prefixes if self._schemas.find(prefix) is not None]
+
+    def _reader(self, layout: Layout, count: int) -> _ReadMany | None:
+        self._profile.merge(layout.declared, count)
+        self._infer()
+        if layout.is_json:
+            return self._read_framed_json
+        return None if layout.read is None else partial(self._read_binary, layout.read)
+
+    def _convert_group(
+        self, records: pa.BinaryArray, headers: pa.ListArray, read: _ReadMany | None
+    ) -> Iterator[Converted]:
+        """Read many records at once, and narrow down those that have to be converted singly."""
+        start, window, singly = 0, len(records), SINGLY_MIN
+        while start < len(records):
+            rows = slice(start, start + window)
+            try:
+                if read is None:
+                    raise Irregular  # noqa: TRY301 -- the same as if it had failed
+                array, dropped = read(records[rows])
+            except (Irregular, pa.ArrowException, UnicodeDecodeError):
+                if window > singly:
+                    window = max(min(window, len(records) - start) // 4, singly)
+                    continue
+                decoded = self.decode(records[rows], headers[rows])
+                self.learn(decoded)
+                yield self.fit(decoded)
+                # There may be more irregular records than others.
+                start, singly = start + window, min(2 * singly, SINGLY_MAX)
+                window = singly
+            else:
+                yield Converted(array, any_of([*dropped.values()], len(array)), [*dropped])
+                start, window, singly = start + window, 4 * window, SINGLY_MIN
+
+    def _read_plain(self, records: pa.BinaryArray) -> Conformed:
+        if self._has_json:
+            raise Irregular
+        return Conformed(records.cast(self.arrow_type), {})
+
+    def _read_json(self, records: pa.BinaryArray) -> Conformed:
+        if not isinstance(self._inferred, Struct):
+            raise Irregular
+        objects = parse_objects(records, self._inferred)
+        self._profile.add_extremes(objects)
+        return conform(objects, self.arrow_type, self.name)
+
+    def _read_framed_json(self, records: pa.BinaryArray) -> Conformed:
+        payloads = pc.binary_replace_slice(records, 0, PREFIX_BYTES, b"")
+        if not pc.all(are_objects(payloads)).as_py():
+            raise Irregular
+        return self._read_json(payloads)
+
+    def _read_binary(self, read: Read, records: pa.BinaryArray) -> Conformed:
+        if self._has_json:
+            raise Irregular
+        cursors = Cursors.of(records)
+        cursors.move(PREFIX_BYTES)
+        array = read(cursors)
+        if not cursors.are_done:
+            raise Irregular
+        array, dropped = conform(array, self.arrow_type, self.name)
+        if rounded := cursors.rounded_rows():
+            dropped[self.name] = rows_in(pa.array(rounded), len(array))
+        return Conformed(array, dropped)
+
+
+def schema_headers(column: str, headers: pa.ListArray) -> list[bytes | None]:
+    """Return the header that names the schema of each record, or nothing if no record has one."""
+    name = header_name(column)
+    if not pc.any(pc.equal(headers.flatten().field("key"), name)).as_py():
+        return []
+    return [
+        next((header["value"] for header in row or () if header["key"] == name), None)
+        for row in headers.to_pylist()
+    ]

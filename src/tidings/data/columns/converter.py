@@ -1,0 +1,209 @@
+"""Converts records to rows. Queries, exports and Iceberg tables all use this.
+
+A record that differs from its row in any field keeps its original bytes in the column `raw`; a key
+in `raw_key`, and a timestamp outside the years 1 to 9999 in `raw_time`.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from threading import Lock
+from typing import TypeVar
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from tidings.data.columns.batches import HEADERS, NO_TIME_MS, RAW, known_times, text_in
+from tidings.data.columns.column import FIELDS_REPORTED_MAX, Column, Target
+from tidings.data.columns.registered.schemas import Schemas
+from tidings.data.columns.types import Type, hinted_types
+
+CELLS_MAX = 4 * 1024 * 1024
+"""The most fields, including null ones, of all rows in one batch."""
+
+SAMPLE_RECORDS_MAX = 4000
+SAMPLE_BYTES_MAX = 4 * 1024 * 1024
+"""The limits of a sample, whose records are decoded one at a time."""
+
+RAW_COLUMNS = {"value": "raw", "key": "raw_key", "time": "raw_time"}
+"""The column that keeps the original of each column."""
+
+_TEXT_HEADERS = pa.list_(pa.struct([("key", pa.string()), ("value", pa.string())]))
+_TABLE_HEADERS = pa.list_(pa.struct([*_TEXT_HEADERS.value_type, ("raw", pa.binary())]))
+
+T = TypeVar("T")
+
+
+class Converter:
+    """Converts the records of one topic. Records can change the schema; see `has_changed`."""
+
+    def __init__(
+        self,
+        schemas: Schemas,
+        target: Target,
+        hints: str = "",
+        stored: Mapping[str, Type] | None = None,
+        *,
+        can_retype: bool = False,
+    ) -> None:
+        """`hints` is the config `table.types`. For the columns of a table, see `Column`."""
+        hinted, stored = hinted_types(hints), stored or {}
+        self.columns = [
+            Column(name, schemas, target, hinted.get(name), stored.get(name), can_retype=can_retype)
+            for name in ("key", "value")
+        ]
+        self.raw_columns = {name for name in RAW_COLUMNS.values() if name in stored}
+        """Those that the schema has. They are added when they are first needed."""
+        if target is not Target.EXPORT:
+            self.raw_columns.add("raw")
+        self._target = target
+        self._headers = _TABLE_HEADERS if target is Target.TABLE else _TEXT_HEADERS
+        # Exports are documented with milliseconds. In a query, these would round its conditions.
+        self._time = pa.timestamp("ms" if target is Target.EXPORT else "us", "UTC")
+        # A query may scan a topic twice at the same time.
+        self._lock = Lock()
+        self.restart()
+
+    def restart(self) -> None:
+        """Begin a pass over the records, with the schema that they are known to need."""
+        self.has_changed = False
+        """Whether records of this pass need another schema. No more rows are returned then."""
+        self.misfits: Counter[str] = Counter()
+        """For `key`, `value` and `time`, the number of rows that have their original."""
+        self._misfit_fields: dict[str, dict[str, None]] = {name: {} for name in RAW_COLUMNS}
+        types = {"time": self._time, "headers": self._headers}
+        types |= {column.name: column.arrow_type for column in self.columns}
+        self.schema = pa.schema(
+            [(field.name, types.get(field.name, field.type)) for field in RAW]
+            + [
+                (raw, pa.int64() if name == "time" else pa.binary())
+                for name, raw in RAW_COLUMNS.items()
+                if raw in self.raw_columns
+            ]
+        )
+
+    def learn(self, batches: Sequence[pa.RecordBatch]) -> None:
+        """Infer types from an evenly spaced sample of batches with the columns of `RAW`."""
+        records = pa.Table.from_batches(batches, RAW)
+        step = 1 + max(len(records) // SAMPLE_RECORDS_MAX, records.nbytes // SAMPLE_BYTES_MAX)
+        samples = [
+            batch.take(pa.array(range(0, len(batch), step), pa.int64())) for batch in batches
+        ]
+        for column in self.columns:
+            decoded = (column.decode(sample[column.name], sample["headers"]) for sample in samples)
+            column.learn([record for records in decoded for record in records])
+        self.restart()
+
+    def convert(
+        self, batch: pa.RecordBatch, names: Collection[str] | None = None
+    ) -> Iterator[pa.RecordBatch]:
+        """Yield the rows for a batch with the columns of `RAW`, with all columns or the named ones.
+
+        Raises:
+            InvalidRequest, Unavailable: See `Schemas.find`.
+        """
+        wanted = [name for name in self.schema.names if names is None or name in names]
+        columns = [column for column in self.columns if self._needs(column.name, wanted)]
+        while len(batch):
+            count = max(CELLS_MAX // (1 + sum(column.width for column in columns)), 1)
+            with self._lock:
+                arrays = self._arrays(batch[:count], columns, wanted)
+            if not self.has_changed:
+                yield pa.record_batch({name: arrays[name] for name in wanted} or batch[:count])
+            batch = batch[count:]
+
+    def convert_all(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        """Yield the rows for several batches."""
+        for batch in batches:
+            yield from self.convert(batch)
+
+    def until_stable(self, attempt: Callable[[], T]) -> T:
+        """Repeat a pass over the records until the schema is stable, and return its result."""
+        while True:
+            self.restart()
+            result = attempt()
+            if not self.has_changed:
+                return result
+
+    def warnings(self, topic: str) -> list[str]:
+        """Return a sentence for each column in which records of this pass did not fit."""
+        return [
+            f"{count:,} {name}{'s' * (count != 1)} of {topic} did not fit the column's type"
+            f"{_listed(self._misfit_fields[name], name)}. "
+            f"The column {RAW_COLUMNS[name]} has the original{'s' * (count != 1)}."
+            for name, count in self.misfits.items()
+        ]
+
+    @staticmethod
+    def _needs(name: str, wanted: Collection[str]) -> bool:
+        return name in wanted or RAW_COLUMNS[name] in wanted
+
+    def _arrays(
+        self, batch: pa.RecordBatch, columns: Sequence[Column], wanted: Collection[str]
+    ) -> dict[str, pa.Array]:
+        arrays = {name: batch[name] for name in ("partition", "offset")}
+        if self._needs("time", wanted):
+            times, times_ms = known_times(batch["time"]), batch["time"].cast(pa.int64())
+            is_lost = pc.and_(times.is_null(), pc.not_equal(times_ms, NO_TIME_MS))
+            arrays["time"] = times.cast(self._time)
+            arrays["raw_time"] = self.originals("time", times_ms, is_lost)
+        if "headers" in wanted:
+            arrays["headers"] = self._convert_headers(batch["headers"])
+        for column in columns:
+            converted = column.convert(batch[column.name], batch["headers"])
+            if converted is None:
+                self.has_changed = True
+                continue
+            arrays[column.name] = converted.array
+            originals = self.originals(column.name, batch[column.name], converted.misfits)
+            arrays[RAW_COLUMNS[column.name]] = originals
+            fields = self._misfit_fields[column.name]
+            fields |= dict.fromkeys(converted.fields[: max(FIELDS_REPORTED_MAX - len(fields), 0)])
+            if (self._target, column.name, column.arrow_type) == (Target.QUERY, "key", pa.string()):
+                # Otherwise `group by key` would take all keys that are not UTF-8 for one.
+                arrays["key"] = pc.coalesce(converted.array, _as_text(originals, _escaped))
+        return arrays
+
+    def originals(self, name: str, originals: pa.Array, misfits: pa.BooleanArray) -> pa.Array:
+        """Count the misfits of a column, and return the column of their originals."""
+        count = pc.sum(misfits).as_py()
+        if not count:
+            return pa.nulls(len(originals), originals.type)
+        self.misfits[name] += count
+        self.has_changed |= RAW_COLUMNS[name] not in self.raw_columns
+        self.raw_columns.add(RAW_COLUMNS[name])
+        return pc.if_else(misfits, originals, pa.scalar(None, originals.type))
+
+    def _convert_headers(self, headers: pa.ListArray) -> pa.Array:
+        """Convert header values to strings.
+
+        For those that are not UTF-8, a query has escapes, a table has the field `raw`, and an
+        export has bytes throughout.
+        """
+        if self._headers == HEADERS:
+            return headers
+        keys, values = headers.flatten().flatten()
+        texts = _as_text(values, _escaped if self._target is Target.QUERY else text_in)
+        fields = [keys, texts]
+        if self._target is Target.TABLE:
+            fields.append(pc.if_else(texts.is_null(), values, pa.scalar(None, pa.binary())))
+        elif texts.null_count > values.null_count:
+            self._headers, self.has_changed = HEADERS, True
+            return headers
+        items = pa.StructArray.from_arrays(fields, fields=list(self._headers.value_type))
+        offsets = pc.subtract(headers.offsets, headers.offsets[0])
+        return pa.ListArray.from_arrays(offsets, items, self._headers)
+
+
+def _listed(fields: Collection[str], column: str) -> str:
+    return "" if list(fields) in ([], [column]) else f" in {', '.join(fields)}"
+
+
+def _as_text(values: pa.BinaryArray, decode: Callable[[bytes | None], str | None]) -> pa.Array:
+    try:
+        return values.cast(pa.string())
+    except pa.ArrowInvalid:
+        return pa.array(map(decode, values.to_pylist()), pa.string())
+
+
+def _escaped(data: bytes | None) -> str | None:
+    return None if data is None else data.decode(errors="backslashreplace")

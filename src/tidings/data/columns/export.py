@@ -1,0 +1,65 @@
+"""Exports records as an Arrow table or a Parquet file, with types that fit all of them."""
+
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from tidings.data.columns.batches import RAW
+from tidings.data.columns.converter import Converter
+from tidings.errors import InvalidRequest
+
+
+def to_table(converter: Converter, batches: Iterable[pa.RecordBatch]) -> pa.Table:
+    """Convert batches with the columns of `RAW` to a table in memory."""
+    kept = list(batches)
+    converter.learn(kept)
+    return converter.until_stable(
+        lambda: pa.Table.from_batches(converter.convert_all(kept), converter.schema)
+    )
+
+
+def to_parquet(
+    converter: Converter, batches: Iterable[pa.RecordBatch], scratch: Path, file: Path
+) -> int:
+    """Write batches with the columns of `RAW` to a file, and return the number of rows.
+
+    The file appears when it is complete. Until then, temporary files are named after `scratch`.
+
+    Raises:
+        InvalidRequest: The file cannot be written.
+    """
+    spool = scratch.with_name(f"{scratch.name}.records")
+    try:
+        # A late record can change a type, and by then retention may have deleted the early ones.
+        options = pa.ipc.IpcWriteOptions(compression="lz4")
+        with pa.ipc.new_stream(str(spool), RAW, options=options) as writer:
+            for batch in batches:
+                writer.write_batch(batch)
+        converter.learn(list(islice(_read_spool(spool), 1)))
+        count = converter.until_stable(
+            lambda: _write(scratch, converter.schema, converter.convert_all(_read_spool(spool)))
+        )
+        scratch.replace(file)
+    except OSError as error:
+        raise InvalidRequest(f"cannot write {file}: {error}") from error
+    finally:
+        spool.unlink(missing_ok=True)
+        scratch.unlink(missing_ok=True)
+    return count
+
+
+def _read_spool(spool: Path) -> Iterator[pa.RecordBatch]:
+    with pa.OSFile(str(spool)) as file, pa.ipc.open_stream(file) as stream:
+        yield from stream
+
+
+def _write(file: Path, schema: pa.Schema, batches: Iterator[pa.RecordBatch]) -> int:
+    count = 0
+    with pq.ParquetWriter(file, schema, compression="zstd") as writer:
+        for batch in batches:
+            writer.write_batch(batch)
+            count += len(batch)
+    return count

@@ -1,0 +1,260 @@
+"""Fits decoded values into a type, one value at a time.
+
+This defines the conversion. The paths that convert many records at once give the same results, or
+leave the record to this module.
+"""
+
+import json
+import math
+import re
+from collections.abc import Callable
+from datetime import date, datetime, time
+from decimal import Context, Decimal, Inexact, InvalidOperation
+from functools import partial
+from typing import Any
+from uuid import UUID
+
+import msgspec
+
+from tidings.data.columns import types
+from tidings.data.columns.json_records import (
+    DOUBLE_DIGITS,
+    LongNumber,
+    RepeatedKeys,
+    is_unicode,
+    parse_json,
+)
+from tidings.data.columns.types import EXACT_MAX, LONG_MAX, List, Map, Scalar, Struct, Type
+from tidings.data.schemas.parsed import RoundedTime
+
+Fit = Callable[[Any], Any]
+"""Takes a value that is not None, and returns it as `pyarrow.array` expects it."""
+
+_NANOSECONDS = re.compile(r"[.,][0-9]{6}0*[1-9]")
+
+
+class Misfit(Exception):
+    """A value has no exact form in its type."""
+
+    def __init__(self, substitute: object = None) -> None:
+        super().__init__()
+        self.substitute = substitute
+        """The closest value that the type can hold, if there is one."""
+
+
+class Fitter:
+    """Fits values into one type. A field that does not fit costs only that field."""
+
+    def __init__(self, type_: Type, path: str) -> None:
+        self.misfits: list[str] = []
+        """The paths of the fields that did not fit. The caller clears it."""
+        self.fit = self._compile(type_, path)
+
+    def _compile(self, type_: Type, path: str) -> Fit:
+        match type_:
+            case Struct(fields):
+                fits = {name: self._compile(fields[name], f"{path}.{name}") for name in fields}
+                return partial(self._struct, fits, path)
+            case List(item):
+                return partial(self._list, self._compile(item, f"{path}[]"), path)
+            case Map(item):
+                return partial(self._map, self._compile(item, f"{path}[]"), path)
+            case Scalar("decimal", precision, scale):
+                context = Context(precision, traps=[Inexact, InvalidOperation])
+                convert: Fit = partial(_decimal, Decimal(1).scaleb(-scale), context)
+            case _:
+                convert = _SCALARS[type_ or types.NULL]
+        return partial(self._scalar, convert, path)
+
+    def _scalar(self, convert: Fit, path: str, value: object) -> object:
+        try:
+            return convert(value)
+        except Misfit as misfit:
+            self.misfits.append(path)
+            return misfit.substitute
+
+    def _struct(self, fits: dict[str, Fit], path: str, value: object) -> object:
+        if type(value) is not dict:
+            self.misfits.append(path)
+        if not isinstance(value, dict):
+            return None
+        fields = {}
+        for name, item in value.items():
+            if item is None:
+                continue
+            if name in fits:
+                fields[name] = fits[name](item)
+            else:
+                self.misfits.append(f"{path}.{name}")
+        return fields
+
+    def _list(self, fit: Fit, path: str, value: object) -> object:
+        if isinstance(value, list):
+            return [None if item is None else fit(item) for item in value]
+        self.misfits.append(path)
+        return None
+
+    def _map(self, fit: Fit, path: str, value: object) -> object:
+        if not isinstance(value, dict):
+            self.misfits.append(path)
+            return None
+        entries = [
+            (key, None if item is None else fit(item))
+            for key, item in value.items()
+            if key.isascii() or is_unicode(key)
+        ]
+        if type(value) is not dict or len(entries) < len(value):
+            self.misfits.append(path)
+        return entries
+
+
+def _exactly(kind: type | None, value: object) -> object:
+    if type(value) is not kind:
+        raise Misfit
+    return value
+
+
+def _empty(value: object) -> str:
+    if type(value) is not dict or any(item is not None for item in value.values()):
+        raise Misfit
+    return "{}"
+
+
+def _long(value: object) -> int:
+    if type(value) is int and -LONG_MAX - 1 <= value <= LONG_MAX:
+        return value
+    if isinstance(value, float | Decimal) and -EXACT_MAX <= value <= EXACT_MAX and not value % 1:
+        return int(value)
+    raise Misfit
+
+
+def _double(value: object) -> float:
+    if type(value) is float:
+        return value
+    if type(value) is int and -EXACT_MAX <= value <= EXACT_MAX:
+        return float(value)
+    if type(value) is not int and not isinstance(value, Decimal):
+        raise Misfit
+    exact = Decimal(value)
+    number = float(exact)
+    if not math.isfinite(number):
+        raise Misfit
+    is_printed_double = type(value) is LongNumber and len(exact.as_tuple().digits) <= DOUBLE_DIGITS
+    if is_printed_double or exact == Decimal(number if type(value) is int else repr(number)):
+        return number
+    raise Misfit(number)
+
+
+def _decimal(unit: Decimal, context: Context, value: object) -> Decimal:
+    if isinstance(value, bool) or not isinstance(value, int | float | str | Decimal):
+        raise Misfit
+    try:
+        number = Decimal(repr(value) if isinstance(value, float) else value)
+        number = number.quantize(unit, context=context)
+    except (ArithmeticError, ValueError):
+        raise Misfit from None
+    if not number.is_finite():
+        raise Misfit
+    return number
+
+
+def _date(value: object) -> object:
+    try:
+        return date.fromisoformat(value) if isinstance(value, str) else _exactly(date, value)
+    except ValueError:
+        raise Misfit from None
+
+
+def _timestamp(value: object, *, has_zone: bool) -> datetime:
+    try:
+        moment = datetime.fromisoformat(value) if isinstance(value, str) else value
+    except ValueError:
+        raise Misfit from None
+    if not isinstance(moment, datetime) or (moment.tzinfo is not None) != has_zone:
+        raise Misfit
+    if isinstance(moment, RoundedTime) or (isinstance(value, str) and _NANOSECONDS.search(value)):
+        raise Misfit(moment)
+    return moment
+
+
+def _string(value: object) -> str:
+    if type(value) is str and value.isascii():
+        return value
+    text = _text(value)
+    if not isinstance(value, str | UUID):
+        raise Misfit(text)
+    return text
+
+
+def _json(value: object) -> str:
+    text = _text(value)
+    if isinstance(value, str):
+        try:
+            parse_json(text)
+        except ValueError:
+            return text
+        raise Misfit(text)
+    return text
+
+
+def _text(value: object) -> str:
+    """Return a string unchanged, a decimal or a time without quotes, and anything else in JSON."""
+    if isinstance(value, str):
+        if not is_unicode(value):
+            raise Misfit(value.encode("utf-16", "surrogatepass").decode("utf-16", "replace"))
+        return value
+    if type(value) is Decimal:
+        return format(value, "f")
+    inexact: list[object] = []
+    try:
+        text = to_json(value, inexact)
+    except RecursionError:
+        raise Misfit from None
+    text = text.removeprefix('"').removesuffix('"')
+    if inexact:
+        raise Misfit(text)
+    return text
+
+
+def to_json(value: object, inexact: list[object]) -> str:
+    """Encode a decoded value as JSON, and add the parts that lose something to `inexact`."""
+    match value:
+        case dict():
+            if isinstance(value, RepeatedKeys):
+                inexact.append(value)
+            fields = (f"{to_json(key, inexact)}:{to_json(value[key], inexact)}" for key in value)
+            return "{" + ",".join(fields) + "}"
+        case list():
+            return "[" + ",".join(to_json(item, inexact) for item in value) + "]"
+        case str():
+            return json.dumps(value, ensure_ascii=not is_unicode(value))
+        case None | int() | float():
+            return json.dumps(value)
+        case LongNumber():
+            return str(value)
+        case RoundedTime():
+            inexact.append(value)
+            return to_json(datetime.combine(value.date(), value.timetz()), inexact)
+        case bytes() | date() | time() | Decimal() | UUID():
+            return msgspec.json.encode(value).decode()
+        case _:
+            inexact.append(value)
+            return "null"
+
+
+_SCALARS: dict[Type, Fit] = {
+    types.NULL: partial(_exactly, None),
+    types.UNTYPED: partial(_exactly, None),
+    types.EMPTY: _empty,
+    types.BOOLEAN: partial(_exactly, bool),
+    types.BINARY: partial(_exactly, bytes),
+    types.TIME: partial(_exactly, time),
+    types.LONG: _long,
+    types.DOUBLE: _double,
+    types.DATE: _date,
+    types.TIMESTAMP: partial(_timestamp, has_zone=False),
+    types.TIMESTAMPTZ: partial(_timestamp, has_zone=True),
+    types.STRING: _string,
+    types.JSON: _json,
+    types.TEXT: _text,
+}

@@ -1,0 +1,237 @@
+"""Infers a type from values and from registered schemas.
+
+A `Profile` counts the types that were seen in each field, and `infer` chooses among them.
+"""
+
+from collections import Counter
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import Any
+from uuid import UUID
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from tidings.data.columns import types
+from tidings.data.columns.json_records import LongNumber, is_unicode
+from tidings.data.columns.types import (
+    BINARY,
+    DOUBLE,
+    EXACT_MAX,
+    JSON,
+    LONG,
+    LONG_MAX,
+    STRING,
+    TEXT,
+    List,
+    Map,
+    Scalar,
+    Struct,
+    Type,
+)
+from tidings.inputs.type_hints import DEPTH_MAX
+
+KEYS_MAX = 1000
+"""An object with more distinct keys is a map."""
+
+FIELDS_MAX = 10_000
+"""The most fields of a column, including nested ones."""
+
+# A profile counts these besides the scalar types.
+OBJECT, ARRAY, DECIMAL = Scalar("object"), Scalar("array"), Scalar(types.DECIMAL)
+INTEGER = Scalar("integer")
+"""An integer that fits both a long and a double. `LONG` counts the larger ones."""
+UNION = Scalar("union")
+"""A field for which a schema allows several types."""
+
+_KINDS: dict[type, Scalar] = {
+    str: STRING,
+    UUID: STRING,
+    bool: types.BOOLEAN,
+    float: DOUBLE,
+    LongNumber: DOUBLE,
+    bytes: BINARY,
+    date: types.DATE,
+    time: types.TIME,
+}
+
+
+class Profile:
+    """The types that a field has had, and how often."""
+
+    __slots__ = ("counts", "entries", "fields", "integer_digits", "items", "scale")
+
+    def __init__(self) -> None:
+        self.counts: Counter[Scalar] = Counter()
+        self.fields: dict[str, Profile] = {}
+        self.items: Profile | None = None
+        """The items of its lists."""
+        self.entries: Profile | None = None
+        """The values of its objects, once these are known to be maps."""
+        self.integer_digits = self.scale = 0
+
+    def add(self, value: Any, depth: int = 0) -> None:  # noqa: ANN401 -- any decoded value
+        """Count a decoded value."""
+        kind = _KINDS.get(type(value))
+        if kind is not None:
+            self.counts[kind] += 1
+        elif type(value) is int:
+            size = value if value >= 0 else ~value
+            self.counts[INTEGER if size < EXACT_MAX else LONG if size <= LONG_MAX else JSON] += 1
+        elif isinstance(value, dict | list) and depth >= DEPTH_MAX:
+            self.counts[UNION] += 1
+        elif isinstance(value, dict):
+            self.counts[OBJECT] += 1
+            for name, item in value.items():
+                (self.fields.get(name) or self.field(name)).add(item, depth + 1)
+        elif isinstance(value, list):
+            items = self.add_list()
+            for item in value:
+                items.add(item, depth + 1)
+        elif isinstance(value, datetime):
+            self.counts[types.TIMESTAMPTZ if value.tzinfo else types.TIMESTAMP] += 1
+        elif isinstance(value, Decimal):
+            _, digits, exponent = value.as_tuple()
+            self.add_decimal(len(digits) + int(exponent), -int(exponent))
+
+    def add_list(self) -> "Profile":
+        """Count a list, and return the profile of its items."""
+        self.counts[ARRAY] += 1
+        self.items = self.items or Profile()
+        return self.items
+
+    def add_map(self) -> "Profile":
+        """Count a map, and return the profile of its values."""
+        self.counts[OBJECT] += 1
+        return self.as_map()
+
+    def add_decimal(self, integer_digits: int, scale: int) -> None:
+        """Count a decimal with these digits before and after the point."""
+        self.counts[DECIMAL] += 1
+        self.integer_digits = max(self.integer_digits, integer_digits)
+        self.scale = max(self.scale, scale)
+
+    def add_extremes(self, array: pa.Array) -> None:
+        """Count the integers of converted values that rule out a later change to double."""
+        if pa.types.is_struct(array.type):
+            for name, child in zip(array.type.names, array.flatten(), strict=True):
+                if name in self.fields:
+                    self.fields[name].add_extremes(child)
+        elif pa.types.is_list(array.type) and self.items is not None:
+            self.items.add_extremes(array.flatten())
+        elif pa.types.is_int64(array.type) and LONG not in self.counts:
+            for extreme in pc.min_max(array).as_py().values():
+                self.add(extreme)
+
+    def field(self, name: str) -> "Profile":
+        """Return the profile of a field of its objects."""
+        if name in self.fields:
+            return self.fields[name]
+        # Arrow's C interface cannot pass on a name with NUL.
+        if self.entries or len(self.fields) == KEYS_MAX or "\0" in name or not is_unicode(name):
+            return self.as_map()
+        self.fields[name] = Profile()
+        return self.fields[name]
+
+    def as_map(self) -> "Profile":
+        """Treat its objects as maps, and return the profile of their values."""
+        if self.entries is None:
+            self.entries = Profile()
+            for field in self.fields.values():
+                self.entries.merge(field)
+            self.fields = {}
+        return self.entries
+
+    def merge(self, other: "Profile", weight: int = 1) -> None:
+        """Add the counts of another profile, multiplied by `weight`."""
+        for kind, count in other.counts.items():
+            self.counts[kind] += count * weight
+        self.integer_digits = max(self.integer_digits, other.integer_digits)
+        self.scale = max(self.scale, other.scale)
+        if other.items is not None:
+            self.items = self.items or Profile()
+            self.items.merge(other.items, weight)
+        if other.entries is not None:
+            self.as_map().merge(other.entries, weight)
+        for name, field in other.fields.items():
+            self.field(name).merge(field, weight)
+
+
+def infer(profile: Profile, current: Type, *, fits_all: bool) -> Type:
+    """Return the type of a column, given the type that it has had so far.
+
+    If a field has values of several types, `fits_all` makes it a string. Otherwise the most common
+    type wins, and the field keeps it: later values only add fields, or widen numbers.
+    """
+    inference = _Inference(FIELDS_MAX - types.width(current), fits_all=fits_all)
+    kinds = _candidates(profile)
+    if current is None and len(kinds) > 1:
+        # The bytes of a whole record need no conversion to be a string or binary.
+        if fits_all:
+            return BINARY if BINARY in kinds else TEXT
+        if kinds[OBJECT] == max(kinds.values()):
+            current = Struct({})
+    return inference.type_of(profile, current)
+
+
+def _candidates(profile: Profile) -> Counter[Scalar]:
+    """Return the types that a field could have, with the number of values that fit each."""
+    if UNION in profile.counts:
+        return Counter([JSON])
+    kinds = profile.counts.copy()
+    if integers := kinds.pop(INTEGER, 0):
+        for kind in [kind for kind in (LONG, DOUBLE) if kind in kinds] or [LONG]:
+            kinds[kind] += integers
+    return kinds
+
+
+class _Inference:
+    def __init__(self, fields_left: int, *, fits_all: bool) -> None:
+        self._fields_left = fields_left
+        self._fits_all = fits_all
+
+    def type_of(self, profile: Profile | None, current: Type) -> Type:
+        if profile is None or not profile.counts:
+            return current
+        match current or self._choose(profile):
+            case Struct() if profile.entries is not None:
+                return Map(self.type_of(profile.entries, None))
+            case Struct(fields):
+                return self._struct(profile, dict(fields))
+            case Map(item):
+                return Map(self.type_of(profile.as_map(), item))
+            case List(item):
+                return List(self.type_of(profile.items, item))
+            case Scalar() as scalar:
+                return _widened(scalar, profile)
+
+    def _choose(self, profile: Profile) -> Scalar | Struct | List:
+        kinds = _candidates(profile)
+        if self._fits_all and len(kinds) > 1:
+            return JSON
+        # A string wins a tie, because it can show the other values too.
+        kind = max(kinds, key=lambda kind: (kinds[kind], kind == STRING, kind.name))
+        if kind == OBJECT:
+            return Struct({}) if len(profile.fields) <= self._fields_left else JSON
+        return List(None) if kind == ARRAY else kind
+
+    def _struct(self, profile: Profile, fields: dict[str, Type]) -> Struct:
+        added = [name for name in profile.fields if name not in fields][: max(self._fields_left, 0)]
+        self._fields_left -= len(added)
+        fields |= dict.fromkeys(added)
+        return Struct(
+            {name: self.type_of(profile.fields.get(name), field) for name, field in fields.items()}
+        )
+
+
+def _widened(scalar: Scalar, profile: Profile) -> Scalar:
+    counts = profile.counts
+    if scalar == LONG and DOUBLE in counts and LONG not in counts:
+        return DOUBLE
+    if scalar.name == types.DECIMAL and DECIMAL in counts:
+        integer_digits = max(profile.integer_digits, scalar.precision - scalar.scale)
+        return types.decimal(integer_digits, max(profile.scale, scalar.scale))
+    if scalar == STRING and any(kind in counts for kind in (UNION, types.TIME, DECIMAL)):
+        # Tables store these as strings, and their schemas do not record that.
+        return JSON
+    return scalar

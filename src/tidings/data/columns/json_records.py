@@ -1,0 +1,133 @@
+"""Parses JSON objects: one at a time without any loss, or many at once with pyarrow."""
+
+import json
+import math
+from collections.abc import Iterator
+from decimal import Decimal
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.json as pj
+
+from tidings.data.columns import types
+from tidings.data.columns.arrays import Irregular, arrow_type
+from tidings.data.columns.types import List, Struct, Type
+
+DOUBLE_DIGITS = 17
+"""The most significant digits that any program prints for a double."""
+
+_SAFE_CHARACTERS = 15
+"""A number with no more characters survives the conversion to a double and back."""
+
+_TOO_MANY_DIGITS = r"\.0*[1-9]\d{{17}}|[1-9](?:{})".format(
+    "|".join(rf"\d{{{count}}}\.\d{{{DOUBLE_DIGITS - count}}}" for count in range(DOUBLE_DIGITS))
+)
+
+_PARSED = (types.BOOLEAN, types.LONG, types.DOUBLE, types.STRING, types.TEXT)
+"""The types for which pyarrow's parser gives the same results as `Fitter`."""
+
+
+class LongNumber(Decimal):
+    """A JSON number with a fraction or an exponent that a double may not hold exactly."""
+
+
+class RepeatedKeys(dict[str, Any]):
+    """An object in which a key occurred twice. It has the last value."""
+
+
+def _number(text: str) -> float | LongNumber:
+    number = float(text)
+    if (len(text) <= _SAFE_CHARACTERS and math.isfinite(number)) or repr(number) == text:
+        return number
+    return LongNumber(text)
+
+
+def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    fields = dict(pairs)
+    return fields if len(fields) == len(pairs) else RepeatedKeys(fields)
+
+
+_decode = json.JSONDecoder(parse_float=_number, object_pairs_hook=_object).decode
+
+
+def parse_json(text: str) -> Any:  # noqa: ANN401 -- any JSON
+    """Parse a JSON value. NaN and Infinity are accepted, because Python's producers write them.
+
+    Raises:
+        ValueError: The text is not JSON.
+    """
+    try:
+        return _decode(text)
+    except (RecursionError, ArithmeticError) as error:
+        raise ValueError("the JSON is nested too deeply, or a number is too large") from error
+
+
+def is_unicode(text: str) -> bool:
+    """Return False if a string has half of a surrogate pair, which JSON allows and UTF-8 lacks."""
+    try:
+        text.encode()
+    except UnicodeEncodeError:
+        return False
+    return True
+
+
+def are_objects(records: pa.BinaryArray) -> pa.BooleanArray:
+    """Return which records begin and end like a JSON object."""
+    braced = pc.and_(pc.starts_with(records, b"{"), pc.ends_with(records, b"}"))
+    if pc.all(braced).as_py():
+        return braced
+    begins = pc.match_substring_regex(records, r"^[ \t\r\n]*\{")
+    return pc.and_(begins, pc.match_substring_regex(records, r"\}[ \t\r\n]*$"))
+
+
+def parse_objects(records: pa.BinaryArray, struct: Struct) -> pa.StructArray:
+    """Parse records for which `are_objects` holds.
+
+    Raises:
+        Irregular, ArrowException: A record has other fields or types, or may have lost digits.
+    """
+    # Each record begins and ends with a brace, and JSON has no line break inside a string. So two
+    # records never parse as one, and the row count reveals one that parses as two.
+    bounds = pa.array([0, len(records)], pa.int32())
+    lines = pc.binary_join(pa.ListArray.from_arrays(bounds, records.cast(pa.string())), "\n")
+    data = lines[0].as_buffer()
+    table = pj.read_json(
+        pa.BufferReader(data),
+        pj.ReadOptions(use_threads=False, block_size=data.size + 1),
+        pj.ParseOptions(pa.schema(list(_parser_type(struct))), unexpected_field_behavior="error"),
+    )
+    if table.num_rows != len(records) or not table.num_columns:
+        raise Irregular
+    columns = [column.combine_chunks() for column in table.columns]
+    objects = pa.StructArray.from_arrays(columns, fields=list(table.schema))
+    objects.validate()
+    largest = [pc.max(pc.abs(numbers)).as_py() for numbers in _doubles(objects)]
+    largest = [number for number in largest if number is not None]
+    if largest and (
+        any(number >= types.EXACT_MAX for number in largest)
+        or pc.match_substring_regex(lines, _TOO_MANY_DIGITS)[0].as_py()
+    ):
+        raise Irregular
+    return objects
+
+
+def _parser_type(type_: Type) -> pa.DataType:
+    """Return the type to parse as. With the null type, the parser rejects any value but null."""
+    match type_:
+        case Struct(fields):
+            return pa.struct([(name, _parser_type(field)) for name, field in fields.items()])
+        case List(item):
+            return pa.list_(_parser_type(item))
+        case _:
+            return arrow_type(type_) if type_ in _PARSED else pa.null()
+
+
+def _doubles(array: pa.Array) -> Iterator[pa.Array]:
+    if pa.types.is_struct(array.type):
+        for child in array.flatten():
+            yield from _doubles(child)
+    elif pa.types.is_list(array.type):
+        yield from _doubles(array.flatten())
+    elif pa.types.is_floating(array.type):
+        yield array

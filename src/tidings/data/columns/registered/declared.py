@@ -1,0 +1,150 @@
+"""The types that registered schemas declare.
+
+All integers are longs and all floats are doubles, so a later version may have the wider type.
+Where a schema leaves the type open, as recursive types and `google.protobuf.Struct` do, the values
+decide.
+"""
+
+from typing import TYPE_CHECKING, Any
+
+from tidings.data.columns import types
+from tidings.data.columns.inference import FIELDS_MAX, INTEGER, OBJECT, UNION, Profile
+from tidings.data.columns.types import BINARY, BOOLEAN, DOUBLE, STRING, Scalar
+from tidings.inputs.type_hints import DEPTH_MAX
+
+if TYPE_CHECKING:
+    from google.protobuf.descriptor import Descriptor, FieldDescriptor
+
+    from tidings.data.schemas.avro_types import AvroType
+
+_AVRO = {
+    "boolean": BOOLEAN,
+    "date": types.DATE,
+    **dict.fromkeys(("int", "long"), INTEGER),
+    **dict.fromkeys(("float", "double"), DOUBLE),
+    **dict.fromkeys(("bytes", "fixed"), BINARY),
+    **dict.fromkeys(("string", "enum"), STRING),
+    **dict.fromkeys(("time-millis", "time-micros"), types.TIME),
+    **dict.fromkeys(("timestamp-millis", "timestamp-micros"), types.TIMESTAMPTZ),
+    **dict.fromkeys(("local-timestamp-millis", "local-timestamp-micros"), types.TIMESTAMP),
+}
+
+_JSON = {"integer": INTEGER, "number": DOUBLE, "string": STRING, "boolean": BOOLEAN}
+
+_WELL_KNOWN = {
+    "google.protobuf.Timestamp": types.TIMESTAMPTZ,
+    "google.protobuf.Duration": STRING,
+    "google.protobuf.FieldMask": STRING,
+}
+_OPEN = [f"google.protobuf.{name}" for name in ("Any", "Struct", "Value", "ListValue")]
+_WRAPPERS = [
+    f"google.protobuf.{name}Value"
+    for name in ("Double", "Float", "Int64", "UInt64", "Int32", "UInt32", "Bool", "String", "Bytes")
+]
+
+
+class Declaration:
+    """Adds the types of one schema to a profile."""
+
+    def __init__(self) -> None:
+        # A few types that each contain the next one twice have billions of fields.
+        self._fields_left = FIELDS_MAX
+
+    def _enter(self, profile: Profile, field_count: int) -> bool:
+        """Count an object, and return True, if the limit leaves room for its fields."""
+        self._fields_left -= field_count
+        if self._fields_left >= 0:
+            # An empty message still differs from a missing one, and only a string can show that.
+            profile.counts[OBJECT if field_count else UNION] += 1
+        return self._fields_left >= 0
+
+    def avro(self, profile: Profile, schema: "AvroType", parents: tuple[int, ...] = ()) -> None:
+        """Add an Avro type."""
+        if id(schema) in parents or len(parents) >= DEPTH_MAX:
+            return
+        parents = (*parents, id(schema))
+        match schema.kind:
+            case "union":
+                members = [part for part in schema.parts if part.kind != "null"]
+                kinds = {_avro_scalar(member) or member.kind for member in members}
+                if len(kinds) > 1 and kinds != {INTEGER, DOUBLE}:
+                    profile.counts[UNION] += 1
+                    return
+                for member in members:
+                    self.avro(profile, member, parents)
+            case "record" if self._enter(profile, len(schema.fields)):
+                for field, part in zip(schema.fields, schema.parts, strict=True):
+                    self.avro(profile.field(field.name), part, parents)
+            case "array":
+                self.avro(profile.add_list(), schema.parts[0], parents)
+            case "map":
+                self.avro(profile.add_map(), schema.parts[0], parents)
+            case _ if schema.logical == "decimal":
+                scale = schema.attributes.get("scale", 0)
+                profile.add_decimal(schema.attributes["precision"] - scale, scale)
+            case _ if scalar := _avro_scalar(schema):
+                profile.counts[scalar] += 1
+            case _:
+                pass
+
+    def protobuf(
+        self, profile: Profile, message: "Descriptor", parents: tuple[str, ...] = ()
+    ) -> None:
+        """Add a Protobuf message."""
+        name = message.full_name
+        if name in parents or name in _OPEN or 2 * len(parents) >= DEPTH_MAX:
+            return
+        if name in _WELL_KNOWN:
+            profile.counts[_WELL_KNOWN[name]] += 1
+        elif name in _WRAPPERS:
+            profile.counts[_protobuf_scalar(message.fields[0])] += 1
+        elif self._enter(profile, len(message.fields)):
+            for field in message.fields:
+                self._protobuf_field(profile.field(field.name), field, (*parents, name))
+
+    def _protobuf_field(
+        self, profile: Profile, field: "FieldDescriptor", parents: tuple[str, ...]
+    ) -> None:
+        if field.message_type is not None and field.message_type.GetOptions().map_entry:
+            profile, field = profile.add_map(), field.message_type.fields_by_name["value"]
+        elif field.is_repeated:
+            profile = profile.add_list()
+        if field.message_type is None:
+            profile.counts[_protobuf_scalar(field)] += 1
+        else:
+            self.protobuf(profile, field.message_type, parents)
+
+    def json(self, profile: Profile, schema: Any, depth: int = 0) -> None:  # noqa: ANN401 -- any JSON
+        """Add a JSON Schema."""
+        if not isinstance(schema, dict) or depth >= DEPTH_MAX:
+            return
+        names, properties = schema.get("type"), schema.get("properties")
+        match [name for name in names if name != "null"] if isinstance(names, list) else [names]:
+            case ["object"] if properties and isinstance(properties, dict):
+                if self._enter(profile, len(properties)):
+                    for name, part in properties.items():
+                        self.json(profile.field(name), part, depth + 1)
+            case ["array"]:
+                self.json(profile.add_list(), schema.get("items"), depth + 1)
+            case [str(name)] if name in _JSON:
+                profile.counts[_JSON[name]] += 1
+            case _:
+                pass
+
+
+def _avro_scalar(schema: "AvroType") -> Scalar | None:
+    if schema.logical == "decimal":
+        return None
+    return _AVRO.get(schema.logical) or _AVRO.get(schema.kind)
+
+
+def _protobuf_scalar(field: "FieldDescriptor") -> Scalar:
+    match field.cpp_type:
+        case field.CPPTYPE_DOUBLE | field.CPPTYPE_FLOAT:
+            return DOUBLE
+        case field.CPPTYPE_BOOL:
+            return BOOLEAN
+        case field.CPPTYPE_ENUM | field.CPPTYPE_STRING:
+            return BINARY if field.type == field.TYPE_BYTES else STRING
+        case _:
+            return INTEGER

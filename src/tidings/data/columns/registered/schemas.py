@@ -1,0 +1,103 @@
+"""Finds the registered schema of a record, and the ways to read it."""
+
+from collections.abc import Callable, Iterable
+from functools import cached_property
+from importlib import import_module
+from typing import Any, NamedTuple
+
+import msgspec
+import pyarrow as pa
+
+from tidings import extras
+from tidings.data.columns.inference import Profile
+from tidings.data.columns.json_records import parse_json
+from tidings.data.columns.registered.cursors import Read
+from tidings.data.columns.registered.declared import Declaration
+from tidings.data.schemas.catalog import Catalog
+from tidings.data.schemas.decoding import Decoder
+from tidings.data.schemas.topic_records import SchemaVersion
+from tidings.data.schemas.varints import read_indexes
+
+PREFIX_BYTES = 5
+"""A zero byte and the id of a schema."""
+
+LAYOUTS_MAX = 1000
+"""The most layouts that are cached."""
+
+
+class Layout(NamedTuple):
+    """An Avro schema, a JSON Schema, or one message type of a Protobuf schema."""
+
+    declared: Profile
+    decode: Callable[[bytes], Any]
+    """Decodes one payload. The libraries raise all kinds of exceptions for an invalid one."""
+    read: Read | None = None
+    """Reads many payloads at once."""
+    is_json: bool = False
+
+
+def apply_records(catalog: Catalog, batches: Iterable[pa.RecordBatch]) -> None:
+    """Add records of the topic `_schemas` to a catalog."""
+    for batch in batches:
+        for key, value in zip(batch["key"].to_pylist(), batch["value"].to_pylist(), strict=True):
+            catalog.apply(key, value)
+
+
+def _undecodable(_payload: bytes) -> None:
+    raise ValueError("the schema is invalid, or lacks this message")
+
+
+_INVALID = Layout(Profile(), _undecodable)
+
+
+class Schemas:
+    """The registered schemas. They are loaded when the first record seems to need one."""
+
+    def __init__(self, load: Callable[[], Catalog]) -> None:
+        self._load = load
+        self._layouts: dict[tuple[int, tuple[int, ...]], Layout] = {}
+
+    @cached_property
+    def _decoder(self) -> Decoder:
+        return Decoder(self._load())
+
+    def find(self, record: bytes, header: bytes | None = None) -> tuple[Layout, bytes] | None:
+        """Return the layout and payload of a key or value, or None if no known schema wrote it.
+
+        Raises:
+            InvalidRequest: The packages to decode it are missing.
+            Unavailable: The schema cannot be parsed at the moment.
+        """
+        framed = self._decoder.unframe(record, header)
+        if framed is None:
+            return None
+        schema, payload = framed
+        try:
+            indexes = read_indexes(payload)[0] if schema.schema_type == "PROTOBUF" else ()
+        except ValueError:
+            return _INVALID, payload
+        key = schema.id, tuple(indexes)
+        if key not in self._layouts:
+            if len(self._layouts) >= LAYOUTS_MAX:
+                self._layouts.clear()
+            self._layouts[key] = self._layout(schema, payload)
+        return self._layouts[key], payload
+
+    def _layout(self, schema: SchemaVersion, payload: bytes) -> Layout:
+        extras.REGISTRY.require("Decoding records that have a registered schema")
+        parsed: Any = self._decoder.parsed(schema)
+        if parsed is None:
+            return _INVALID
+        declared = Profile()
+        if schema.schema_type == "JSON":
+            Declaration().json(declared, msgspec.json.decode(schema.schema))
+            return Layout(declared, lambda data: parse_json(data.decode()), is_json=True)
+        if schema.schema_type == "AVRO":
+            Declaration().avro(declared, parsed.schema)
+        else:
+            try:
+                Declaration().protobuf(declared, parsed.message_type(payload))
+            except ValueError:
+                return _INVALID
+        module = import_module(f"{__package__}.{schema.schema_type.lower()}")
+        return Layout(declared, parsed.decode, module.reader(parsed, payload))

@@ -1,0 +1,228 @@
+"""The types of keys and values, shared by queries, exports and Iceberg tables.
+
+`None` is the type of a field that has only been null so far. It is not a column type: `filled` and
+`storable` replace or remove it.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import TypeAlias
+
+import msgspec
+
+from tidings.inputs.type_hints import PRECISION_MAX, Inside, parse_hints
+
+EXACT_MAX = 2**53
+"""A double represents every integer up to this one."""
+
+LONG_MAX = 2**63 - 1
+
+
+class Scalar(msgspec.Struct, frozen=True):
+    """A type without parts. Only decimals have a precision and a scale."""
+
+    name: str
+    precision: int = 0
+    scale: int = 0
+
+
+class Struct(msgspec.Struct, frozen=True):
+    """An object with named fields."""
+
+    fields: "Mapping[str, Type]"
+
+
+class List(msgspec.Struct, frozen=True):
+    """A list."""
+
+    item: "Type"
+
+
+class Map(msgspec.Struct, frozen=True):
+    """An object whose keys are data, such as article numbers."""
+
+    item: "Type"
+
+
+Type: TypeAlias = Scalar | Struct | List | Map | None
+
+BOOLEAN, LONG, DOUBLE, STRING, BINARY = map(
+    Scalar, ("boolean", "long", "double", "string", "binary")
+)
+DATE, TIME, TIMESTAMP, TIMESTAMPTZ = map(Scalar, ("date", "time", "timestamp", "timestamptz"))
+
+JSON = Scalar("json")
+"""A string column for values of any type. Strings are unchanged, and the rest is in JSON.
+
+A string that is itself valid JSON, such as "5", is ambiguous there, so `raw` keeps its record.
+"""
+
+TEXT = Scalar("text")
+"""Like `JSON`, where the user wants a string and the original type does not matter."""
+
+NULL = Scalar("null")
+"""A column that is known to have no values."""
+
+UNTYPED, EMPTY = Scalar("untyped"), Scalar("empty")
+"""The strings with which a table stands in for `None` and for an object without fields.
+
+Iceberg has neither, and an empty list or object still differs from a missing one.
+"""
+
+STRINGS = (STRING, JSON, TEXT)
+
+DECIMAL = "decimal"
+
+
+def decimal(integer_digits: int, scale: int) -> Scalar:
+    """Return the decimal type with these digits before and after the point, or the widest one."""
+    if scale > PRECISION_MAX:
+        return TEXT
+    return Scalar(DECIMAL, max(min(integer_digits + scale, PRECISION_MAX), 1), scale)
+
+
+def hinted_types(config: str) -> dict[str, Type]:
+    """Return the parts of `key` and `value` whose types the config `table.types` sets."""
+    columns: dict[str, Type] = {}
+    for (column, *steps), name, precision, scale in parse_hints(config):
+        type_: Type = {"": None, "string": TEXT}.get(name, Scalar(name, precision, scale))
+        for step in reversed(steps):
+            if isinstance(step, str):
+                type_ = Struct({step: type_})
+            else:
+                type_ = List(type_) if step is Inside.LIST else Map(type_)
+        columns[str(column)] = pinned(columns.get(str(column)), type_)
+    return columns
+
+
+def pinned(inferred: Type, fixed: Type) -> Type:
+    """Return `fixed`, completed with the fields and item types that only `inferred` has."""
+    match inferred, fixed:
+        case _, None:
+            return inferred
+        case Struct(fields), Struct(fixed_fields):
+            names = {**fields, **fixed_fields}
+            return Struct(
+                {name: pinned(fields.get(name), fixed_fields.get(name)) for name in names}
+            )
+        case (List(item), List(fixed_item)) | (Map(item), Map(fixed_item)):
+            container = List if isinstance(fixed, List) else Map
+            return container(pinned(item, fixed_item))
+        case _:
+            return fixed
+
+
+def promoted(stored: Type, inferred: Type) -> Type:
+    """Return the type of a table's column after the changes to `inferred` that Iceberg allows."""
+    match stored, inferred:
+        case None, _:
+            return inferred
+        case Struct(stored_fields), Struct(fields):
+            names = {**stored_fields, **fields}
+            return Struct(
+                {name: promoted(stored_fields.get(name), fields.get(name)) for name in names}
+            )
+        case (List(stored_item), List(item)) | (Map(stored_item), Map(item)):
+            container = List if isinstance(stored, List) else Map
+            return container(promoted(stored_item, item))
+        case Scalar("decimal", stored_precision, stored_scale), Scalar("decimal", precision, scale):
+            return decimal(max(stored_precision - stored_scale, precision - scale), stored_scale)
+        case Scalar("untyped" | "empty"), _:
+            return inferred if inferred in (None, Struct({}), *STRINGS) else JSON
+        case _:
+            return inferred if stored in STRINGS and inferred in STRINGS else stored
+
+
+def reopened(stored: Type) -> Type:
+    """Return the type of a table's column without its placeholders `UNTYPED` and `EMPTY`."""
+    match stored:
+        case Struct(fields):
+            return Struct({name: reopened(field) for name, field in fields.items()})
+        case List(item) | Map(item):
+            return type(stored)(reopened(item))
+        case _:
+            return None if stored == UNTYPED else Struct({}) if stored == EMPTY else stored
+
+
+def filled(type_: Type, unknown: Scalar = STRING) -> Type:
+    """Return a type that Arrow and Parquet can hold, with `unknown` where there was no type."""
+    match type_:
+        case None:
+            return unknown
+        case Struct(fields):
+            filled_fields = {name: filled(field, unknown) for name, field in fields.items()}
+            return Struct(filled_fields) if fields else JSON
+        case List(item) | Map(item):
+            return type(type_)(filled(item, unknown))
+        case _:
+            return type_
+
+
+def storable(type_: Type, stored: Type) -> Type:
+    """Return the part of a type that can be added to an Iceberg column of the type `stored`.
+
+    A stored type is permanent, so a field without a type is left out unless its object has no
+    others. So is a field that readers would confuse with another one: `ID` after `id`, or `a.b`
+    after a field `b` inside `a`.
+    """
+    owners = {_folded(path): path for path, _ in walk(stored)}
+
+    def claim(path: tuple[str, ...]) -> bool:
+        return owners.setdefault(_folded(path), path) == path
+
+    def prune(part: Type, path: tuple[str, ...]) -> Type:
+        match part:
+            case None:
+                return UNTYPED
+            case Struct(fields):
+                names = [
+                    name
+                    for name, field in fields.items()
+                    if field is not None or owners.get(_folded((*path, name))) == (*path, name)
+                ]
+                kept = {
+                    name: field
+                    for name in names or fields
+                    if name
+                    and claim((*path, name))
+                    and (field := prune(fields[name], (*path, name)))
+                }
+                return Struct(kept) if kept else EMPTY
+            case List(item):
+                inside = (*path, "element")
+                return (
+                    List(kept_item)
+                    if claim(inside) and (kept_item := prune(item, inside))
+                    else None
+                )
+            case Map(item):
+                inside = (*path, "value")
+                is_free = claim((*path, "key")) and claim(inside)
+                return Map(kept_item) if is_free and (kept_item := prune(item, inside)) else None
+            case _:
+                # Spark cannot read a table that has a time of day.
+                return TEXT if part == TIME else part
+
+    return None if type_ is None else prune(type_, ())
+
+
+def walk(type_: Type, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Type]]:
+    """Yield a type and all its parts, with their paths as Iceberg names them."""
+    yield path, type_
+    match type_:
+        case Struct(fields):
+            for name, field in fields.items():
+                yield from walk(field, (*path, name))
+        case List(item):
+            yield from walk(item, (*path, "element"))
+        case Map(item):
+            yield (*path, "key"), STRING
+            yield from walk(item, (*path, "value"))
+
+
+def width(type_: Type) -> int:
+    """Return the number of parts of a type, including itself."""
+    return sum(1 for _ in walk(type_))
+
+
+def _folded(path: tuple[str, ...]) -> str:
+    return ".".join(path).casefold()

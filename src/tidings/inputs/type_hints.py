@@ -1,0 +1,103 @@
+"""Parses the topic config `table.types`, with which users choose the types of fields.
+
+For example: `value.total:double, value.items[].price:decimal(10,2), value.stock:map<long>`.
+"""
+
+import re
+from enum import Enum
+from typing import NamedTuple
+
+from tidings.errors import InvalidRequest
+
+TYPES_CONFIG = "table.types"
+
+SCALARS = ("boolean", "long", "double", "string", "binary", "date", "timestamp", "timestamptz")
+
+PRECISION_MAX = 38
+"""The most digits of a decimal in Iceberg and in DuckDB."""
+
+DEPTH_MAX = 32
+"""The deepest nesting of a type."""
+
+
+class Inside(Enum):
+    """A step of a path that leads into a container instead of a field."""
+
+    LIST = "list"
+    MAP = "map"
+
+
+class Hint(NamedTuple):
+    """The type of one field."""
+
+    path: tuple[str | Inside, ...]
+    """It begins with `key` or `value`."""
+    type: str
+    """One of `SCALARS`, `decimal`, or empty for the items of a container that are inferred."""
+    precision: int = 0
+    scale: int = 0
+
+
+_PLAIN = ("string", "binary")
+_STEP = re.compile(r'\.([^\s.,:"\[\]\0]+)|\."((?:[^"\0]|"")+)"|\[\]')
+_HINT = re.compile(
+    rf"\s*(?P<column>key|value)(?P<path>(?:{_STEP.pattern})*)\s*:"
+    r"(?P<type>(?:[^,(]|\([^()]*\))+)(?:,|$)"
+)
+_DECIMAL = re.compile(r"decimal\(([0-9]{1,9}),([0-9]{1,9})\)")
+_CONTAINER = re.compile(r"(list|map)(?:<(.+)>)?")
+
+
+def parse_hints(text: str) -> list[Hint]:
+    """Parse a comma-separated list of FIELD:TYPE.
+
+    Raises:
+        InvalidRequest: The list is malformed, or two hints contradict each other.
+    """
+    hints: list[Hint] = []
+    # What each path has been declared as: a struct, a container or a scalar.
+    declared: dict[tuple[str | Inside, ...], object] = {}
+    position = 0
+    while rest := text[position:].strip():
+        match = _HINT.match(text, position)
+        if match is None:
+            raise InvalidRequest(
+                f"expected FIELD:TYPE, such as value.total:double, but found {rest[:40]!r}"
+            )
+        steps = [
+            step[1] or (step[2] or "").replace('""', '"') or Inside.LIST
+            for step in _STEP.finditer(match["path"])
+        ]
+        hint = _hint((match["column"], *steps), "".join(match["type"].split()).lower())
+        if hint.path[1:2] == (Inside.LIST,) or not (hint.path[1:] or hint.type in _PLAIN):
+            raise InvalidRequest(f"a {hint.path[0]} as a whole can only be string, binary or a map")
+        kinds = [step if isinstance(step, Inside) else "struct" for step in hint.path[1:]]
+        for length, kind in enumerate([*kinds, hint[1:]] if hint.type else kinds, 1):
+            if declared.setdefault(hint.path[:length], kind) != kind:
+                field = match["column"] + match["path"]
+                raise InvalidRequest(f"the type of {field} contradicts an earlier one")
+        hints.append(hint)
+        position = match.end()
+    return hints
+
+
+def _hint(path: tuple[str | Inside, ...], name: str) -> Hint:
+    if len(path) > DEPTH_MAX:
+        raise InvalidRequest(f"a type can be nested up to {DEPTH_MAX} levels deep")
+    if container := _CONTAINER.fullmatch(name):
+        inside = (*path, Inside(container[1]))
+        return _hint(inside, container[2]) if container[2] else Hint(inside, "")
+    if digits := _DECIMAL.fullmatch(name):
+        precision, scale = int(digits[1]), int(digits[2])
+        if not max(scale, 1) <= precision <= PRECISION_MAX:
+            raise InvalidRequest(
+                f"{name} is invalid: the precision must be from 1 to {PRECISION_MAX}, "
+                "and at least the scale"
+            )
+        return Hint(path, "decimal", precision, scale)
+    if name not in SCALARS:
+        raise InvalidRequest(
+            f"{name[:40]!r} is not a type. "
+            f"Use {', '.join(SCALARS)}, decimal(P,S), list<T> or map<T>"
+        )
+    return Hint(path, name)

@@ -1,0 +1,184 @@
+"""Adds records to a table."""
+
+import logging
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+import pyarrow as pa
+from pyiceberg.manifest import DataFile
+from pyiceberg.schema import Schema
+
+from tidings.data.columns import types
+from tidings.data.columns.batches import RAW
+from tidings.data.columns.column import Target
+from tidings.data.columns.converter import Converter
+from tidings.data.columns.registered.schemas import Schemas
+from tidings.data.columns.types import BINARY, LONG, STRING, List, Struct, Type
+from tidings.services.iceberg.addresses import name_in
+from tidings.services.iceberg.format import Change, Names, StoredBatch, TopicInfo
+from tidings.services.iceberg.worker.data_files import read_rows, without_placeholders, write_rows
+from tidings.services.iceberg.worker.metadata import Metadata
+from tidings.services.iceberg.worker.rows import rows_of
+from tidings.services.iceberg.worker.snapshots import Snapshot, change_of, data_files
+from tidings.services.iceberg.worker.table_io import Store, TableIO
+from tidings.services.iceberg.worker.types import INT, columns_of, evolved
+
+ROWS_MAX = 1_000_000
+ROWS_BYTES_MAX = 64 * 1024 * 1024
+"""The most that one commit adds. The records are held in memory, uncompressed."""
+
+RETYPED_BYTES_MAX = 32 * 1024 * 1024
+"""A table up to this size is rewritten when a list or object that was always empty gets values.
+In a larger one, such values are stored as JSON."""
+
+OFFSETS_LISTED_MAX = 100
+"""A snapshot's summary lists the offsets, for people, unless there are more partitions."""
+
+_FIXED: Mapping[str, Type] = {
+    "partition": INT,
+    "offset": LONG,
+    "time": types.TIMESTAMPTZ,
+    "headers": List(Struct({"key": STRING, "value": STRING, "raw": BINARY})),
+    "raw": BINARY,
+    "raw_key": BINARY,
+    "raw_time": LONG,
+}
+
+logger = logging.getLogger(__name__)
+
+
+class FileWriter:
+    """Writes data files, and evolves the table's schema for them."""
+
+    def __init__(self, schema: Schema | None, last_column_id: int) -> None:
+        self.schema = schema
+        self.last_column_id = last_column_id
+
+    def evolve(self, converter: Converter) -> Schema:
+        """Add the columns of a converter to the schema, and return it."""
+        self.schema, self.last_column_id = self._evolved(converter)
+        return self.schema
+
+    def _evolved(self, converter: Converter) -> tuple[Schema, int]:
+        known = {**_FIXED, **{column.name: column.type for column in converter.columns}}
+        columns = {name: known[name] for name in converter.schema.names if known[name]}
+        return evolved(columns, self.schema, self.last_column_id)
+
+    def write(
+        self,
+        converter: Converter,
+        rows: Callable[[], Iterator[pa.RecordBatch]],
+        new_io: Callable[[], TableIO],
+    ) -> tuple[DataFile, dict[str, bytes]]:
+        """Write rows from the converter to one file. Return its entry, and its content by name."""
+
+        def attempt() -> tuple[DataFile, dict[str, bytes]]:
+            io = new_io()
+            return write_rows(rows(), self._evolved(converter)[0], io), io.written
+
+        written = converter.until_stable(attempt)
+        self.evolve(converter)
+        return written
+
+
+class Addition:
+    """Records that will be added to a table in one commit."""
+
+    def __init__(
+        self, topic: TopicInfo, base: bytes | None, schemas: Schemas, store: Store
+    ) -> None:
+        """`base` is the table's current metadata, or None for a new table."""
+        self._topic = topic
+        self._schemas = schemas
+        self._store = store
+        self._metadata = self._decode(base, 0)
+        self._writer = FileWriter(self._metadata.schema, self._metadata.last_column_id)
+        self._batches: list[pa.RecordBatch] = []
+        self._row_count = self._size_bytes = 0
+        self._files: list[DataFile] = []
+        # The table's earlier rows, if a placeholder has got a type.
+        self._retyped: DataFile | None = None
+
+    def _decode(self, base: bytes | None, now_ms: int) -> Metadata:
+        if base:
+            return Metadata.decode(base)
+        location = self._store.addresses.of_new_table(self._topic.topic_id).location
+        return Metadata.new(self._topic.name, self._topic.topic_id, location, now_ms)
+
+    def add(self, batches: Sequence[StoredBatch]) -> int:
+        """Add records, and return how many of the batches there was room for."""
+        if self._is_full():
+            return 0
+        for taken, rows in rows_of(batches):
+            # A copy is compact, whereas the original has room for the worst case.
+            self._batches.append(
+                pa.record_batch([pa.concat_arrays([column]) for column in rows.columns], RAW)
+            )
+            self._row_count += len(rows)
+            self._size_bytes += rows.nbytes
+            if self._is_full():
+                return taken
+        return len(batches)
+
+    def _is_full(self) -> bool:
+        return self._row_count >= ROWS_MAX or self._size_bytes >= ROWS_BYTES_MAX
+
+    def close(self, names: Names) -> dict[str, bytes]:
+        """Return the new data files by name, or nothing if there are no rows."""
+        batches, self._batches = self._batches, []
+        stored = columns_of(self._writer.schema)
+        if self._row_count and all(rows["key"].null_count == len(rows) for rows in batches):
+            # Readers expect the column, and most keys are strings.
+            stored.setdefault("key", types.hinted_types(self._topic.hints).get("key") or STRING)
+        is_small = self._metadata.total("total-files-size") <= RETYPED_BYTES_MAX
+        converter = Converter(
+            self._schemas, Target.TABLE, self._topic.hints, stored, can_retype=is_small
+        )
+        if not self._row_count:
+            self._writer.evolve(converter)
+            return {}
+        converter.learn(batches)
+        file, written = self._writer.write(
+            converter,
+            lambda: converter.convert_all(batches),
+            lambda: self._store.open(self._metadata.location, names),
+        )
+        self._files = [file]
+        for warning in converter.warnings(self._topic.name):
+            logger.info("%s", warning)
+        return written | self._retype(Names(names.origin, names.first + len(written)))
+
+    def _retype(self, names: Names) -> dict[str, bytes]:
+        """Rewrite the earlier rows if the new schema has replaced one of their fields."""
+        old, new = self._metadata.schema, self._writer.schema
+        if old is None or new is None or old.field_ids <= new.field_ids:
+            return {}
+        io = self._store.open(self._metadata.location, names)
+        files = (io.read(name_in(file.file_path)) for file in data_files(self._metadata, io))
+        rows = (
+            without_placeholders(batch, old) for file in files for batch in read_rows(file, old)
+        )
+        self._retyped = write_rows(rows, new, io)
+        return io.written
+
+    def onto(
+        self, base: bytes | None, names: Names, offsets: Sequence[int], now_ms: int
+    ) -> Change | None:
+        """Return the table with these rows. None if its schema has changed meanwhile."""
+        metadata = self._decode(base, now_ms)
+        if metadata.schema != self._metadata.schema:
+            return None
+        assert self._writer.schema is not None, "the addition was closed"
+        metadata.set_schema(self._writer.schema, self._writer.last_column_id)
+        io = self._store.open(metadata.location, names)
+        if self._retyped is not None:
+            if metadata.snapshot != self._metadata.snapshot:
+                return None
+            snapshot = Snapshot(metadata, io)
+            snapshot.remove(lambda _: True)
+            snapshot.add([self._retyped])
+            snapshot.finish("replace", now_ms)
+        snapshot = Snapshot(metadata, io)
+        snapshot.add(self._files)
+        listed = {"tidings.offsets": ",".join(map(str, offsets))}
+        snapshot.finish("append", now_ms, listed if len(offsets) <= OFFSETS_LISTED_MAX else {})
+        return change_of(metadata, io)

@@ -1,0 +1,205 @@
+"""Rewrites a table with the types of its hints, from its own rows and their originals in `raw`.
+
+The topic is not read, because it may no longer have the records.
+"""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyiceberg.manifest import DataFile
+from pyiceberg.schema import Schema
+
+from tidings.data.columns.batches import HEADERS
+from tidings.data.columns.column import Column, Decoded, Target, schema_headers
+from tidings.data.columns.converter import RAW_COLUMNS, Converter
+from tidings.data.columns.fitting import to_json
+from tidings.data.columns.json_records import parse_json
+from tidings.data.columns.registered.schemas import Schemas
+from tidings.data.columns.types import (
+    BINARY,
+    EMPTY,
+    JSON,
+    STRING,
+    STRINGS,
+    List,
+    Map,
+    Struct,
+    Type,
+    hinted_types,
+    reopened,
+)
+from tidings.services.iceberg.addresses import name_in
+from tidings.services.iceberg.format import Change, Names, TopicInfo
+from tidings.services.iceberg.worker.appending import FileWriter
+from tidings.services.iceberg.worker.data_files import read_rows
+from tidings.services.iceberg.worker.metadata import Metadata
+from tidings.services.iceberg.worker.snapshots import Snapshot, change_of, data_files
+from tidings.services.iceberg.worker.table_io import Store
+from tidings.services.iceberg.worker.types import columns_of
+
+SAMPLED_ROWS = 1000
+"""The rows of each batch from which types are inferred before the first file is written."""
+
+
+class Rebuild:
+    """New files for all rows of a table."""
+
+    def __init__(self, topic: TopicInfo, base: bytes, schemas: Schemas, store: Store) -> None:
+        """`base` is the table's current metadata."""
+        self._topic = topic
+        self._schemas = schemas
+        self._store = store
+        self._metadata = Metadata.decode(base)
+        schema = self._metadata.schema
+        assert schema is not None, "a table has columns from its first commit on"
+        self._old_schema, self._old_types = schema, columns_of(schema)
+        io = store.open(self._metadata.location, Names("", 0))
+        self._old = [file.file_path for file in data_files(self._metadata, io)]
+        self._new: list[DataFile] = []
+        self._types = {name: reopened(type_) for name, type_ in self._old_types.items()}
+        for name, hint in hinted_types(topic.hints).items():
+            self._types[name] = _overridden(self._types.get(name), hint)
+        # Iceberg cannot change the type of a field, so keys and values get new field ids.
+        kept = [field for field in schema.fields if field.name not in ("key", "value")]
+        self._writer = FileWriter(Schema(*kept), self._metadata.last_column_id)
+
+    def _converter(self) -> Converter:
+        return Converter(self._schemas, Target.TABLE, self._topic.hints, self._types)
+
+    def next_file(self, names: Names) -> dict[str, bytes]:
+        """Rewrite one more data file, and return it by its name. Return nothing at the end."""
+        converter = self._converter()
+        if not self._new:
+            self._learn(converter)
+        if len(self._new) == len(self._old):
+            self._writer.evolve(converter)
+            return {}
+        data = self._store.read(name_in(self._old[len(self._new)]))
+        file, written = self._writer.write(
+            converter,
+            partial(self._converted, converter, data),
+            lambda: self._store.open(self._metadata.location, names),
+        )
+        self._new.append(file)
+        self._types = columns_of(self._writer.schema)
+        return written
+
+    def _learn(self, converter: Converter) -> None:
+        """Infer the types that are open from a sample of every file."""
+        for address in self._old:
+            for rows in read_rows(self._store.read(name_in(address)), self._old_schema):
+                for column in converter.columns:
+                    column.learn(self._restored(column, rows[:SAMPLED_ROWS]))
+
+    def _converted(self, converter: Converter, file: bytes) -> Iterator[pa.RecordBatch]:
+        for rows in read_rows(file, self._old_schema):
+            arrays = dict(zip(rows.schema.names, rows.columns, strict=True))
+            for column in converter.columns:
+                raw_name = RAW_COLUMNS[column.name]
+                records = self._restored(column, rows)
+                column.learn(records)
+                array, misfits, _ = column.fit(records)
+                originals = [
+                    _encoded(record) if is_misfit and original is None else original
+                    for original, record, is_misfit in zip(
+                        _cells(rows, raw_name), records, misfits.to_pylist(), strict=True
+                    )
+                ]
+                arrays[column.name] = array
+                arrays[raw_name] = converter.originals(
+                    column.name, pa.array(originals, pa.binary()), misfits
+                )
+                converter.has_changed |= array.type != converter.schema.field(column.name).type
+            if not converter.has_changed:
+                yield pa.record_batch(arrays)
+
+    def _restored(self, column: Column, rows: pa.RecordBatch) -> list[Decoded | None]:
+        """Return the keys or values of rows as they were before the conversion."""
+        old = self._old_types.get(column.name)
+        values, raw = _cells(rows, column.name), _cells(rows, RAW_COLUMNS[column.name])
+        headers = schema_headers(column.name, _original_headers(rows["headers"]))
+        records: list[Decoded | None] = []
+        for row, (value, original) in enumerate(zip(values, raw, strict=True)):
+            if original is not None:
+                records.append(column.decode_one(original, headers[row] if headers else None))
+            elif value is None:
+                records.append(None)
+            elif old in (STRING, BINARY):
+                records.append(column.decode_one(value.encode() if old == STRING else value))
+            else:
+                records.append(Decoded(_restored(value, old, column.type)))
+        return records
+
+    def onto(self, base: bytes, names: Names, now_ms: int) -> Change | None:
+        """Return the table with the new files, or None if it has changed meanwhile."""
+        metadata = Metadata.decode(base)
+        if metadata.snapshot != self._metadata.snapshot:
+            return None
+        assert self._writer.schema is not None, "all files were rewritten"
+        metadata.set_schema(self._writer.schema, self._writer.last_column_id)
+        io = self._store.open(metadata.location, names)
+        snapshot = Snapshot(metadata, io)
+        snapshot.remove(lambda _: True)
+        snapshot.add(self._new)
+        snapshot.finish("overwrite", now_ms)
+        return change_of(metadata, io)
+
+
+def _overridden(stored: Type, hint: Type) -> Type:
+    """Apply hints to a type. The items of a `list` or `map` without a type are inferred anew."""
+    match stored, hint:
+        case Struct(fields), Struct(hints):
+            return Struct(
+                {**fields, **{name: _overridden(fields.get(name), hints[name]) for name in hints}}
+            )
+        case List(item), List(item_hint):
+            return List(_overridden(item, item_hint))
+        case _:
+            return hint
+
+
+def _cells(rows: pa.RecordBatch, name: str) -> list[Any]:
+    return list(rows[name].to_pylist()) if name in rows.schema.names else [None] * len(rows)
+
+
+def _restored(value: Any, old: Type, new: Type) -> Any:  # noqa: ANN401 -- any value of a column
+    """Return a value of the type `old` as a decoder would return it, for the type `new`."""
+    if value is None:
+        return None
+    item = new.item if isinstance(new, List | Map) else None
+    match old:
+        case Struct(fields):
+            targets = new.fields if isinstance(new, Struct) else dict.fromkeys(fields, item)
+            return {
+                name: _restored(field, fields[name], targets.get(name))
+                for name, field in value.items()
+                if field is not None
+            }
+        case List(old_item):
+            return [_restored(element, old_item, item) for element in value]
+        case Map(old_item):
+            return {key: _restored(entry, old_item, item) for key, entry in value}
+        case _:
+            if old in (JSON, EMPTY) or (old == STRING and new is not None and new not in STRINGS):
+                # A string column may hold JSON, and numbers that were quoted.
+                with suppress(ValueError):
+                    return parse_json(value) if value.strip() != "null" else value
+            return value
+
+
+def _encoded(record: Decoded | None) -> bytes | None:
+    """Return the original of a row that had none, because it fit its former type."""
+    if record is None:
+        return None
+    return to_json(record.value, []).encode() if record.data is None else record.data
+
+
+def _original_headers(headers: pa.ListArray) -> pa.ListArray:
+    keys, texts, raw = headers.flatten().flatten()
+    values = pc.coalesce(raw, texts.cast(pa.binary()))
+    items = pa.StructArray.from_arrays([keys, values], fields=list(HEADERS.value_type))
+    return pa.ListArray.from_arrays(pc.subtract(headers.offsets, headers.offsets[0]), items)

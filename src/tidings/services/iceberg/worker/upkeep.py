@@ -1,0 +1,108 @@
+"""Merges the small files of a table, drops old ones, and lists those that are still needed."""
+
+from collections.abc import Iterable, Mapping
+from itertools import groupby
+
+from pyiceberg.conversions import from_bytes
+from pyiceberg.manifest import DataFile
+from pyiceberg.types import TimestamptzType
+
+from tidings.services.iceberg.addresses import name_in
+from tidings.services.iceberg.format import Change, Names
+from tidings.services.iceberg.worker import manifests
+from tidings.services.iceberg.worker.data_files import read_rows, write_rows
+from tidings.services.iceberg.worker.metadata import Metadata
+from tidings.services.iceberg.worker.snapshots import Snapshot, change_of, data_files
+from tidings.services.iceberg.worker.table_io import Store
+
+MERGED_FILES_MIN = 16
+"""This many files of a similar size are merged into one."""
+
+FILE_BYTES_MAX = 32 * 1024 * 1024
+"""Files are merged up to this size, which every blob store accepts in one piece."""
+
+
+class Merger:
+    """A larger file that replaces small ones."""
+
+    def __init__(self, base: bytes, names: Names, store: Store) -> None:
+        """Merge some files of the table with this metadata."""
+        self._store = store
+        metadata = Metadata.decode(base)
+        io = store.open(metadata.location, names)
+        self._old = {file.file_path: None for file in _to_merge(data_files(metadata, io))}
+        schema = metadata.schema
+        if self._old and schema is not None:
+            files = (store.read(name_in(address)) for address in self._old)
+            rows = (batch for file in files for batch in read_rows(file, schema))
+            self._new = write_rows(rows, schema, io)
+        self.files: Mapping[str, bytes] = io.written
+        """The new file by its name, or nothing if there were too few to merge."""
+
+    def onto(self, base: bytes, names: Names, now_ms: int) -> Change | None:
+        """Return the table with the new file, or None if one of the old files is gone."""
+        metadata = Metadata.decode(base)
+        io = self._store.open(metadata.location, names)
+        snapshot = Snapshot(metadata, io)
+        if snapshot.remove(lambda file: file.file_path in self._old) < len(self._old):
+            return None
+        snapshot.add([self._new])
+        # Readers that follow the table skip this operation, and so do not see the rows again.
+        snapshot.finish("replace", now_ms)
+        return change_of(metadata, io)
+
+
+def without_old(
+    base: bytes, names: Names, before_ms: int, now_ms: int, store: Store
+) -> Change | None:
+    """Return the table without the files whose records are all older, or None if it has none."""
+    metadata = Metadata.decode(base)
+    schema = metadata.schema
+    assert schema is not None, "a table has columns from its first commit on"
+    time_id = schema.find_field("time").field_id
+
+    def is_old(file: DataFile) -> bool:
+        newest = (file.upper_bounds or {}).get(time_id)
+        return newest is not None and int(from_bytes(TimestamptzType(), newest)) < 1000 * before_ms
+
+    io = store.open(metadata.location, names)
+    if not any(map(is_old, data_files(metadata, io))):
+        return None
+    snapshot = Snapshot(metadata, io)
+    snapshot.remove(is_old)
+    # Earlier versions run queries on the files of a table, unless it has this property.
+    metadata.properties["tidings.dropped"] = "true"
+    snapshot.finish("delete", now_ms)
+    return change_of(metadata, io)
+
+
+def files_of(base: bytes, store: Store) -> list[str]:
+    """Return the names of all files that the snapshots of a table need."""
+    metadata = Metadata.decode(base)
+    addresses = manifests.files_of(metadata, store.open(metadata.location, Names("", 0)))
+    return list(dict.fromkeys(map(name_in, addresses)))
+
+
+def _to_merge(files: Iterable[DataFile]) -> list[DataFile]:
+    """Return files of a similar size to merge, or none if there are too few.
+
+    So a row is rewritten only as often as its file can grow by a factor of `MERGED_FILES_MIN`.
+    """
+    small = [file for file in files if file.file_size_in_bytes < FILE_BYTES_MAX // 2]
+    small.sort(key=_size_class)
+    for _, group in groupby(small, key=_size_class):
+        chosen: list[DataFile] = []
+        size_bytes = 0
+        for file in sorted(group, key=lambda file: file.file_path):
+            size_bytes += file.file_size_in_bytes
+            if chosen and size_bytes > FILE_BYTES_MAX:
+                break
+            chosen.append(file)
+        if len(chosen) >= MERGED_FILES_MIN or (len(chosen) > 1 and size_bytes > FILE_BYTES_MAX):
+            return chosen
+    return []
+
+
+def _size_class(file: DataFile) -> int:
+    """Return the logarithm of a file's size to the base 16."""
+    return (file.file_size_in_bytes.bit_length() - 1) // 4

@@ -1,0 +1,35 @@
+"""The syntax of the topic config `table.types`."""
+
+import pytest
+
+from tidings.errors import InvalidRequest
+from tidings.inputs.type_hints import Hint, Inside, parse_hints
+
+
+def test_hints_name_fields_items_and_containers():
+    text = 'value.items[].price: Decimal(10, 2), key."a.""b":long,value.stock:map<list<date>>,'
+    assert parse_hints(text) == [
+        Hint(("value", "items", Inside.LIST, "price"), "decimal", 10, 2),
+        Hint(("key", 'a."b'), "long"),
+        Hint(("value", "stock", Inside.MAP, Inside.LIST), "date"),
+    ]
+    assert parse_hints(" ") == []
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("total:double", "expected FIELD:TYPE"),
+        ("value.total=double", "expected FIELD:TYPE"),
+        ("value.total:float", "'float' is not a type. Use boolean"),
+        ("value.total:decimal(39,2)", "precision must be from 1 to 38"),
+        ("value.a:long,value.a:double", "value.a contradicts"),
+        ("value.a:map,value.a.b:long", "value.a.b contradicts"),
+        ("value:long", "as a whole can only be"),
+        ("value[].a:long", "as a whole can only be"),
+        ("value" + ".a" * 40 + ":long", "nested up to 32"),
+    ],
+)
+def test_invalid_hint_is_refused_with_the_reason(text, reason):
+    with pytest.raises(InvalidRequest, match=reason):
+        parse_hints(text)

@@ -1,0 +1,52 @@
+"""An oracle in plain Python: whether a record can be recovered from its row."""
+
+import json
+import math
+from decimal import Decimal
+
+
+def same(sent, cell) -> bool:
+    """Whether a cell holds exactly this value. Null and a missing field are the same."""
+    match sent:
+        case None:
+            return cell is None
+        case str():
+            return cell == sent and isinstance(cell, str)
+        case _ if isinstance(cell, str):
+            # A field that has values of any type is a string, with JSON for all but strings.
+            try:
+                return not isinstance(parsed := json.loads(cell), str) and same(sent, parsed)
+            except ValueError:
+                return False
+        case dict():
+            fields = _as_object(cell)
+            return fields is not None and all(
+                same(sent.get(name), fields.get(name)) for name in {*sent, *fields}
+            )
+        case list():
+            return isinstance(cell, list) and len(cell) == len(sent) and all(map(same, sent, cell))
+        case bool():
+            return cell is sent
+        case float() if math.isnan(sent):
+            return isinstance(cell, float) and math.isnan(cell)
+        case int() | float():
+            return type(cell) in (int, float, Decimal) and cell == sent
+        case _:
+            return cell == sent
+
+
+def _as_object(cell) -> dict | None:
+    """Return a struct, or a map as pyarrow returns it."""
+    if isinstance(cell, list) and all(isinstance(entry, tuple) for entry in cell):
+        return dict(cell)
+    return cell if isinstance(cell, dict) else None
+
+
+def recoverable(data: bytes | None, sent, cell, raw: bytes | None) -> bool:
+    """Whether a row has a key or value. `sent` is its decoded form, or None if it has none."""
+    if raw is not None:
+        return raw == data
+    if data is None:
+        return cell is None
+    as_bytes = cell.encode() if isinstance(cell, str) else cell
+    return as_bytes == data or (sent is not None and same(sent, cell))

@@ -1,0 +1,96 @@
+"""A broker process with tables, and DuckDB as an outside reader of them."""
+
+import json
+import subprocess
+import sys
+import time
+import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from importlib.util import find_spec
+from pathlib import Path
+from typing import NamedTuple
+from urllib.error import HTTPError
+from urllib.parse import urlsplit
+
+import duckdb
+from click.testing import CliRunner
+
+from tidings.cli import main
+
+TIMEOUT_S = 180.0
+
+_OPTIONS = ("--port=0", "--tables-port=0", "--schema-registry-port=0", "--no-console")
+
+
+def eventually(condition: Callable[[], object]) -> None:
+    """Wait for something that another process does, and offers no notification of."""
+    deadline_s = time.perf_counter() + TIMEOUT_S
+    while not condition():
+        assert time.perf_counter() < deadline_s, "it did not happen"
+        time.sleep(0.1)
+
+
+class TableBroker(NamedTuple):
+    process: subprocess.Popen
+    address: str
+    catalog: str
+    registry: str
+
+    def run(self, *arguments: str) -> str:
+        result = CliRunner().invoke(main, [*arguments, "--broker", self.address])
+        assert result.exit_code == 0, result.output
+        return result.output
+
+    def alter(self, topic: str, *configs: str) -> None:
+        self.run("topics", "alter", topic, *(f"--config={config}" for config in configs))
+
+    def row_count(self, topic: str) -> int:
+        try:
+            with urllib.request.urlopen(
+                f"{self.catalog}/v1/namespaces/topics/tables/{topic}"
+            ) as table:
+                return int(
+                    json.load(table)["metadata"]["snapshots"][-1]["summary"]["total-records"]
+                )
+        except HTTPError as error:
+            error.close()
+            return 0
+
+    def wait_for_rows(self, topic: str, count: int) -> None:
+        eventually(lambda: self.row_count(topic) >= count)
+
+
+@contextmanager
+def running_broker(folder: Path, *options: str) -> Iterator[TableBroker]:
+    # People start a broker in their project, whose modules may have the names of Python's.
+    (folder / "queue.py").write_text("raise SystemExit")
+    serve = ["serve", f"--data={folder / 'data'}", "--log-format=json", *_OPTIONS, *options]
+    command = [sys.executable, "-P", "-m", "tidings", *serve]
+    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            ready = json.loads(process.stdout.readline())
+            yield TableBroker(
+                process, ready["address"], ready["iceberg_catalog"], ready["schema_registry"]
+            )
+        finally:
+            process.terminate()
+            process.wait(TIMEOUT_S)
+
+
+@contextmanager
+def duckdb_reader(catalog: str, attach: str = "") -> Iterator[duckdb.DuckDBPyConnection]:
+    """Yield a connection with the catalog attached as `tidings`."""
+    # It would download extensions, including those that an extension needs.
+    no_download = {"autoinstall_known_extensions": "false", "autoload_known_extensions": "false"}
+    with duckdb.connect(config=no_download) as connection:
+        for name in ("avro", "httpfs", "iceberg"):
+            package = Path(find_spec(f"duckdb_extension_{name}").origin).parent
+            (extension,) = package.rglob(f"{name}.duckdb_extension")
+            connection.load_extension(str(extension))
+        # Without the catalog's keys it would look for files at Amazon; here the broker refuses it.
+        connection.execute(f"SET s3_endpoint = '{urlsplit(catalog).netloc}'")
+        connection.execute("SET s3_url_style = 'path'; SET s3_use_ssl = false")
+        options = f"TYPE iceberg, ENDPOINT '{catalog}', AUTHORIZATION_TYPE 'none'"
+        connection.execute(attach or f"ATTACH '' AS tidings ({options})")
+        yield connection
