@@ -1,4 +1,4 @@
-"""`tidings export`: writes a topic into a Parquet file."""
+"""`tidings export`: writes a topic to a Parquet file."""
 
 import os
 from collections.abc import Mapping
@@ -28,7 +28,7 @@ SUFFIX = ".parquet"
     "file",
     required=True,
     type=FilePath(dir_okay=False),
-    help=f"The file to write; its name ends in {SUFFIX}.",
+    help=f"The file to write. Its name must end in {SUFFIX}.",
 )
 @click.option(
     "--from",
@@ -44,8 +44,8 @@ SUFFIX = ".parquet"
     default="latest",
     show_default=True,
     callback=position,
-    help="Stop before this offset or time. What arrives after the start of "
-    "the command is never in the file.",
+    help="Stop before this offset or time. Records that arrive during the export are never "
+    "included.",
 )
 @click.option("--partition", type=click.IntRange(min=0), help="Export this partition only.")
 @click.option("--overwrite", is_flag=True, help="Replace the file if it exists.")
@@ -60,11 +60,12 @@ def export(
     overwrite: bool,
     broker: Brokers,
 ) -> None:
-    """Write the records of TOPIC into a Parquet file, which DuckDB, Polars and pandas can ask.
+    """Write the records of TOPIC to a Parquet file, for DuckDB, Polars or pandas.
 
-    It has the columns partition, offset, time, key, headers and value. Where all values are JSON
-    objects, or written by registered schemas, value has a column for each of their fields. Records
-    of transactions that are open or aborted are left out.
+    It has the columns partition, offset, time, key, headers and value. If all values are JSON
+    objects or have a registered schema, value has a column for each field. If any value does not
+    fit, the column raw has its original bytes. Records of open and aborted transactions are left
+    out.
     """
     try:
         extras.ARROW.require("Exporting")

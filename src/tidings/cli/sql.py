@@ -1,4 +1,4 @@
-"""`tidings sql`: asks topics."""
+"""`tidings sql`: runs queries on topics."""
 
 import sys
 from collections.abc import Awaitable, Callable
@@ -32,15 +32,15 @@ _Act = Callable[["Session"], Awaitable[None]]
     "--data",
     "folder",
     type=FilePath(exists=True, file_okay=False),
-    help="Ask the data folder of a broker that does not run, or of a program.",
+    help="Query a data folder directly. Its broker must be stopped.",
 )
 @click.option(
     "--format",
     "form",
     type=click.Choice(FORMATS, case_sensitive=False),
-    help="How to write the answer. Default: a table, or what the name of the file says.",
+    help="Output format. Default: a table, or the extension of the --to file.",
 )
-@click.option("--to", "file", type=FilePath(dir_okay=False), help="Write the answer to this file.")
+@click.option("--to", "file", type=FilePath(dir_okay=False), help="Write the result to this file.")
 @click.option("--overwrite", is_flag=True, help="Replace the file if it exists.")
 @click.option(
     "--exact-csv",
@@ -60,13 +60,13 @@ def sql(
     broker: Brokers,
     as_json: bool,
 ) -> None:
-    """Ask topics a QUERY in DuckDB's SQL. Without one, a prompt takes several.
+    """Run a DuckDB query on topics. Without QUERY, start an interactive shell.
 
     Each topic is a table with the columns partition, offset, time, key, headers and value. If most
-    values are JSON objects, or written by registered schemas, value has a column for each field,
-    such as value.total. The column raw has the bytes of a value that is something else.
+    values are JSON objects or have a registered schema, value has typed fields, such as
+    value.total. The column raw has the original bytes of a value that does not fit its column.
 
-    A query reads all records that it needs. With --json, each row is an object on a line.
+    A query reads all the records that it needs. With --json, each row is a JSON object on one line.
     """
     try:
         extras.SQL.require("SQL")
@@ -78,40 +78,40 @@ def sql(
     if file is not None and file.exists() and not overwrite:
         raise click.ClickException(f"{file} exists. Add --overwrite to replace it.")
     if query is None and file is not None:
-        raise click.UsageError("Name a query whose answer the file gets.")
+        raise click.UsageError("--to requires a QUERY.")
     if query is None and not sys.stdin.isatty():
         query = sys.stdin.read()
 
     async def act(session: "Session") -> None:
-        from tidings.cli.sql_answers import answer  # noqa: PLC0415 -- pyarrow takes long
+        from tidings.cli.sql_results import run_query  # noqa: PLC0415 -- slow to import
 
         if query is not None:
-            await answer(session, query, chosen, file, exact_csv=exact_csv)
+            await run_query(session, query, chosen, file, exact_csv=exact_csv)
             return
-        from tidings.cli.sql_prompt import converse  # noqa: PLC0415 -- for people who type
+        from tidings.cli.sql_shell import run_shell  # noqa: PLC0415 -- slow to import
 
-        await converse(
-            session, lambda each: answer(session, each, chosen, file, exact_csv=exact_csv)
+        await run_shell(
+            session, lambda text: run_query(session, text, chosen, file, exact_csv=exact_csv)
         )
 
     if folder is None:
-        ask(broker, lambda cluster: _ask_cluster(cluster, act))
+        ask(broker, lambda cluster: _query_cluster(cluster, act))
     else:
-        carry_out(_ask_folder(folder, act))
+        carry_out(_query_folder(folder, act))
 
 
 def _form(form: str | None, file: Path | None) -> str:
-    """Return the format of the answer."""
+    """Return the output format."""
     if file is not None:
         form = form or file.suffix.lower().lstrip(".")
         if form not in FORMATS[1:]:
             raise click.UsageError(f"{file} must end in .csv, .jsonl or .parquet.")
     if form == "parquet" and file is None and is_terminal():
-        raise click.UsageError("A terminal does not show Parquet. Name a file with --to.")
+        raise click.UsageError("Cannot write Parquet to a terminal. Use --to FILE.")
     return form or "table"
 
 
-async def _ask_cluster(cluster: Cluster, act: _Act) -> None:
+async def _query_cluster(cluster: Cluster, act: _Act) -> None:
     await _with_session(ClusterSource(cluster), act)
 
 
@@ -123,14 +123,14 @@ async def _with_session(source: Source, act: _Act) -> None:
         session.close()
 
 
-async def _ask_folder(folder: Path, act: _Act) -> None:
-    """Ask a data folder that no other process uses."""
+async def _query_folder(folder: Path, act: _Act) -> None:
+    """Query a data folder that no other process uses."""
     from tidings.stores.folder import IDENTITY_FILE  # noqa: PLC0415 -- a cluster needs no stores
 
     if not (folder / IDENTITY_FILE).exists():
-        raise InvalidRequest(f"{folder} is not a data folder of Tidings")
+        raise InvalidRequest(f"{folder} is not a Tidings data folder")
     try:
         async with tidings.open(folder) as log:
             await _with_session(log.source(), act)
     except Unavailable as error:
-        raise Unavailable(f"{error}, or ask its broker with --broker") from error
+        raise Unavailable(f"{error}, or query its broker with --broker") from error

@@ -16,7 +16,7 @@ from confluent_kafka import Producer
 
 import tidings.testing
 from tidings.cli import main
-from tidings.cli.sql_prompt import until_interrupted
+from tidings.cli.sql_shell import until_interrupted
 from tidings.client.cluster import join
 from tidings.client.topic_source import ClusterSource
 from tidings.client.topics import delete_records
@@ -95,6 +95,7 @@ def test_command_prints_a_table_and_other_formats(kafka: RunningBroker, tmp_path
         ["headers", "x", "y"],
         ["[]", "", "a,b"],
     ]
+    assert run("select map {'a': 1} as m", *at, "--json").output == '{"m":{"a":1}}\n'
     file = tmp_path / "orders.parquet"
     assert run(QUERY, *at, "--to", str(file)).exit_code == 0
     assert pq.read_table(file).to_pylist() == kafka.sql(QUERY)
@@ -153,7 +154,7 @@ def test_interrupt_at_the_prompt_ends_the_query_alone(capsys: pytest.CaptureFixt
         async with tidings.open("memory:") as log:
             await log.create_topic("orders")
             await log.create_topic("payments")
-            session = await open_session(Interrupted(log._log, log._lifetime, None))
+            session = await open_session(Interrupted(log._log, log._lifetime))
             forever = "select count(*) from range(1000000000000), range(1000), orders"
 
             async def ask() -> None:

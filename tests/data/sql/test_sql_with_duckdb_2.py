@@ -11,8 +11,8 @@ from obtaining import needed
 
 SUITE = [
     "test_topics_as_tables.py",
-    "test_apart.py::test_query_reaches_nothing_of_the_machine",
-    "test_apart.py::test_large_answer_is_cut",
+    "test_query_process.py::test_query_reaches_nothing_of_the_machine",
+    "test_query_process.py::test_large_answer_is_cut",
 ]
 
 RUN = """

@@ -21,7 +21,7 @@ from tidings.protocol.batches.record_batch import (
 from tidings.protocol.batches.records import decode_batch
 
 CHUNK_BYTES = 16 * 1024 * 1024
-"""An Arrow batch is complete with so many bytes of records; the last of them may add 32 MiB."""
+"""An Arrow batch ends after this many bytes of records. The last stored batch may add 32 MiB."""
 
 HEADERS = pa.list_(pa.struct([("key", pa.string()), ("value", pa.binary())]))
 
@@ -38,10 +38,10 @@ RAW = pa.schema(
 """A record as it was produced."""
 
 TIME_MS_MIN, TIME_MS_MAX = -62_135_596_800_000, 253_402_300_800_000
-"""From the first moment of the year 1 to the end of the year 9999; some readers know no others."""
+"""The years 1 to 9999. Some readers support no others."""
 
 NO_TIME_MS = -1
-"""What Kafka has for a record without a time."""
+"""Kafka's timestamp for a record without one."""
 
 _MAPPED_BYTES_MIN = 256 * 1024
 
@@ -57,7 +57,7 @@ def _fastest() -> Callable[..., int] | None:
 
 
 fill_columns = _fastest()
-"""Adds the records of a batch to columns, and returns how many there are then; see `_filled`.
+"""Appends the records of a batch to columns, and returns their new length; see `_filled`.
 
 None if it was not compiled.
 """
@@ -72,7 +72,7 @@ class Stored(NamedTuple):
 
 
 def known_times(times: pa.Array) -> pa.Array:
-    """Return the times of records; null for those without one, and beyond the years 1 to 9999.
+    """Return timestamps, with null where there is none or it is outside the years 1 to 9999.
 
     A producer that counts in microseconds is beyond them, and DuckDB refuses some of these times.
     """
@@ -85,7 +85,7 @@ def known_times(times: pa.Array) -> pa.Array:
 
 
 def text_in(data: bytes | None) -> str | None:
-    """Return the text that a key, value or header is in UTF-8; None if it is none."""
+    """Decode as UTF-8. Return None for null or invalid input."""
     try:
         return None if data is None else data.decode()
     except UnicodeDecodeError:

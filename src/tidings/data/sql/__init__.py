@@ -1,11 +1,9 @@
 """SQL on topics, with DuckDB.
 
-`session` runs a query. `duck` hides how the versions of DuckDB differ. For each topic in the query,
-`table` makes columns while DuckDB asks for them. It uses `reading`, which reads from a `source`,
-within the `bounds` that the query's filters leave. `registered` reads what registered schemas
-wrote. `names` has the
-names of topics and fields, and `answers` writes the rows. `opening` loads DuckDB in a thread.
+`session` runs a query, and `opening` creates one off the event loop. `duck` hides the differences
+between DuckDB's versions. Each topic in a query is a `table`, which converts records while DuckDB
+scans it. It gets them through `reading` from a `source`, within the `bounds` of the query's
+filters. `names` quotes topics and fields, and `results` writes the rows.
 
-Queries of others run in a process of their own: `apart` starts a `child`, and answers its
-`messages`.
+Untrusted queries run in another process: `apart` starts a `child`, and serves its `messages`.
 """

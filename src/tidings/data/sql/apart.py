@@ -1,4 +1,4 @@
-"""Runs queries of others in processes of their own, so that no query can hold up this one."""
+"""Runs untrusted queries in child processes, so that none can block or crash this process."""
 
 import asyncio
 import signal
@@ -10,14 +10,14 @@ from tidings.child_process import Child, ChildExited, MessageTooLarge
 from tidings.data.sql.messages import (
     MESSAGE_BYTES_MAX,
     TOO_LARGE,
-    Answered,
+    ChildMessage,
     Done,
     Method,
     OffsetsAt,
     Progress,
-    Question,
+    QueryRequest,
     Read,
-    Said,
+    Response,
     Spans,
     TopicId,
     Topics,
@@ -27,26 +27,26 @@ from tidings.data.sql.source import Source
 from tidings.errors import TidingsError, Unavailable
 
 QUERIES_MAX = 2
-"""The most queries at a time."""
+"""The most concurrent queries."""
 
-PATIENCE_S = 60.0
-"""How long a query may take."""
+TIMEOUT_S = 60.0
+"""The time limit of a query."""
 
 SPARE_S = 120.0
-"""How long a process waits for a query. It is started before, because that takes half a second."""
+"""How long a spare process is kept. Starting one takes half a second, so it is started early."""
 
 _TOO_LONG = (
-    f"the query took more than {PATIENCE_S:.0f} seconds. Look at fewer records, for example with a "
+    f"the query took more than {TIMEOUT_S:.0f} seconds. Read fewer records, for example with a "
     "condition on time"
 )
 _OUT_OF_MEMORY = ("SIGABRT", "SIGKILL")
-"""How a process ends that gets no more memory: by itself, or by the system."""
+"""The signals that end a process without memory: its own, or the system's."""
 
-_MESSAGES: msgspec.msgpack.Decoder[Said] = msgspec.msgpack.Decoder(Said)
+_MESSAGES: msgspec.msgpack.Decoder[ChildMessage] = msgspec.msgpack.Decoder(ChildMessage)
 
 
 class Queries:
-    """Runs queries, a few at a time."""
+    """Runs a limited number of queries at a time."""
 
     def __init__(self) -> None:
         self._running = 0
@@ -55,21 +55,21 @@ class Queries:
         self._end_of_spare: asyncio.TimerHandle | None = None
 
     async def ask(
-        self, source: Source, question: Question
+        self, source: Source, request: QueryRequest
     ) -> AsyncGenerator[Progress | Done, None]:
-        """Yield how far a query is, and its answer. The query ends with this iterator.
+        """Yield the progress of a query, then its result. Closing the iterator stops the query.
 
         Raises:
             Unavailable: Other queries are running.
         """
         if self._running >= QUERIES_MAX:
-            raise Unavailable(f"{QUERIES_MAX} queries are running: wait until one has ended")
+            raise Unavailable(f"{QUERIES_MAX} queries are running: wait until one has finished")
         self._running += 1
         try:
             process = self._take_spare() or await _start()
             try:
-                async for said in _talk(process, source, question):
-                    yield said
+                async for message in _serve(process, source, request):
+                    yield message
             finally:
                 await process.stop()
         finally:
@@ -87,7 +87,7 @@ class Queries:
         self._end_of_spare = asyncio.get_running_loop().call_later(SPARE_S, self.close)
 
     def close(self) -> None:
-        """End the process that waits for a query."""
+        """Stop the spare process."""
         if (spare := self._take_spare()) is not None:
             spare.kill()
 
@@ -102,48 +102,48 @@ async def _start() -> Child:
     return await Child.start("tidings.data.sql.child", is_silent=True)
 
 
-async def _talk(
-    process: Child, source: Source, question: Question
+async def _serve(
+    process: Child, source: Source, request: QueryRequest
 ) -> AsyncGenerator[Progress | Done, None]:
-    """Answer a child until it is done."""
+    """Serve the child's reads until it is done."""
     loop = asyncio.get_running_loop()
-    end_s = loop.time() + PATIENCE_S
-    # Not `asyncio.timeout`, which would also end whoever asks for the next item.
-    at_end = loop.call_at(end_s, process.kill)
+    end_s = loop.time() + TIMEOUT_S
+    # `asyncio.timeout` would also cancel the consumer of this generator.
+    deadline = loop.call_at(end_s, process.kill)
     try:
-        await process.send(question)
+        await process.send(request)
         while True:
-            said = await process.receive(_MESSAGES, MESSAGE_BYTES_MAX)
-            if isinstance(said, Progress | Done):
-                yield said
-            if isinstance(said, Done):
+            message = await process.receive(_MESSAGES, MESSAGE_BYTES_MAX)
+            if isinstance(message, Progress | Done):
+                yield message
+            if isinstance(message, Done):
                 return
-            if not isinstance(said, Progress):
-                await process.send(await _answered(source, said))
+            if not isinstance(message, Progress):
+                await process.send(await _respond(source, message))
     except MessageTooLarge:
         yield Done(reason=TOO_LARGE)
     except ChildExited:
-        # It ends by itself. To kill it as well could take its status away from `wait`.
+        # Killing it now could replace its exit status.
         status = await process.process.wait()
         yield Done(reason=_TOO_LONG if loop.time() >= end_s else _reason_of(status))
     finally:
-        at_end.cancel()
+        deadline.cancel()
 
 
 def _reason_of(status: int) -> str:
-    """Return why a process ended before it was done."""
-    how = signal.Signals(-status).name if status < 0 else f"status {status}"
-    if how in _OUT_OF_MEMORY:
+    """Explain why a process exited without a result."""
+    cause = signal.Signals(-status).name if status < 0 else f"status {status}"
+    if cause in _OUT_OF_MEMORY:
         return TOO_LARGE
-    return f"the process of the query ended with {how}, without an answer"
+    return f"the query process ended with {cause}"
 
 
-async def _answered(source: Source, method: Method) -> Answered:
+async def _respond(source: Source, method: Method) -> Response:
     try:
         value = await _call(source, method)
     except TidingsError as error:
-        return Answered(reason=str(error))
-    return Answered(msgspec.Raw(msgspec.msgpack.encode(value)))
+        return Response(reason=str(error))
+    return Response(msgspec.Raw(msgspec.msgpack.encode(value)))
 
 
 async def _call(source: Source, method: Method) -> object:

@@ -1,8 +1,7 @@
-"""What part of a topic a filter leaves over.
+"""Derives the partitions, offsets and times that a filter can match.
 
-DuckDB hands over a filter as an expression of Arrow. Arrow can tell whether it may hold for some
-record whose partition, offset or time lies in a given range. So the limits are found by halving,
-whatever the form of the filter.
+DuckDB passes a filter as an Arrow expression, and Arrow can tell whether it may hold for any record
+in a given range. So a binary search finds the bounds, whatever the form of the filter.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -15,15 +14,16 @@ from pyarrow import fs
 from tidings.data.columns.batches import TIME_MS_MAX
 
 LATE_MS = 3_600_000
-"""Records of a partition are nearly in the order of their times. One that came more than an hour
-too late may be missed by a query for the time before it."""
+"""Timestamps in a partition are assumed to be nearly in order. A query for an earlier time may miss
+a record that arrived more than this late.
+"""
 
 _FORMAT, _FILES = ds.ParquetFileFormat(), fs.LocalFileSystem()
 _partition, _offset, _time = (pc.field(name) for name in ("partition", "offset", "time"))
 
 
 class Bounds:
-    """The limits that a filter sets to partitions, offsets and times."""
+    """The bounds that a filter sets on partitions, offsets and times."""
 
     def __init__(self, condition: pc.Expression, schema: pa.Schema) -> None:
         """Take a filter on a table with this schema."""
@@ -32,18 +32,22 @@ class Bounds:
         self._text = str(condition)
 
     def mentions(self, column: str) -> bool:
-        """Whether the filter may look at a column."""
+        """Return whether the filter may refer to a column."""
         return column in self._text
 
     def narrow(self, spans: Mapping[int, range]) -> dict[int, range]:
         """Return the offsets of each partition that may match, and no others."""
-        left = {number: span for number, span in spans.items() if span}
+        remaining = {number: span for number, span in spans.items() if span}
         if self.mentions("partition"):
-            allowed = self._may([_partition == number for number in left])
-            left = {number: left[number] for number, may in zip(left, allowed, strict=True) if may}
+            allowed = self._may([_partition == number for number in remaining])
+            remaining = {
+                number: remaining[number]
+                for number, may in zip(remaining, allowed, strict=True)
+                if may
+            }
         if not self.mentions("offset"):
-            return left
-        numbers = list(left)
+            return remaining
+        numbers = list(remaining)
 
         def before(offsets: Sequence[int]) -> list[bool]:
             return self._may(
@@ -58,14 +62,14 @@ class Bounds:
                 ]
             )
 
-        starts, stops = [left[n].start for n in numbers], [left[n].stop for n in numbers]
+        starts, stops = [remaining[n].start for n in numbers], [remaining[n].stop for n in numbers]
         firsts = _last_where(starts, stops, lambda at: [not may for may in before(at)])
         lasts = _last_where([start - 1 for start in starts], [stop - 1 for stop in stops], after)
-        found = {
+        narrowed = {
             number: range(first, last + 1)
             for number, first, last in zip(numbers, firsts, lasts, strict=True)
         }
-        return {number: span for number, span in found.items() if span}
+        return {number: span for number, span in narrowed.items() if span}
 
     def times(self) -> tuple[int, int]:
         """Return the first and last time that may match, in milliseconds."""
@@ -83,16 +87,16 @@ class Bounds:
         return first, last
 
     def _may(self, places: Sequence[pc.Expression]) -> list[bool]:
-        """Return for each description of records whether some of them may match."""
-        # The files do not exist. Arrow only looks at what is known of their records.
+        """For each condition on records, return whether any such record may match the filter."""
+        # The files do not exist. Arrow only evaluates their partition expressions.
         files = [
             _FORMAT.make_fragment(str(number), _FILES, partition_expression=place)
             for number, place in enumerate(places)
         ]
         if not files:
             return []
-        found = ds.FileSystemDataset(files, self._schema, _FORMAT, _FILES)
-        kept = {int(file.path) for file in found.get_fragments(filter=self._condition)}
+        dataset = ds.FileSystemDataset(files, self._schema, _FORMAT, _FILES)
+        kept = {int(file.path) for file in dataset.get_fragments(filter=self._condition)}
         return [number in kept for number in range(len(files))]
 
 
@@ -103,9 +107,9 @@ def _moment(time_ms: int) -> pa.Scalar:
 def _last_where(
     firsts: Sequence[int], lasts: Sequence[int], holds: Callable[[Sequence[int]], Sequence[bool]]
 ) -> list[int]:
-    """Return the last number of several spans for which something holds.
+    """Search several ranges at once for the last number that satisfies a condition.
 
-    It holds for the first of each, and if it does for a number, also for all before.
+    The condition holds for the first number of each range, and up to some later one.
     """
     lows, highs = list(firsts), list(lasts)
     while any(low < high for low, high in zip(lows, highs, strict=True)):

@@ -1,7 +1,7 @@
-"""A process that runs one query for another process, whose id it gets, and ends with it.
+"""The child process that runs one query, and reads topics through its parent.
 
-It reads topics through its parent. DuckDB can neither open files nor change its settings, and the
-limits of the process end what takes too much memory; the parent ends what takes too long.
+DuckDB can neither open files nor change its settings. Resource limits stop a query that takes too
+much memory, and the parent stops one that takes too long.
 """
 
 import io
@@ -17,45 +17,45 @@ import pyarrow as pa
 
 from tidings.child_process import Channel, connect_to_parent
 from tidings.data.columns.types import EXACT_MAX
-from tidings.data.sql.answers import WRITERS, as_json, rows_of
 from tidings.data.sql.messages import (
     TOO_LARGE,
-    Answered,
     Done,
     OffsetsAt,
     Progress,
-    Question,
+    QueryRequest,
     Read,
+    Response,
     Spans,
     TopicId,
     Topics,
     TypeHints,
 )
 from tidings.data.sql.names import type_name
+from tidings.data.sql.results import WRITERS, as_json, rows_of
 from tidings.data.sql.session import Session
 from tidings.data.sql.source import Part
 from tidings.errors import InvalidRequest, TidingsError
 
 ROWS_MAX = 1000
-"""The most rows of an answer."""
+"""The most rows of a result that is displayed."""
 
-ANSWER_BYTES_MAX = 8 * 1024 * 1024
-"""An answer has no more rows once it is so large."""
+RESULT_BYTES_MAX = 8 * 1024 * 1024
+"""A displayed result is truncated at this size."""
 
 DOWNLOAD_BYTES_MAX = 16 * 1024 * 1024
 """The largest result that can be downloaded."""
 
 TEXT_CHARACTERS_MAX = 10_000
-"""The most characters of a text in an answer."""
+"""A displayed string is truncated at this length."""
 
 MEMORY_BYTES_MAX = 4 * 1024**3
-"""The most address space. Nearly half of it is taken before a query begins."""
+"""The limit of the address space. Nearly half of it is in use before a query begins."""
 
 CPU_S_MAX = 120
-"""The most CPU time. The parent ends queries sooner, but may have been killed itself."""
+"""The limit of CPU time, as a backstop for the parent's timeout."""
 
 NICENESS = 10
-"""Brokers on this machine come first."""
+"""Brokers on this machine have priority."""
 
 CONFIG = {
     "autoload_known_extensions": "false",
@@ -65,7 +65,7 @@ CONFIG = {
     "threads": "1",
 }
 
-_RESPONSES = msgspec.msgpack.Decoder(Answered)
+_RESPONSES = msgspec.msgpack.Decoder(Response)
 
 T = TypeVar("T")
 
@@ -80,10 +80,10 @@ class ParentReader:
 
     def _call(self, method: msgspec.Struct, result_type: type[T]) -> T:
         self._channel.send(method)
-        answered = self._channel.receive(_RESPONSES)
-        if answered.reason:
-            raise InvalidRequest(answered.reason)
-        return msgspec.msgpack.decode(answered.value, type=result_type)
+        response = self._channel.receive(_RESPONSES)
+        if response.reason:
+            raise InvalidRequest(response.reason)
+        return msgspec.msgpack.decode(response.value, type=result_type)
 
     def topics(self) -> Sequence[str]:
         """See `Source`."""
@@ -117,9 +117,9 @@ def main() -> None:
     channel = connect_to_parent(niceness=NICENESS)
     reader = ParentReader(channel)
     _limit()
-    question = channel.receive(msgspec.msgpack.Decoder(Question))
+    request = channel.receive(msgspec.msgpack.Decoder(QueryRequest))
     try:
-        done = Done(_answer(reader, question))
+        done = Done(_answer(reader, request))
     except TidingsError as error:
         done = Done(reason=str(error))
     except MemoryError:
@@ -127,7 +127,7 @@ def main() -> None:
     except Exception as error:  # noqa: BLE001 -- nobody reads what this process prints
         done = Done(reason=f"the query failed: {type(error).__name__}: {error}")
     channel.send(done)
-    # What is left of the query needs no tidying.
+    # Skip the cleanup of DuckDB.
     os._exit(0)
 
 
@@ -143,10 +143,10 @@ def _limit() -> None:
             resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
 
 
-def _answer(reader: ParentReader, question: Question) -> bytes:
-    session = Session(reader, CONFIG, time_zone=question.time_zone, is_locked=True)
-    if question.fields_of:
-        return msgspec.json.encode(session.fields(question.fields_of))
+def _answer(reader: ParentReader, request: QueryRequest) -> bytes:
+    session = Session(reader, CONFIG, time_zone=request.time_zone, is_locked=True)
+    if request.fields_of:
+        return msgspec.json.encode(session.fields(request.fields_of))
 
     def progress() -> Progress:
         tables = session.tables.values()
@@ -155,12 +155,12 @@ def _answer(reader: ParentReader, question: Question) -> bytes:
         )
 
     reader.progress = progress
-    take = partial(_download, question.download) if question.download else _first_rows
-    found = session.ask(question.query, take, batch_rows=ROWS_MAX)
+    take = partial(_download, request.download) if request.download else _first_rows
+    result = session.ask(request.query, take, batch_rows=ROWS_MAX)
     tables = session.tables.items()
-    found["read"] = {name: table.records_read for name, table in tables}
-    found["warnings"] = session.warnings()
-    return msgspec.json.encode(found)
+    result["read"] = {name: table.records_read for name, table in tables}
+    result["warnings"] = session.warnings()
+    return msgspec.json.encode(result)
 
 
 class _BoundedFile(io.BytesIO):
@@ -181,12 +181,12 @@ def _download(format_: str, rows: pa.RecordBatchReader) -> dict[str, Any]:
 
 
 def _first_rows(rows: pa.RecordBatchReader) -> dict[str, Any]:
-    """Return rows up to the limits."""
+    """Return the columns, and the rows up to the limits."""
     encoded: list[msgspec.Raw] = []
     size = 0
     is_cut = False
     for row in rows_of(rows):
-        is_cut = len(encoded) == ROWS_MAX or size > ANSWER_BYTES_MAX
+        is_cut = len(encoded) == ROWS_MAX or size > RESULT_BYTES_MAX
         if is_cut:
             break
         encoded.append(msgspec.Raw(msgspec.json.encode([_short(as_json(each)) for each in row])))
@@ -196,7 +196,7 @@ def _first_rows(rows: pa.RecordBatchReader) -> dict[str, Any]:
 
 
 def _short(value: Any) -> Any:  # noqa: ANN401 -- any value in JSON
-    """Return a value as a page can show it."""
+    """Return a value in a form that a web page can display."""
     match value:
         case str() if len(value) > TEXT_CHARACTERS_MAX:
             return value[:TEXT_CHARACTERS_MAX] + "…"

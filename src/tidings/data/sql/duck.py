@@ -1,4 +1,4 @@
-"""DuckDB: opens it, reads its answers, and understands its errors, in both major versions."""
+"""Opens DuckDB, reads its results and parses its errors, in both major versions."""
 
 import itertools
 import re
@@ -8,17 +8,17 @@ from typing import Any
 import duckdb
 import pyarrow as pa
 
-IS_FIRST = duckdb.__version__.startswith("1.")
+IS_VERSION_1 = duckdb.__version__.startswith("1.")
 """Whether this is DuckDB 1, whose interface for Arrow differs from that of DuckDB 2."""
 
 _CONFIG = {
-    # Else a query reads the variables of this program.
+    # Otherwise a query can read the variables of this program.
     "python_enable_replacements": "false",
-    # Else DuckDB downloads something if the name of a topic ends as that of a file.
+    # Otherwise DuckDB downloads an extension if a topic's name ends like a file name.
     "autoinstall_known_extensions": "false",
 }
-if not IS_FIRST:
-    # Else it starts four for each core, up to 256, to read remote files.
+if not IS_VERSION_1:
+    # The default is four for each core, up to 256, to read remote files.
     _CONFIG["async_threads"] = "4"
 
 _MACROS = """
@@ -30,9 +30,9 @@ _MACROS = """
         - CASE WHEN hex(data) >= '8' THEN power(2, 8 * octet_length(data))::HUGEINT ELSE 0 END
     )::BIGINT END;
 """
-"""`header` is the value of a header, and `number` what Kafka's serializers for numbers wrote."""
+"""`header` returns the value of a header, and `number` decodes Kafka's integer serializers."""
 
-# These are errors of a kind that a query cannot make of the texts of records.
+# A query cannot produce these kinds of errors from the contents of records.
 _NO_TABLE = re.compile(r'Catalog Error: Table with name "?(.+?)"? does not exist')
 _NO_FILE = re.compile(r'IO Error: No files found that match the pattern "(.+)"')
 _NO_COLUMN = re.compile(r'Binder Error: Referenced column "(.+?)" not found')
@@ -41,7 +41,7 @@ _NO_FIELD = re.compile(rf"Binder Error: {_NO_KEY.pattern}")
 
 
 def connect(settings: Mapping[str, Any]) -> duckdb.DuckDBPyConnection:
-    """Open DuckDB in memory, with these settings besides our own."""
+    """Open an in-memory database with additional settings."""
     connection = duckdb.connect(config={**_CONFIG, **settings})
     connection.execute(_MACROS)
     return connection
@@ -50,17 +50,17 @@ def connect(settings: Mapping[str, Any]) -> duckdb.DuckDBPyConnection:
 def read(
     connection: duckdb.DuckDBPyConnection, query: str, batch_rows: int
 ) -> pa.RecordBatchReader:
-    """Run all statements, and return the rows of the last one while DuckDB finds them.
+    """Run all statements, and stream the rows of the last one.
 
-    Close what is returned: the connection can do nothing else before.
+    Close the reader before using the connection again.
     """
-    if IS_FIRST:
+    if IS_VERSION_1:
         # Its relations would run some statements twice.
-        answer: Any = connection.execute(query)
+        result: Any = connection.execute(query)
         # DuckDB 1.4 has only the second.
-        open_reader = getattr(answer, "to_arrow_reader", None) or answer.fetch_record_batch
+        open_reader = getattr(result, "to_arrow_reader", None) or result.fetch_record_batch
         return open_reader(batch_rows)
-    # What `execute` returns has no rows before the query has ended.
+    # With `execute`, the first row arrives only after the query has ended.
     return connection.sql(query).to_arrow_reader(batch_rows)
 
 
@@ -80,30 +80,30 @@ def with_unique_names(rows: pa.RecordBatchReader) -> pa.RecordBatchReader:
 
 
 def missing_table(error: duckdb.Error) -> str | None:
-    """Return the table that a query names and DuckDB does not know."""
-    found = _NO_TABLE.match(str(error)) or _NO_FILE.match(str(error))
-    return None if found is None else found[1]
+    """Return the name in an error about an unknown table, or None."""
+    match = _NO_TABLE.match(str(error)) or _NO_FILE.match(str(error))
+    return None if match is None else match[1]
 
 
 def is_file(error: duckdb.Error) -> bool:
-    """Whether such a table may be a file, as it stands in quotes."""
+    """Return whether DuckDB took the unknown table for a file."""
     return _NO_FILE.match(str(error)) is not None
 
 
 def missing_field(error: duckdb.Error) -> str | None:
-    """Return the field that a query names and an object lacks."""
-    found = _NO_FIELD.match(str(error))
-    return None if found is None else found[1]
+    """Return the name in an error about an unknown field of a struct, or None."""
+    match = _NO_FIELD.match(str(error))
+    return None if match is None else match[1]
 
 
 def missing_column(error: duckdb.Error) -> str | None:
-    """Return the column that a query names and no table has."""
-    found = _NO_COLUMN.match(str(error))
-    return None if found is None else found[1]
+    """Return the name in an error about an unknown column, or None."""
+    match = _NO_COLUMN.match(str(error))
+    return None if match is None else match[1]
 
 
 def plain(error: duckdb.Error) -> str:
-    """Return the text of an error in one line, without its kind and a copy of the query."""
+    """Return an error's message on one line, without its category and the copy of the query."""
     text = str(error).partition(": ")[2] or str(error)
     text = _NO_KEY.sub(r"there is no field \1", text).replace("Candidate Entries:", "There is")
     if isinstance(error, duckdb.OutOfMemoryException):

@@ -1,13 +1,13 @@
-"""What a process that runs a query says to the one that reads topics for it, and hears from it.
+"""The messages between a query process and its parent.
 
-The child calls the methods of `Source`,
-such as `Topics` and `Read`, and gets an `Answered` for each.
+The parent sends a `QueryRequest`. The child calls methods of `Source`, gets a `Response` to each
+call, and finishes with `Done`.
 """
 
 import msgspec
 
 MESSAGE_BYTES_MAX = 64 * 1024 * 1024
-"""A child that sends more is ended."""
+"""A child that sends a larger message is killed."""
 
 TOO_LARGE = "the query needs too much memory"
 
@@ -15,19 +15,19 @@ NOTHING = msgspec.Raw(b"\xc0")
 """None in MessagePack."""
 
 
-class Question(msgspec.Struct, frozen=True):
-    """The first message, to the child."""
+class QueryRequest(msgspec.Struct, frozen=True):
+    """The first message to the child."""
 
     query: str = ""
     fields_of: str = ""
-    """A topic whose fields are wanted, instead of a query."""
+    """A topic whose fields to return, instead of running a query."""
     time_zone: str = "UTC"
     download: str = ""
     """`csv` or `jsonl` for the whole result as a file, instead of its first rows."""
 
 
-class Answered(msgspec.Struct, frozen=True):
-    """What a method returned, or why it failed."""
+class Response(msgspec.Struct, frozen=True):
+    """The return value of a method, or its error message."""
 
     value: msgspec.Raw = NOTHING
     reason: str = ""
@@ -71,21 +71,21 @@ class Read(msgspec.Struct, tag=True, frozen=True):
 
 
 class Progress(msgspec.Struct, tag=True, frozen=True):
-    """How many records were read, of how many offsets."""
+    """The number of records read so far, and the number of offsets in the topics."""
 
     read: int
     count: int
 
 
 class Done(msgspec.Struct, tag=True, frozen=True):
-    """The last message: the answer in JSON, or why there is none."""
+    """The last message: the result in JSON, or an error message."""
 
     answer: bytes = b""
     reason: str = ""
 
 
 Method = Topics | TopicId | TypeHints | Spans | OffsetsAt | Read
-"""What a child calls."""
+"""The calls of a child."""
 
-Said = Method | Progress | Done
-"""What a child says."""
+ChildMessage = Method | Progress | Done
+"""All messages of a child."""

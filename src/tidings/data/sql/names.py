@@ -17,7 +17,7 @@ _KEYWORDS = re.compile(
     "unpivot|using|variadic|verbose|when|where|window|with",
     re.IGNORECASE,
 )
-"""What DuckDB does not take as the name of a table or column."""
+"""The words that must be quoted in the name of a table or column."""
 
 _PLAIN = re.compile(r"[a-z_][a-z0-9_]*", re.IGNORECASE)
 
@@ -25,7 +25,7 @@ _TEXTS = r"""
     \be'(?:[^'\\]|\\.|'')*' | '(?:[^']|'')*' | "(?:[^"]|"")*" | \$(?P<tag>\w*)\$.*?\$(?P=tag)\$
     | --[^\n]* | /\*.*?\*/
 """
-"""What may have a name in it without meaning it."""
+"""String literals, quoted identifiers and comments, which are never rewritten."""
 
 _TOKEN = re.compile(
     rf"""
@@ -35,8 +35,9 @@ _TOKEN = re.compile(
     """,
     re.VERBOSE | re.IGNORECASE | re.DOTALL,
 )
-"""One of `_TEXTS`; or the name of a topic; or the column `offset`, unless a number follows, as in
-`LIMIT 10 OFFSET 20`."""
+"""One of `_TEXTS`, the name of a topic, or the column `offset`. The latter is not followed by a
+number, unlike the keyword in `LIMIT 10 OFFSET 20`.
+"""
 
 _FIELD = re.compile(
     rf"""(?<=\.) (?P<field> "(?:[^"]|"")*" | \w+ ) | {_TEXTS}""", re.VERBOSE | re.DOTALL
@@ -44,9 +45,9 @@ _FIELD = re.compile(
 
 
 def quoted(query: str, topics: Callable[[], Sequence[str]]) -> str:
-    """Return a query with quotes around topics such as `orders.v1` and `my-topic`, and `offset`.
+    """Quote the column `offset`, and topic names such as `orders.v1` and `my-topic`.
 
-    SQL takes a dot for the end of a schema, a dash for a minus, and `offset` for a keyword.
+    SQL would parse these as a keyword, a qualified name and a subtraction.
     """
 
     def replace(found: re.Match[str]) -> str:
@@ -60,23 +61,23 @@ def quoted(query: str, topics: Callable[[], Sequence[str]]) -> str:
     return _TOKEN.sub(replace, query)
 
 
-def is_asked(query: str, topic: str) -> bool:
-    """Return whether a query seems to name a topic, written exactly so, as a table."""
+def names_topic(query: str, topic: str) -> bool:
+    """Return whether a query appears to name a topic as a table, with exactly this case."""
     name = f'(?:{re.escape(topic)}|{re.escape(identifier(topic))}|"{re.escape(topic)}")'
     return re.search(rf'(?:\b(?i:from|join)\s+|,\s*){name}(?![\w"])', query) is not None
 
 
 def identifier(name: str) -> str:
-    """Return a name as SQL takes it, in quotes where it needs them."""
+    """Return a name as an SQL identifier, quoted if necessary."""
     if _PLAIN.fullmatch(name) and not _KEYWORDS.fullmatch(name):
         return name
     return '"' + name.replace('"', '""') + '"'
 
 
 def distinct(kind: pa.DataType) -> pa.DataType:
-    """Return a type without fields that differ only in case, which SQL cannot tell apart.
+    """Rename the fields that differ only in case, which SQL cannot tell apart.
 
-    As DuckDB does with JSON in files, the later ones are numbered: `userId`, `userid_1`.
+    As in DuckDB's JSON reader, the later ones are numbered: `userId`, `userid_1`.
     """
     if pa.types.is_list(kind):
         return pa.list_(distinct(kind.value_type))
@@ -84,19 +85,19 @@ def distinct(kind: pa.DataType) -> pa.DataType:
         return pa.map_(kind.key_type, distinct(kind.item_type))
     if not pa.types.is_struct(kind):
         return kind
-    found: dict[bytes, pa.Field] = {}
+    fields: dict[bytes, pa.Field] = {}
     for field in kind:
         options = itertools.chain(
             [field.name], (f"{field.name}_{number}" for number in itertools.count(1))
         )
         # DuckDB ignores the case of ASCII letters.
-        name = next(each for each in options if each and each.encode().lower() not in found)
-        found[name.encode().lower()] = pa.field(name, distinct(field.type))
-    return pa.struct(list(found.values()))
+        name = next(each for each in options if each and each.encode().lower() not in fields)
+        fields[name.encode().lower()] = pa.field(name, distinct(field.type))
+    return pa.struct(list(fields.values()))
 
 
 def numbered(kind: pa.DataType, others: pa.DataType) -> Iterator[tuple[str, str]]:
-    """Yield the names of all fields, and those that `distinct` gave them."""
+    """Yield each field's original name and the name that `distinct` gave it."""
     if pa.types.is_list(kind):
         yield from numbered(kind.value_type, others.value_type)
     elif pa.types.is_map(kind):
@@ -108,7 +109,7 @@ def numbered(kind: pa.DataType, others: pa.DataType) -> Iterator[tuple[str, str]
 
 
 def with_numbered(query: str, names: Mapping[str, str]) -> str:
-    """Return a query that has other names for some fields, wherever it spells them exactly so."""
+    """Replace field names in a query, wherever it spells them with exactly this case."""
 
     def replace(found: re.Match[str]) -> str:
         field = found["field"] or ""
@@ -119,15 +120,15 @@ def with_numbered(query: str, names: Mapping[str, str]) -> str:
 
 
 def fields_of(columns: Iterable[pa.Field], parent: str = "") -> dict[str, str]:
-    """Return columns and the fields inside them, as a query names them, with their types."""
-    found: dict[str, str] = {}
+    """Return the SQL name and the type of each column and nested field."""
+    fields: dict[str, str] = {}
     for column in columns:
         name = parent + identifier(column.name)
         if pa.types.is_struct(column.type):
-            found |= fields_of(column.type, f"{name}.")
+            fields |= fields_of(column.type, f"{name}.")
         else:
-            found[name] = type_name(column.type)
-    return found
+            fields[name] = type_name(column.type)
+    return fields
 
 
 _TYPES = {
@@ -143,9 +144,9 @@ _TYPES = {
     "map": pa.types.is_map,
     "object": pa.types.is_struct,
 }
-"""The names of types for people who write queries."""
+"""The names of types that the console shows."""
 
 
 def type_name(kind: pa.DataType) -> str:
-    """Return what people call a type."""
+    """Return the name under which the console shows a type."""
     return next((name for name, is_it in _TYPES.items() if is_it(kind)), str(kind))

@@ -1,4 +1,4 @@
-"""Reads a topic from a source, many records at once."""
+"""Reads a topic from a source, in batches."""
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -21,8 +21,7 @@ from tidings.protocol.batches.fetched import batches_of, end_of
 from tidings.protocol.batches.record_batch import read_header
 
 FIRST_BYTES, MOST_BYTES = 64 * 1024, 1024 * 1024
-"""Record bytes of each partition in the first response, so that the first rows come soon, and in
-later ones."""
+"""The bytes to fetch from each partition: few at first, so that the first rows arrive soon."""
 
 T = TypeVar("T")
 
@@ -30,9 +29,9 @@ T = TypeVar("T")
 def read_batches(
     reader: Reader, topic: str, spans: Mapping[int, range], last_ms: int = TIME_MS_MAX
 ) -> Iterator[pa.RecordBatch]:
-    """Yield the records in these offsets of each partition, with the columns of `RAW`.
+    """Yield the records at these offsets of each partition, with the columns of `RAW`.
 
-    A partition ends early when all of its records are later than `last_ms`, by more than `LATE_MS`.
+    A partition ends early once a whole fetch is later than `last_ms` by more than `LATE_MS`.
     """
     positions = {number: span.start for number, span in spans.items() if span}
     size = FIRST_BYTES
@@ -88,6 +87,6 @@ def stored_in(parts: Iterable[Part]) -> Iterator[Stored]:
 
 
 def _oldest_ms(part: Part) -> int:
-    """Return the oldest time with which a batch begins. Wrong clocks tell nothing."""
+    """Return the oldest base timestamp of the batches, ignoring impossible ones."""
     times = [read_header(data).base_timestamp_ms for _, data in batches_of(part.data)]
     return min((time for time in times if time < TIME_MS_MAX), default=0)

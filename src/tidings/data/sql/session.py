@@ -1,4 +1,4 @@
-"""Runs queries: finds the topics that they name, and gives DuckDB a table for each."""
+"""Runs queries: finds the topics that they name, and registers each as a table in DuckDB."""
 
 import asyncio
 import re
@@ -17,7 +17,7 @@ import pyarrow.dataset as ds
 from tidings.data.columns.converter import RAW_COLUMNS
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.sql import duck
-from tidings.data.sql.names import fields_of, identifier, is_asked, quoted, with_numbered
+from tidings.data.sql.names import fields_of, identifier, names_topic, quoted, with_numbered
 from tidings.data.sql.reading import read_catalog
 from tidings.data.sql.source import Reader
 from tidings.data.sql.table import TopicTable
@@ -29,13 +29,13 @@ from tidings.errors import (
 )
 
 BATCH_ROWS = 10_000
-"""Rows of a batch of the answer. DuckDB reads on until one is full."""
+"""The rows in one batch of a result. DuckDB keeps reading until a batch is full."""
 
 STOP_PAUSE_S = 0.1
-"""How often a query is told to stop until it does."""
+"""The interval at which a query is interrupted until it stops."""
 
 ATTEMPTS_MAX = 1000
-"""How often a query begins: again for each topic that it names, and when one needs more columns."""
+"""The most attempts of a query. It restarts for each topic it names, and when columns change."""
 
 _SHOW = re.compile(r"\s*show\s+(all\s+)?(tables|topics)\s*;?\s*", re.IGNORECASE)
 
@@ -52,7 +52,7 @@ T = TypeVar("T")
 
 
 class Session:
-    """Asks the topics of a source. Use it in one thread, but for `stop`."""
+    """Queries the topics of a source. Only `stop` and `fields` are thread-safe."""
 
     def __init__(
         self,
@@ -62,21 +62,21 @@ class Session:
         time_zone: str | None = None,
         is_locked: bool = False,
     ) -> None:
-        """Open DuckDB with these settings besides our own.
+        """Open DuckDB with additional settings.
 
-        The time zone is that of the system if there is none. With `is_locked`, queries can neither
-        change settings nor reach anything outside: no files, no network.
+        The default time zone is the system's. With `is_locked`, queries cannot change settings or
+        access files or the network.
 
         Raises:
             InvalidRequest: There is no such time zone.
         """
         self.tables: dict[str, TopicTable] = {}
-        """The tables of the last query, by the names it has for them."""
+        """The tables of the last query, by the names that it used."""
         self._reader = reader
         settings = dict(config or {})
         self._spill: tempfile.TemporaryDirectory[str] | None = None
         if "temp_directory" not in settings:
-            # DuckDB writes there what does not fit into memory. Nobody else may read it.
+            # DuckDB spills to this directory, which only its owner may read.
             self._spill = tempfile.TemporaryDirectory(prefix="tidings-sql-")
             settings["temp_directory"] = self._spill.name
         self._connection = duck.connect(settings)
@@ -103,25 +103,21 @@ class Session:
         return self._topics
 
     def fields(self, topic: str) -> dict[str, str]:
-        """Return the columns of a topic and the fields inside them, as SQL names them, with types.
-
-        Any thread may call this.
-        """
+        """Return the SQL name and type of each column and nested field of a topic."""
         schemas = Schemas(partial(read_catalog, self._reader))
         return fields_of(TopicTable(topic, self._reader, schemas).schema)
 
     def ask(
         self, query: str, take: Callable[[pa.RecordBatchReader], T], batch_rows: int = BATCH_ROWS
     ) -> T:
-        """Return what `take` makes of the rows.
+        """Run a query, and return the result of calling `take` with its rows.
 
-        If a record needs other columns than those before it, `take` is called again, with rows from
-        the first on.
+        If a record changes the columns, the query restarts and `take` is called again.
 
         Raises:
-            InvalidRequest: The query is wrong; the text says why.
+            InvalidRequest: The query is invalid.
             UnknownTopicOrPartition: There is no such topic.
-            Exception: What the source raised.
+            TidingsError: The source failed.
         """
         for name in self.tables:
             self._unregister(name)
@@ -131,24 +127,24 @@ class Session:
         query = quoted(query, self.topics)
         for _ in range(ATTEMPTS_MAX):
             try:
-                found = self._run(with_numbered(query, self._numbered()), take, batch_rows)
+                result = self._run(with_numbered(query, self._numbered()), take, batch_rows)
             except duckdb.Error as error:
                 if self._add_missing(query, error):
                     continue
-                if not self._changes_by(error):
+                if not self._should_retry(error):
                     raise InvalidRequest(self._reason(error)) from error
             else:
-                again = [table.was_recreated() for table in self.tables.values()]
-                if not any(again) and not self._has_changed():
-                    return found
-            self._begin_again()
-        raise Unavailable("the topics change too often: ask again later")
+                recreated = [table.was_recreated() for table in self.tables.values()]
+                if not any(recreated) and not self._has_changed():
+                    return result
+            self._restart()
+        raise Unavailable("the topics keep changing: run the query again later")
 
-    def _changes_by(self, error: duckdb.Error) -> bool:
-        """Return whether another attempt may end without this error.
+    def _should_retry(self, error: duckdb.Error) -> bool:
+        """Return whether another attempt may avoid this error.
 
         Raises:
-            Exception: Why a topic cannot be read.
+            Exception: A scan failed.
         """
         tables = self.tables.values()
         if any(table.was_recreated() for table in tables):
@@ -159,23 +155,23 @@ class Session:
         return self._has_changed() or self._survey(error)
 
     def _reason(self, error: duckdb.Error) -> str:
-        """Return what is wrong with a query."""
+        """Return the error message for an invalid query."""
         column = duck.missing_column(error)
         if column is not None:
             fields = [field for table in self.tables.values() for field in fields_of(table.schema)]
-            meant = [name for name in fields if name.endswith(f".{identifier(column)}")]
-            if meant:
-                return f"there is no column {column}. Did you mean {' or '.join(meant[:3])}?"
+            suggestions = [name for name in fields if name.endswith(f".{identifier(column)}")]
+            if suggestions:
+                return f"there is no column {column}. Did you mean {' or '.join(suggestions[:3])}?"
         return duck.plain(error)
 
     def _numbered(self) -> dict[str, str]:
-        """Return the fields that have other names in all tables of the query, with these names."""
+        """Return the fields that `distinct` has renamed in every table, with their new names."""
         names = [pair for table in self.tables.values() for pair in table.names]
         plain = {name for name, other in names if name == other}
         return {name: other for name, other in names if name != other and name not in plain}
 
-    def _begin_again(self) -> None:
-        """Get ready for another attempt, with what is known by now."""
+    def _restart(self) -> None:
+        """Register the tables again, with their current columns."""
         for name, table in self.tables.items():
             if table.was_recreated():
                 self.tables[name] = self._table(table.topic)
@@ -185,14 +181,14 @@ class Session:
     async def ask_soon(
         self, query: str, take: Callable[[pa.RecordBatchReader], T], batch_rows: int = BATCH_ROWS
     ) -> T:
-        """Do the same in a thread; the query ends if this is cancelled."""
+        """Call `ask` in a thread. Cancellation stops the query."""
         loop = asyncio.get_running_loop()
         asking = loop.run_in_executor(None, partial(self.ask, query, take, batch_rows))
         try:
             return await asyncio.shield(asking)
         except asyncio.CancelledError:
-            # The connection must not be closed before. A query that DuckDB has not begun yet does
-            # not notice that it is stopped.
+            # Wait for the thread before the connection is closed. A query that has not begun misses
+            # an interrupt, so repeat it.
             while not asking.done():
                 self.stop()
                 with suppress(Exception):
@@ -201,19 +197,19 @@ class Session:
             raise
 
     def stop(self) -> None:
-        """End the running query; any thread may call this."""
+        """Stop the running query."""
         for table in list(self.tables.values()):
             table.is_stopped = True
         self._connection.interrupt()
 
     def close(self) -> None:
-        """Release everything."""
+        """Close DuckDB and delete its temporary files."""
         self._connection.close()
         if self._spill is not None:
             self._spill.cleanup()
 
     def _run(self, query: str, take: Callable[[pa.RecordBatchReader], T], batch_rows: int) -> T:
-        """Run all statements, and return what `take` makes of the rows of the last one."""
+        """Run all statements, and pass the rows of the last one to `take`."""
         if _SHOW.fullmatch(query):
             return take(pa.table({"topic": list(self.topics())}).to_reader())
         statements = self._connection.extract_statements(query)
@@ -223,10 +219,10 @@ class Session:
             raise InvalidRequest("leave out BEGIN, COMMIT and ROLLBACK: a query is one transaction")
         if not any(statement.type in _CHANGES for statement in statements):
             return self._rows(query, take, batch_rows)
-        # What a query writes into tables of the session is gone if it has to begin again.
+        # A restart must undo what the query has written to tables of the session.
         self._connection.begin()
         try:
-            found = self._rows(query, take, batch_rows)
+            result = self._rows(query, take, batch_rows)
         except BaseException:
             self._connection.rollback()
             raise
@@ -234,14 +230,14 @@ class Session:
             self._connection.rollback()
         else:
             self._connection.commit()
-        return found
+        return result
 
     def _rows(self, query: str, take: Callable[[pa.RecordBatchReader], T], batch_rows: int) -> T:
         with duck.read(self._connection, query, batch_rows) as rows:
             return take(duck.with_unique_names(rows))
 
     def _add_missing(self, query: str, error: duckdb.Error) -> bool:
-        """Add a table if an error says that there is none; return False if it says something else.
+        """Register the topic that an error reports as a missing table. False for other errors.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
@@ -256,10 +252,10 @@ class Session:
                 return False
             raise UnknownTopicOrPartition(f"there is no topic {name}{_hint(name, topics)}")
         topic = name if name in alike else alike[0]
-        named = [each for each in alike if is_asked(query, each)]
+        named = [each for each in alike if names_topic(query, each)]
         if len(named) > 1 or (topic != name and len(alike) > 1):
             raise InvalidRequest(
-                f"SQL cannot tell {' and '.join(alike)} apart: ask each in a query of its own"
+                f"SQL cannot tell {' and '.join(alike)} apart: query them separately"
             )
         self.tables[name] = self._table(topic)
         self._register(name)
@@ -269,16 +265,16 @@ class Session:
         try:
             return TopicTable(topic, self._reader, self._schemas)
         except TidingsError:
-            # It may just have been made again. If not, this tells what is wrong.
+            # The topic may just have been recreated. Otherwise this raises the same error.
             return TopicTable(topic, self._reader, self._schemas)
 
     def _register(self, name: str) -> None:
-        """Give DuckDB a table, or give it again after its columns have changed."""
+        """Register a table with DuckDB, replacing its earlier columns."""
         self._unregister(name)
         self._connection.register(name, _Dataset(self.tables[name]))
 
     def _unregister(self, name: str) -> None:
-        """Drop our views of a topic. A query may have made a table of the same name."""
+        """Drop the view of a topic, but not a table that a query created with the same name."""
         view = f"DROP VIEW IF EXISTS temp.main.{identifier(name)}"
         with suppress(duckdb.CatalogException):
             self._connection.execute(view)
@@ -311,9 +307,9 @@ class Session:
 
 
 class _Dataset(ds.Dataset):  # type: ignore[misc] # pyarrow declares no types
-    """A topic as DuckDB takes it: it asks for a scanner with the columns and filters of a query.
+    """A topic as an Arrow dataset, from which DuckDB requests a scanner for columns and a filter.
 
-    DuckDB trusts that the columns keep the types that they had at first.
+    DuckDB relies on the types not changing after the dataset is registered.
     """
 
     def __init__(self, table: TopicTable) -> None:

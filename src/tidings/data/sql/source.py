@@ -1,4 +1,4 @@
-"""Where a query gets its records from: a cluster, a log in this process, or another process."""
+"""The source of a query's records: a cluster, a log in this process, or the parent process."""
 
 import asyncio
 from collections.abc import Coroutine, Mapping, Sequence
@@ -8,13 +8,13 @@ T = TypeVar("T")
 
 
 class Part(NamedTuple):
-    """What was read of a partition."""
+    """The batches that were read from one partition."""
 
     partition: int
     data: bytes
     """Record batches as in a Fetch response; the last one may be cut off."""
     aborted: Sequence[int] = ()
-    """The base offsets of those whose transactions were aborted."""
+    """The base offsets of the batches whose transactions were aborted."""
 
 
 class Source(Protocol):
@@ -24,23 +24,23 @@ class Source(Protocol):
         """Return the names of all topics."""
 
     async def topic_id(self, topic: str) -> str:
-        """Return what a topic made again under the same name has not; empty if nobody knows."""
+        """Return the id, which changes if the topic is recreated. It is empty if unknown."""
 
     async def type_hints(self, topic: str) -> str:
         """Return the config `table.types`. It is empty if the user may not describe configs."""
 
     async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
-        """Return where each partition begins, and its end or first open transaction."""
+        """Return the start offset and the last stable offset of each partition."""
 
     async def offsets_at(self, topic: str, time_ms: int) -> Mapping[int, int]:
-        """Return the offset of the first record that is not older; none for other partitions."""
+        """Return the first offset at or after a time, for each partition that has one."""
 
     async def read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
         """Return some batches from `positions` on, about `size` bytes of each partition."""
 
 
 class Reader(Protocol):
-    """The same for a thread, which waits for the answers."""
+    """A blocking `Source`."""
 
     def topics(self) -> Sequence[str]:
         """See `Source`."""
@@ -62,7 +62,7 @@ class Reader(Protocol):
 
 
 class LoopReader:
-    """Reads a source that lives on an event loop, from another thread."""
+    """Lets a thread read a source that runs on an event loop."""
 
     def __init__(self, source: Source, loop: asyncio.AbstractEventLoop) -> None:
         self._source = source

@@ -1,4 +1,4 @@
-"""Deletes files of tables that no snapshot names any more, or ever did.
+"""Deletes the table files that no snapshot refers to.
 
     reserved ──► closed: no commit may add them ──► unneeded: no snapshot names them
                                                               └──► deleted, an hour later
@@ -32,25 +32,26 @@ from tidings.services.iceberg.format import TableFormat
 from tidings.services.iceberg.table import read_newest
 
 LOOK_INTERVAL_S = 600.0
-"""How often files are looked for."""
+"""The interval between two rounds."""
 
 STEP_MS = 60 * 60 * 1000
-"""The time from one step to the next."""
+"""The time that files spend in each state."""
 
 DOCUMENTS_MAX = 500
-"""Documents that are changed at once."""
+"""The most documents that are saved at once."""
 
 DELETED_MAX = 10_000
-"""Files of a table that are deleted in one round. Tables get no records meanwhile."""
+"""The most files of a table that one round deletes. Tables get no records meanwhile."""
 
 STAND_IN_ROUNDS = 6
-"""In one of so many rounds a broker also cleans up after others: they may write no tables."""
+"""Every this many rounds, a broker also cleans up for the others, which may have tables disabled.
+"""
 
 logger = logging.getLogger(__name__)
 
 
 class Cleaner:
-    """Deletes files of tables."""
+    """Deletes unneeded table files."""
 
     def __init__(self, log: Log, blobs: BlobStore, clock: Clock, format_: TableFormat) -> None:
         self._log = log
@@ -61,7 +62,7 @@ class Cleaner:
         self._rounds = 0
 
     async def look(self, is_preferred: Callable[[str], bool]) -> bool:
-        """Take the next step with all files, if it is time; return whether there were tables."""
+        """Run a round if one is due, and return whether it ran."""
         now_s = asyncio.get_running_loop().time()
         if now_s < self._next_s or not self._log.state.shared.size_of(RESERVED):
             return False
@@ -81,7 +82,7 @@ class Cleaner:
         return True
 
     async def _forget_tables(self) -> None:
-        """Remove what was known of the tables of deleted topics."""
+        """Delete the table documents of deleted topics."""
         state = self._log.state
         lost = {
             name: document.version
@@ -103,7 +104,7 @@ class Cleaner:
         return found
 
     async def clean(self, topic: str, topic_id: bytes, reserved: "_Reserved") -> None:
-        """Take the next step with the files of one table; `topic` is empty if it was deleted.
+        """Advance the files of one table to their next state. `topic` is empty if it was deleted.
 
         Raises:
             Conflict: Another broker takes it.
@@ -117,7 +118,7 @@ class Cleaner:
         await self._save(changes, versions)
         if not closed:
             return
-        # From now on no broker can need what is not needed in this state, as all names are closed.
+        # All names are closed, so a file that this state does not need will never be needed.
         await self._log.barrier()
         needed = dict.fromkeys(await self._needed(topic, topic_id))
         deleted: list[str] = []
@@ -130,7 +131,7 @@ class Cleaner:
                 steps[name] = after
                 deleted += [file_name(_origin(name), number) for number in files.unneeded]
             if place % DOCUMENTS_MAX == 0:
-                # There may be many, and nothing to do for most.
+                # There may be many documents, so let other tasks run.
                 await asyncio.sleep(0)
         await delete_all(self._blobs, deleted)
         await self._save(steps, versions)
@@ -152,7 +153,7 @@ class Cleaner:
     def _stepped(
         self, origin: str, files: ReservedFiles, needed: Mapping[str, None]
     ) -> ReservedFiles | None:
-        """Return what is left once the unneeded files are deleted, and what is not needed now."""
+        """Remove the deleted files from a document, and mark those that are now unneeded."""
         left = [number for number in files.numbers if number not in files.unneeded]
         unneeded = [number for number in left if file_name(origin, number) not in needed]
         if not left:
@@ -177,7 +178,7 @@ class Cleaner:
 
 
 def _origin(name: str) -> str:
-    """Return the part that the names of the files have from that of their document."""
+    """Return the origin in the name of a reservation document."""
     return name.rpartition("/")[2]
 
 

@@ -12,18 +12,18 @@ from tidings.topics.aborted import is_aborted
 from tidings.types import Offset, TopicPartition
 
 FETCH_BYTES_MAX = 1024 * 1024
-"""Record bytes that are read at a time."""
+"""The bytes of records to read at a time."""
 
 
 class Committed:
-    """The records of a topic from some offsets on, up to those that are committed now.
+    """The committed records of a topic, from given offsets up to the last stable offsets.
 
     Records of aborted transactions are left out, and so are markers. `offsets` has of each
     partition the offset after the last record that was taken.
     """
 
     def __init__(self, log: Log, topic: str, offsets: Sequence[int]) -> None:
-        """Take the partitions as they are; those without an offset begin at their first record."""
+        """A partition without an offset starts at its first record."""
         self._log = log
         self._topic = topic
         known = log.state.topics.get(topic)
@@ -38,7 +38,7 @@ class Committed:
         for name in names:
             start = log.state.log_start_offset(name)
             if self.offsets[name.partition] < start:
-                # What a new table never had is not missed.
+                # Records that were deleted before the table existed do not count as missed.
                 is_known = name.partition < len(offsets)
                 self.missed += is_known * (start - self.offsets[name.partition])
                 self.offsets[name.partition] = start
@@ -46,7 +46,7 @@ class Committed:
 
     @property
     def count(self) -> int:
-        """How many offsets are left to read."""
+        """The number of offsets left to read."""
         return sum(
             max(end - offset, 0) for end, offset in zip(self._ends, self.offsets, strict=True)
         )
@@ -79,12 +79,12 @@ class Committed:
             batches = self._committed_of(name, offset, found)
             if batches:
                 return batches
-            # Compaction removed all that was left.
+            # Compaction has removed the remaining records.
             self.offsets[number] = self._ends[number]
         return []
 
     def take(self, batches: Sequence[StoredBatch]) -> None:
-        """Move the offsets behind batches that `next` returned last, all or the first of them."""
+        """Advance the offsets past a prefix of the batches that `next` returned."""
         for batch in batches:
             self.offsets[batch.partition] = batch.last_offset + 1
 
@@ -96,7 +96,7 @@ class Committed:
     def _committed_of(
         self, name: TopicPartition, offset: int, found: Sequence[RecordBatch]
     ) -> list[StoredBatch]:
-        """Return what is before the end; batches without records for readers have no data."""
+        """Return the batches before the end offset. Markers and aborted batches have no data."""
         end = self._ends[name.partition]
         found = [batch for batch in found if batch.base_offset < end]
         if not found:

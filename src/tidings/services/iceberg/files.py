@@ -1,4 +1,4 @@
-"""The files of tables, as blobs.
+"""Stores table files as blobs.
 
 Blob stores cannot list their blobs, and a writer may die between two steps. So names are reserved
 in a shared document before a file is stored, and `cleaning` finds them there.
@@ -20,16 +20,16 @@ from tidings.services.iceberg.addresses import origin_tag
 from tidings.services.iceberg.format import Names
 
 RESERVED_FILES = 64
-"""Names that are reserved at once."""
+"""The number of names that are reserved at once."""
 
 FILES_MAX = 16
 """The most new files of one step."""
 
 RESERVED_MS_MAX = 30 * 60 * 1000
-"""How long a writer uses its names."""
+"""How long a writer may use the names that it reserved."""
 
 TRIES = 3
-"""How often a file is stored before the commit fails."""
+"""The attempts to store a file before the commit fails."""
 
 
 class Files:
@@ -56,7 +56,7 @@ class Files:
 
     @property
     def may_be_added(self) -> bool:
-        """Whether the names of stored files are still open."""
+        """Whether a commit can still add the stored files, because their names are not closed."""
         known = self._log.state.shared.by_name
         return all(
             name in known and known[name].version == version
@@ -124,7 +124,7 @@ class Files:
         return await self._blobs.get(name)
 
     async def delete(self, name: str) -> None:
-        """Delete a file that is not needed; if that fails, `cleaning` does it later."""
+        """Try to delete a file. If that fails, `cleaning` deletes it later."""
         try:
             await self._blobs.delete(name)
         except Unavailable:

@@ -1,4 +1,4 @@
-"""The port to what knows a table's files: their contents, and how metadata leads to them."""
+"""The port to the file formats of a table: data files, manifests and metadata."""
 
 from collections.abc import Mapping, Sequence
 from typing import Protocol
@@ -20,7 +20,7 @@ class StoredBatch(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     partition: int
     first_offset: int
-    """Records before it are left out."""
+    """Records before this offset are skipped."""
     base_offset: int
     last_offset: int
     data: bytes
@@ -34,19 +34,19 @@ class Names(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
-    """A new state of a table, which exists once its files do and the document names it."""
+    """A new state of a table, which takes effect when the table's document names it."""
 
     files: dict[str, bytes]
-    """The new files by name, the metadata among them."""
+    """The new files by name, including the metadata file."""
     metadata: str
     records: int
     size_bytes: int
     file_count: int
-    """Of all data files that the newest snapshot has."""
+    """The number of data files in the new snapshot."""
 
 
 class Addition(Protocol):
-    """Rows that are to be added to a table."""
+    """Rows to be added to a table."""
 
     async def add(self, batches: Sequence[StoredBatch]) -> int:
         """Add records; return how many of the batches were taken.
@@ -86,7 +86,7 @@ class Rebuild(Protocol):
 
 
 class TableFormat(Protocol):
-    """Makes the files of tables. Names are used in their order, without gaps."""
+    """Creates table files. It uses the given names in order, without gaps."""
 
     async def addition(self, topic: TopicInfo, base: bytes | None) -> Addition:
         """Begin to add rows to a table with this metadata; None for a new one."""

@@ -1,4 +1,4 @@
-"""Metrics of tables. They are read at a scrape and cost nothing otherwise."""
+"""Metrics of tables, computed when they are scraped."""
 
 from collections.abc import Callable, Iterator
 from itertools import islice

@@ -1,4 +1,4 @@
-"""What people want to know about the table of a topic."""
+"""The status of a topic's table, for the console."""
 
 import msgspec
 
@@ -11,7 +11,7 @@ from tidings.topics.configs import TABLE_ENABLE
 
 
 class TableStatus(msgspec.Struct):
-    """A table, or that there is none yet."""
+    """The status of a table, which may not exist yet."""
 
     is_enabled: bool
     """Whether it gets new records."""
@@ -26,7 +26,7 @@ class TableStatus(msgspec.Struct):
     missed: int = 0
     """Records that were deleted before it had them."""
     committed_ms: int = 0
-    """When it got its newest records."""
+    """The time of the last commit."""
 
 
 def table_status(broker: Broker, client: Client, topic: str) -> TableStatus | None:

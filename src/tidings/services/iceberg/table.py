@@ -37,14 +37,14 @@ from tidings.services.iceberg.format import Addition, Change, Merger, TableForma
 from tidings.topics.configs import TABLE_REBUILD, TABLE_TYPES
 
 TRIES_MAX = 20
-"""How often a change is built again because the table has changed."""
+"""The most attempts of a change while other brokers keep changing the table."""
 
 OLD_METADATA_FILES_MAX = 100
 """Replaced metadata files that are kept for readers, until `cleaning` deletes them."""
 
 
 class Known(NamedTuple):
-    """A table's document with its version; without one there is no table yet."""
+    """A table's document and its version. The document is None if there is no table yet."""
 
     document: TableDocument | None
     version: int
@@ -64,7 +64,7 @@ class Loaded(NamedTuple):
 
 
 def known_table(log: Log, topic: str, topic_id: bytes) -> Known:
-    """Return a topic's table as far as this node knows; one of a former topic counts as none."""
+    """Return a topic's table as this node knows it, ignoring that of a deleted namesake."""
     found = log.state.shared.by_name.get(table_name(topic))
     if found is None:
         return Known(None, 0)
@@ -107,7 +107,7 @@ class Table:
         *,
         topic: str,
     ) -> None:
-        """Take an existing topic."""
+        """The topic must exist."""
         self._log = log
         self._blobs = blobs
         self._clock = clock
@@ -130,7 +130,7 @@ class Table:
         reading = Committed(self._log, self._topic, table.offsets or ())
         if table.document is not None and reading.offsets == table.offsets and not reading.count:
             return False
-        # Without space the work would be for nothing.
+        # Do not convert records that cannot be stored.
         await self._log.check_space(0)
         self._files.forget()
         addition = await self._format.addition(self._info(), table.base)
@@ -160,7 +160,7 @@ class Table:
     def _moved(
         self, before: TableDocument | None, reading: Committed, change: Change | None = None
     ) -> TableDocument:
-        """Return the document after records were read, which make a change if they have rows."""
+        """Return the document with the offsets after the records that were read."""
         document = before or TableDocument(self.topic_id, "", [])
         document = replace(
             document,
@@ -290,7 +290,7 @@ class Table:
 
 
 def changed(document: TableDocument, change: Change) -> TableDocument:
-    """Return a table's document with the files of its new state."""
+    """Return a table's document after a change."""
     return replace(
         document,
         metadata=change.metadata,
@@ -302,7 +302,7 @@ def changed(document: TableDocument, change: Change) -> TableDocument:
 
 
 async def _fill(addition: Addition, reading: Committed) -> tuple[bool, bool]:
-    """Add what there is to read while there is room; return whether it has rows, and has an end."""
+    """Add records while there is room. Return whether it has rows, and whether it is full."""
     has_rows = False
     while batches := await reading.next():
         taken = len(batches)

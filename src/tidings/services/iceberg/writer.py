@@ -32,14 +32,14 @@ from tidings.topics.configs import (
 )
 
 LOOK_S = 0.2
-"""How often this broker looks for new records of tables."""
+"""The interval at which this broker checks tables for new records."""
 
 LOOK_FOR_TABLES_S = 1.0
-"""How often it looks for tables while there are none."""
+"""The same, while there are no tables."""
 
 STAND_IN_INTERVALS = 3
 STAND_IN_S = 30.0
-"""Another broker steps in when a table is behind for so many of its intervals and this long.
+"""Another broker steps in when a table has been behind for this many intervals and seconds.
 
 The preferred one may write no tables, for example without the packages for them."""
 
@@ -47,16 +47,16 @@ REBUILD_STAND_IN_S = 600.0
 """Another broker steps in when a requested rebuild has not finished after this long."""
 
 PAUSE_S = 10.0
-"""How long a table waits after a failure."""
+"""The delay after a failure."""
 
 MERGE_FILES = 16
-"""Small files are looked for when a table has so many more files than the last time."""
+"""Merging is attempted when a table has gained this many files."""
 
 DROP_INTERVAL_S = 3600.0
-"""How often old files are dropped, where `table.retention` asks for it."""
+"""The interval at which `table.retention` is applied."""
 
 IDLE_S = 300.0
-"""The format's process ends when no table needed it for this long."""
+"""The worker process is stopped after this long without work."""
 
 logger = logging.getLogger(__name__)
 
@@ -65,7 +65,7 @@ class ClosableFormat(TableFormat, Protocol):
     """A format that holds resources while it is used."""
 
     async def close(self) -> None:
-        """Free them; the next call takes them again."""
+        """Release the resources. The next call acquires them again."""
 
 
 class Writer:
@@ -90,7 +90,7 @@ class Writer:
         self._is_preferred = is_preferred
         self._cleaner = Cleaner(log, blobs, clock, format_)
         self._tables: dict[str, Table] = {}
-        # Files of each table when small ones were last looked for.
+        # The number of files of each table after the last attempt to merge.
         self._looked_at: dict[str, int] = {}
         # When a table that failed may be tried again, and when the format was last used; both in
         # loop time.
@@ -98,13 +98,13 @@ class Writer:
         self._used_s = 0.0
         self._next_drop_s = 0.0
         self._drops = 0
-        # Since when topics have no table that should have one, in loop time.
+        # Since when each topic has been waiting for its first commit, in loop time.
         self._without_since_s: dict[str, float] = {}
         self._rebuild_since_s: dict[str, float] = {}
-        # Topics of which the last commit could not take all.
+        # Topics whose last commit was full.
         self._unfinished: dict[str, None] = {}
         self.failures = 0
-        """How often a table could not be written."""
+        """The number of failed attempts to write a table."""
 
     async def run(self) -> None:
         """Write until cancelled."""
@@ -121,7 +121,7 @@ class Writer:
             await self._format.close()
 
     async def _tidy(self, tables: list[str]) -> None:
-        """Free what is not needed any more."""
+        """Release the state, files and worker that are no longer needed."""
         for topic in [
             each
             for each in (*self._tables, *self._without_since_s, *self._rebuild_since_s)
@@ -134,7 +134,7 @@ class Writer:
             await self._format.close()
 
     async def _drop_old(self, tables: list[str]) -> None:
-        """Drop what `table.retention` does not keep, if it is time."""
+        """Apply `table.retention`, if it is due."""
         if _now_s() < self._next_drop_s:
             return
         self._next_drop_s = _now_s() + DROP_INTERVAL_S
@@ -178,7 +178,7 @@ class Writer:
         await self._attempt(topic, self._write(topic, known))
 
     async def _attempt(self, topic: str, work: Awaitable[None]) -> None:
-        """Work on a table; if that fails, it pauses."""
+        """Run an operation on a table, and pause the table if it fails."""
         self._used_s = _now_s()
         try:
             await work
@@ -239,7 +239,7 @@ class Writer:
 
 
 def tables_of(log: Log) -> list[str]:
-    """Return the topics that have a table which grows."""
+    """Return the topics that have `table.enable=true`."""
     return [
         name
         for name, topic in log.state.topics.items()
@@ -248,7 +248,7 @@ def tables_of(log: Log) -> list[str]:
 
 
 def interval_of(topic: Topic) -> int:
-    """Return how many milliseconds are between two commits."""
+    """Return the interval between two commits, in milliseconds."""
     text = topic.configs.get(TABLE_INTERVAL, TOPIC_CONFIGS[TABLE_INTERVAL].default)
     with suppress(TidingsError):
         return duration_ms(text)
@@ -256,7 +256,7 @@ def interval_of(topic: Topic) -> int:
 
 
 def retention_of(topic: Topic) -> int | None:
-    """Return for how many milliseconds a table keeps records; None if it keeps all."""
+    """Return a table's retention in milliseconds, or None if it is unlimited."""
     text = topic.configs.get(TABLE_RETENTION, UNLIMITED)
     with suppress(TidingsError):
         return None if text == UNLIMITED else duration_ms(text)

@@ -37,23 +37,23 @@ _TIMES |= {
     for name, (factor, _, first, last) in list(_TIMES.items())
     if name.startswith("timestamp")
 }
-"""The factor and type of logical types, and the first and last number that Python has."""
+"""For each logical type: the factor to Arrow's unit, the Arrow type, and Python's range."""
 
 
 def reader(schema: ParsedSchema, payload: bytes) -> Read | None:
-    """Return how to read values of a schema; None if one by one."""
+    """Return a reader for many values of a schema, or None if they must be decoded singly."""
     del payload
     assert isinstance(schema, AvroSchema), "its format is Avro"
     return partial(column, schema=schema.schema) if is_known(schema.schema) else None
 
 
 def is_known(schema: AvroType) -> bool:
-    """Whether `column` reads values of a schema."""
+    """Return whether `column` supports a schema."""
     return are_few_and_known(_parts(schema, 0))
 
 
 def _parts(schema: AvroType, depth: int) -> Iterator[bool]:
-    """Yield for each part of a schema whether `column` reads it."""
+    """Yield for each part of a schema whether `column` supports it."""
     match schema.kind:
         case "union":
             kinds = [part.kind for part in schema.parts]
@@ -70,10 +70,10 @@ def _parts(schema: AvroType, depth: int) -> Iterator[bool]:
 
 
 def column(values: Cursors, schema: AvroType) -> pa.Array:
-    """Read the next part of some values.
+    """Read a value of this type at each cursor.
 
     Raises:
-        Irregular, ArrowException: Some value must be read alone.
+        Irregular, ArrowException: Some value must be decoded singly.
     """
     match schema.kind:
         case "record":
@@ -131,7 +131,7 @@ def _optional(values: Cursors, schema: AvroType) -> pa.Array:
 
 
 def _array(values: Cursors, item: AvroType) -> pa.Array:
-    """Read arrays, each in one block, as libraries write them."""
+    """Read arrays that consist of a single block, as most libraries write them."""
     left = values.signed()
     ends = pc.min_max(left).as_py()
     if len(left) and not 0 <= ends["min"] <= ends["max"] <= ITEMS_MAX:

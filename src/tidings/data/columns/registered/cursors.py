@@ -1,4 +1,4 @@
-"""Reads many values at once that were written in the same way."""
+"""Reads many records that have the same layout in lockstep."""
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
@@ -12,20 +12,21 @@ from tidings.data.columns.arrays import Irregular
 _WHOLE, _UNSIGNED = pa.int64(), pa.uint64()
 
 LONGEST = 10
-"""The bytes of the longest number."""
+"""The most bytes of a varint."""
 
 ITEMS_MAX = 1000
-"""Longer lists are read alone."""
+"""A record with a longer list is decoded singly."""
 
 PARTS_MAX = 5000
-"""So are values whose schema has more parts: a few types that each have the next one twice are
-billions."""
+"""So is a record whose schema has more parts. A few types that each contain the next one twice have
+billions.
+"""
 
 
 class Cursors:
-    """A place in each of many values, which lie behind each other in one buffer.
+    """A position in each of many records that share one buffer.
 
-    Nothing is read beyond the end of a value, and a place only moves forward.
+    Positions only move forward, and never beyond the end of their record.
     """
 
     def __init__(
@@ -40,7 +41,7 @@ class Cursors:
 
     @classmethod
     def of(cls, values: pa.BinaryArray) -> "Cursors":
-        """Return cursors at the first byte of some values. None of them is null."""
+        """Return cursors at the first byte of records, none of which may be null."""
         _, offsets, data = values.buffers()
         ends = pa.Array.from_buffers(
             pa.int32(), len(values) + 1, [None, offsets], offset=values.offset
@@ -73,12 +74,12 @@ class Cursors:
         self.at = after
 
     def _byte(self) -> pa.Int64Array:
-        """Return the next byte; any byte where a value has ended."""
+        """Return the next byte of each record. It is arbitrary for a record that has ended."""
         place = pc.min_element_wise(self.at, pa.scalar(len(self._bytes) - 1, _WHOLE))
         return self._bytes.take(place).cast(_WHOLE)
 
     def numbers(self) -> pa.Int64Array:
-        """Read a number, with seven bits a byte, the lowest first."""
+        """Read an unsigned varint."""
         if not len(self):
             return self.at
         if not len(self._bytes):
@@ -102,17 +103,17 @@ class Cursors:
         return found
 
     def signed(self) -> pa.Int64Array:
-        """Read a number whose lowest bit is the sign."""
+        """Read a zigzag varint."""
         return unfolded(self.numbers())
 
     def bytes_of(self, sizes: pa.Int64Array | int) -> pa.BinaryArray:
-        """Read so many bytes of each."""
+        """Read the given number of bytes from each record."""
         before = self.at
         self.move(sizes)
         count = len(before)
         if not count:
             return pa.array([], pa.binary())
-        # The offsets of an array that has the wanted bytes, and between them what is not wanted.
+        # Build an array that alternates between the wanted bytes and the gaps between them.
         pairs = pc.bit_wise_or(before, pc.shift_left(self.at, pa.scalar(32, _WHOLE)))
         offsets = pairs.buffers()[1]
         both = pa.Array.from_buffers(pa.binary(), 2 * count - 1, [None, offsets, self._data])
@@ -120,16 +121,16 @@ class Cursors:
         return both.filter(pa.Array.from_buffers(pa.bool_(), len(both), [None, every_other]))
 
     def fixed(self, kind: pa.DataType) -> pa.Array:
-        """Read a float or whole number as Arrow has it."""
+        """Read a little-endian float or integer."""
         found = self.bytes_of(kind.bit_width // 8)
         return pa.Array.from_buffers(kind, len(found), [None, found.buffers()[2]])
 
     def some(self, mask: pa.BooleanArray) -> "Cursors":
-        """Return cursors in some of the values."""
+        """Return the cursors that a mask selects."""
         return Cursors(self._data, self.at.filter(mask), self._ends.filter(mask), self._rounded)
 
     def within(self, sizes: pa.Int64Array) -> "Cursors":
-        """Return cursors for the next bytes, so many of each, and move behind them."""
+        """Return cursors that are limited to the next bytes, and skip these bytes."""
         before = self.at
         self.move(sizes)
         return Cursors(self._data, before, self.at, self._rounded)
@@ -144,27 +145,27 @@ class Cursors:
         return [bisect_left(ends, position) for position in self._rounded]
 
     def follow(self, others: "Cursors", mask: pa.BooleanArray) -> None:
-        """Move to where those are that `some` returned for the same mask."""
+        """Advance to the positions of cursors that `some` returned for the same mask."""
         self.at = pc.replace_with_mask(self.at, mask, others.at)
 
 
 Read = Callable[[Cursors], pa.Array]
-"""Reads values of one schema; raises Irregular or ArrowException if some must be read alone."""
+"""Reads records of one schema. Raises Irregular or ArrowException if one must be decoded singly."""
 
 
 def are_few_and_known(parts: Iterator[bool]) -> bool:
-    """Return whether all parts of a schema are known, and there are not too many."""
+    """Return whether all parts of a schema are supported, and there are at most `PARTS_MAX`."""
     return all(islice(parts, PARTS_MAX)) and next(parts, None) is None
 
 
 def unfolded(numbers: pa.Int64Array) -> pa.Int64Array:
-    """Return numbers with signs, which were in their lowest bits."""
+    """Undo the zigzag encoding."""
     half = pc.bit_wise_and(pc.shift_right(numbers, 1), 2**63 - 1)
     return pc.bit_wise_xor(half, pc.negate(pc.bit_wise_and(numbers, 1)))
 
 
 def spread(some: pa.Array, mask: pa.BooleanArray) -> pa.Array:
-    """Return values that belong where a mask is true, with nulls between them."""
+    """Place values where a mask is true, and nulls elsewhere."""
     places = pc.subtract(pc.cumulative_sum(mask.cast(_WHOLE)), 1)
     return some.take(pc.if_else(mask, places, pa.scalar(None, _WHOLE)))
 

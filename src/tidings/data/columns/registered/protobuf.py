@@ -41,14 +41,14 @@ _FIXED = {
 _TIMESTAMP = "google.protobuf.Timestamp"
 _TIME = pa.timestamp("us", "UTC")
 _SECONDS = (-62_135_596_800, 253_402_300_799)
-"""The first and last second of a time that Python has."""
+"""The range of Python's datetime, in seconds."""
 
 _VARINT, _FIXED64, _BYTES, _FIXED32 = 0, 1, 2, 5
-"""How a field is written; the lowest three bits of its tag say so."""
+"""The wire types, which are the lowest three bits of a tag."""
 
 
 def reader(schema: ParsedSchema, payload: bytes) -> Read | None:
-    """Return how to read messages of the same type as this one; None if one by one."""
+    """Return a reader for many messages of this one's type, or None if there is none."""
     assert isinstance(schema, ProtobufSchema), "its format is Protobuf"
     indexes = payload[: read_indexes(payload)[1]]
     kind = schema.message_type(payload)
@@ -64,12 +64,12 @@ def reader(schema: ParsedSchema, payload: bytes) -> Read | None:
 
 
 def is_known(kind: Descriptor) -> bool:
-    """Whether `column` reads messages of a type."""
+    """Return whether `column` supports a message type."""
     return are_few_and_known(_parts(kind, 0))
 
 
 def _parts(kind: Descriptor, depth: int) -> Iterator[bool]:
-    """Yield for each part of a type whether `column` reads it."""
+    """Yield for each part of a message type whether `column` supports it."""
     if kind.full_name == _TIMESTAMP and depth:
         yield True
         return
@@ -126,7 +126,7 @@ class _Messages:
         return found if field.has_presence else found.fill_null(_default_of(field))
 
     def _read(self, field: Field, mask: pa.BooleanArray, tag: int) -> pa.Array:
-        """Read a field of the messages that have it next, or several of one if they are packed."""
+        """Read a field, or a packed run of it, from the messages that the mask selects."""
         some = self._values.some(mask)
         is_packed = field.is_repeated and tag != _tag_of(field)
         found = _packed(some, field) if is_packed else _one(some, field)
@@ -172,7 +172,7 @@ def _tag_of(field: Field) -> int:
 
 
 def _packed(values: Cursors, field: Field) -> pa.ListArray:
-    """Read numbers that stand behind each other without tags."""
+    """Read a packed repeated field."""
     inner = values.within(values.numbers())
     numbers = pa.array(range(len(values)), pa.int64())
     rows, items = [numbers[:0]], [_one(inner.some(pc.less(numbers, 0)), field)]

@@ -12,7 +12,7 @@ from starlette.routing import Route
 from tidings import extras
 from tidings.client.topic_source import ClusterSource
 from tidings.data.sql.apart import Queries
-from tidings.data.sql.messages import Done, Progress, Question
+from tidings.data.sql.messages import Done, Progress, QueryRequest
 from tidings.errors import InvalidRequest
 from tidings.services.access import Access
 from tidings.services.console.answers import FAILURES, Json, failure
@@ -33,7 +33,7 @@ def routes(access: Access, queries: Queries) -> list[Route]:
     async def fields(request: Request) -> Response:
         """Return the fields of a topic with their types."""
         extras.SQL.require("SQL")
-        steps = _steps(Question(fields_of=request.path_params["topic"]))
+        steps = _steps(QueryRequest(fields_of=request.path_params["topic"]))
         async with aclosing(steps):
             last = [step async for step in steps][-1]
         assert isinstance(last, Done), "it is the last one"
@@ -52,13 +52,13 @@ def routes(access: Access, queries: Queries) -> list[Route]:
         if download not in ("", "csv", "jsonl"):
             raise HTTPException(400, "The parameter download must be csv or jsonl.")
         time_zone = asked.get("time_zone", "UTC")
-        question = Question(asked.get("q", ""), time_zone=time_zone, download=download)
-        return StreamingResponse(_lines(_steps(question)), media_type="application/x-ndjson")
+        query = QueryRequest(asked.get("q", ""), time_zone=time_zone, download=download)
+        return StreamingResponse(_lines(_steps(query)), media_type="application/x-ndjson")
 
-    async def _steps(question: Question) -> AsyncGenerator[Progress | Done, None]:
+    async def _steps(query: QueryRequest) -> AsyncGenerator[Progress | Done, None]:
         async with (
             access.cluster() as cluster,
-            aclosing(queries.ask(ClusterSource(cluster), question)) as steps,
+            aclosing(queries.ask(ClusterSource(cluster), query)) as steps,
         ):
             async for step in steps:
                 yield step

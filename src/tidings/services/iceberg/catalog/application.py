@@ -50,7 +50,7 @@ def catalog_application(
         try:
             return _json(await visitors.log_in(request))
         except NoUser as error:
-            # OAuth has a form for errors, and clients read no other.
+            # OAuth clients understand only OAuth's own error format.
             told = {"error": "invalid_client", "error_description": str(error)}
             return Response(msgspec.json.encode(told), 401, media_type="application/json")
 
@@ -75,7 +75,8 @@ def catalog_application(
         client = await visitors.client_of(request)
         name = request.path_params["table"]
         if request.path_params["namespace"] != NAMESPACE:
-            # Such as `orders.files`, which some readers first take for a table.
+            # Some readers first try a metadata table, such as `orders.files`, under another
+            # namespace.
             raise no_table(name)
         endpoint = str(request.base_url).rstrip("/")
         return await tables.load(client, name, endpoint)
@@ -94,8 +95,8 @@ def catalog_application(
     async def other(request: Request) -> Response:
         await visitors.client_of(request)
         if request.method in ("GET", "HEAD"):
-            raise Refused(404, "NotFoundException", "The catalog has nothing at this address.")
-        text = "Only the brokers write tables: each has the records of its topic. Produce to that."
+            raise Refused(404, "NotFoundException", "The catalog has no such endpoint.")
+        text = "Only the brokers write tables. Produce to the topic instead."
         raise Refused(403, "ForbiddenException", text)
 
     inside = "/v1/namespaces/{namespace}"
@@ -133,7 +134,7 @@ async def _explain(_request: Request, error: Exception) -> Response:
         case HTTPException():
             status, kind = error.status_code, "BadRequestException"
         case _:
-            logger.warning("the catalog could not answer: %s", error)
+            logger.warning("the catalog could not respond: %s", error)
             status, kind = 503, "ServiceUnavailableException"
     told = {"message": str(error), "type": kind, "code": status}
     return Response(

@@ -1,6 +1,6 @@
-"""Keys that this cluster's brokers give out, and know again without keeping them.
+"""Temporary keys, which every broker of the cluster can verify without storing them.
 
-A key is an id that says what it is for, and a secret that only the brokers can compute from it.
+A key is an id that encodes its purpose, and a secret that only the brokers can derive from the id.
 """
 
 import hmac
@@ -26,14 +26,14 @@ CLOCK_SKEW_MS_MAX = 15 * 60 * 1000
 
 
 class UserKey(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """Stands for a user who has logged in."""
+    """Identifies a user who has logged in."""
 
     expires_ms: int
     user: str
 
 
 class TableKey(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """Opens the files of one table to one client."""
+    """Lets one principal read the files of one table."""
 
     expires_ms: int
     topic_id: bytes
@@ -46,7 +46,7 @@ T = TypeVar("T", UserKey, TableKey)
 
 
 class Key(msgspec.Struct, frozen=True):
-    """A key as its holder gets it."""
+    """A key as it is issued."""
 
     key_id: str
     secret: str
@@ -54,7 +54,7 @@ class Key(msgspec.Struct, frozen=True):
 
 
 class Keys:
-    """Makes keys, and knows what they are for."""
+    """Issues and verifies keys."""
 
     def __init__(self, log: Log, clock: Clock, rng: random.Random) -> None:
         self._log = log
@@ -83,9 +83,9 @@ class Keys:
         return found.content
 
     async def open(self, key_id: str, use: type[T]) -> tuple[T, str] | None:
-        """Return what a key is for, and its secret; None if it is none, or too old."""
+        """Return the purpose and secret of a key, or None if it is invalid or has expired."""
         if self._log.state.shared.by_name.get(SECRET) is None:
-            # Another broker may just have made it.
+            # Another broker may just have created the secret.
             await self._log.barrier()
         common = self._log.state.shared.by_name.get(SECRET)
         if common is None:

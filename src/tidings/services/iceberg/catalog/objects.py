@@ -23,19 +23,19 @@ from tidings.services.iceberg.catalog.keys import Keys, TableKey
 from tidings.services.iceberg.catalog.signatures import Signed, is_right, signature_of
 
 CACHE_BYTES_MAX = 64 * 1024 * 1024
-"""Readers ask for a file in many parts. So whole files are kept, up to this size."""
+"""Readers request a file in many ranges, so whole files are cached, up to this size."""
 
 READS_MAX = 4
-"""Files that are read at the same time. Readers ask for all of a table's at once."""
+"""The most files that are read at a time. Readers request all files of a table at once."""
 
 _RANGE = re.compile(r"bytes=(\d{0,18})-(\d{0,18})")
 
 _MODIFIED = "Thu, 01 Jan 2026 00:00:00 GMT"
-"""Files never change, and some readers want a time."""
+"""Files never change, but some readers require a modification time."""
 
 
 class _Refused(Exception):
-    """A request is refused; with the status and the code that S3 has for it."""
+    """An error response, with S3's status and error code."""
 
     def __init__(self, status: int, code: str, text: str) -> None:
         super().__init__(text)
@@ -54,7 +54,7 @@ class Objects:
         self._reads = asyncio.Semaphore(READS_MAX)
 
     async def answer(self, request: Request) -> Response:
-        """Answer a request for a file."""
+        """Respond to a request for a file."""
         try:
             return await self._answer(request)
         except _Refused as error:
@@ -73,7 +73,7 @@ class Objects:
         key = await self._key_of(request)
         file = requested_file(request.url.path)
         if file is None:
-            raise _Refused(403, "AccessDenied", "This key opens the files of a table, by name.")
+            raise _Refused(403, "AccessDenied", "This key can only read the files of one table.")
         origin, name = file
         if await self._document(key.topic_id, origin) is None:
             raise _no_file()
@@ -84,10 +84,10 @@ class Objects:
         return _part(data, request)
 
     async def _key_of(self, request: Request) -> TableKey:
-        """Return the key with which a request is signed, if it still has the right to read."""
+        """Return the key that signed a request, if its holder may still read the topic."""
         signature = signature_of(request.headers.get("authorization", ""))
         if signature is None:
-            raise _Refused(403, "AccessDenied", "Sign requests with the keys of the catalog.")
+            raise _Refused(403, "AccessDenied", "Sign requests with the keys from the catalog.")
         opened = await self._keys.open(signature.key_id, TableKey)
         signed = Signed(
             request.method,
@@ -105,12 +105,12 @@ class Objects:
         topic = self._broker.log.state.topic_ids.get(key.topic_id)
         if topic is None or not self._broker.authorizer.allows(client, READ_TOPIC, topic):
             raise _Refused(
-                403, "AccessDenied", "The topic is gone, or you may not read it any more."
+                403, "AccessDenied", "The topic was deleted, or you may no longer read it."
             )
         return key
 
     async def _document(self, topic_id: bytes, origin: str) -> SharedDocument | None:
-        """Return the document that says which topic a file belongs to."""
+        """Return the document that reserves an origin for this topic, or None."""
         name, shared = reserved_name(topic_id, origin), self._broker.log.state.shared
         if name not in shared.by_name:
             await self._broker.catch_up()
@@ -142,7 +142,7 @@ def _no_file() -> _Refused:
 
 
 def _part(data: bytes, request: Request) -> Response:
-    """Return the part of a file that a request wants."""
+    """Respond with the requested range of a file."""
     headers = {
         "Accept-Ranges": "bytes",
         "Last-Modified": _MODIFIED,

@@ -1,6 +1,6 @@
-"""The catalog as a part of a broker, which also writes the tables.
+"""Adds the catalog and the table writer to a broker.
 
-A broker without tables imports nothing else of this package.
+A broker without tables imports neither.
 """
 
 import asyncio
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 NAME = "Iceberg catalog"
 
 LOOK_S = 1.0
-"""How often a broker without tables looks for one."""
+"""The interval at which a broker without tables checks for one."""
 
 DOCUMENTS = "table"
-"""How the names of all documents about tables begin."""
+"""The common prefix of all documents about tables."""
 
 
 def catalog_part(

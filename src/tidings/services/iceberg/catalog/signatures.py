@@ -1,4 +1,4 @@
-"""Checks the signature of a request to an object store: AWS's version 4.
+"""Verifies AWS Signature Version 4.
 
 A client signs a text made of the request with a secret that it never sends.
 """
@@ -11,7 +11,7 @@ from hashlib import sha256
 from typing import NamedTuple
 
 SKEW_MS_MAX = 15 * 60 * 1000
-"""How far the clocks of a client and a broker may be apart."""
+"""The most that the clocks of a client and a broker may differ."""
 
 _ALGORITHM = "AWS4-HMAC-SHA256"
 
@@ -39,10 +39,10 @@ class Signed(NamedTuple):
 
     method: str
     path: str
-    """As it was sent, with its percent signs."""
+    """Percent-encoded, as it was sent."""
     query: str
     headers: Mapping[str, str]
-    """By names in lower case."""
+    """By lowercase name."""
 
 
 def signature_of(authorization: str) -> Signature | None:
@@ -55,7 +55,7 @@ def signature_of(authorization: str) -> Signature | None:
 
 
 def is_right(signature: Signature, request: Signed, secret: str, now_ms: int) -> bool:
-    """Whether the holder of a secret has signed a request, lately and for this host."""
+    """Return whether a request was signed with this secret, recently and for this host."""
     told = request.headers.get("x-amz-date", "")
     try:
         signed_ms = datetime.strptime(told, _TIME).replace(tzinfo=UTC).timestamp() * 1000
@@ -73,7 +73,7 @@ def is_right(signature: Signature, request: Signed, secret: str, now_ms: int) ->
 
 
 def _canonical(signature: Signature, request: Signed) -> str:
-    """Return a request as its client signed it."""
+    """Return the canonical request, which the client signed."""
     query = "&".join(
         sorted(part if "=" in part else f"{part}=" for part in request.query.split("&") if part)
     )

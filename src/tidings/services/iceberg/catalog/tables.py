@@ -38,7 +38,7 @@ PREFIXES_MAX = 500
 
 
 class Refused(Exception):
-    """A request is refused, with the status and Iceberg's name for the error."""
+    """An error response, with its status and Iceberg's name for the error."""
 
     def __init__(self, status: int, kind: str, text: str) -> None:
         super().__init__(text)
@@ -155,7 +155,7 @@ class Tables:
             "s3.path-style-access": "true",
             "s3.access-key-id": key.key_id,
             "s3.secret-access-key": key.secret,
-            # Nobody checks it; Trino takes no keys without one.
+            # It is never checked, but Trino accepts no keys without one.
             "s3.session-token": "none",
             "s3.session-token-expires-at-ms": str(key.expires_ms),
             "client.refresh-credentials-endpoint": (
@@ -167,12 +167,12 @@ class Tables:
 
 
 def no_table(name: str) -> Refused:
-    """Return the error for a table that is not there."""
+    """Return the error for a table that does not exist."""
     hint = f"tidings topics alter {name} --config table.enable=true"
-    text = f"There is no table {name} yet. A topic gets one soon after this: {hint}"
+    text = f"There is no table {name} yet. Create it with: {hint}"
     return Refused(404, "NoSuchTableException", text)
 
 
 def config(direct: Mapping[str, str] | None) -> Json:
-    """Return what readers learn first; they may know better than `direct` says."""
+    """Return the catalog's config. A reader's own settings override `direct`."""
     return {"defaults": direct or {}, "overrides": {}, "endpoints": list(ENDPOINTS)}

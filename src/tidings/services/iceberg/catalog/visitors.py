@@ -1,4 +1,4 @@
-"""Who asks the catalog: by password, or with a token that was given for one."""
+"""Authenticates users of the catalog, by password or by a token that was issued for one."""
 
 from hmac import compare_digest
 from urllib.parse import parse_qsl
@@ -15,11 +15,11 @@ BEARER = "bearer "
 
 
 class NoUser(Exception):
-    """A request is of no user; the text says what to do."""
+    """A request is not authenticated. The message says what to do."""
 
 
 class Token(msgspec.Struct):
-    """A token, as OAuth 2 has it."""
+    """An OAuth 2 token response."""
 
     access_token: str
     token_type: str = "bearer"  # noqa: S105 -- a word of OAuth
@@ -28,13 +28,13 @@ class Token(msgspec.Struct):
 
 
 class Visitors:
-    """Knows the clients behind requests."""
+    """Identifies the client of a request."""
 
     def __init__(self, keys: Keys) -> None:
         self._keys = keys
 
     async def client_of(self, request: Request) -> Client:
-        """Return who asks, as ACLs name it.
+        """Return the client of a request, for ACLs.
 
         Raises:
             NoUser: The broker's clients have to log in, and this one did not.
@@ -52,7 +52,7 @@ class Visitors:
         return Client(host, user((await self._logged_in(request, None)).name))
 
     async def log_in(self, request: Request) -> Token:
-        """Return a token for the user whose name and password a form has, or a header.
+        """Issue a token for the user name and password in a form or a header.
 
         Raises:
             NoUser: They are wrong.

@@ -1,4 +1,4 @@
-"""The broker's side of the child process, which it starts when a table needs it."""
+"""The broker's side of the worker process, which starts when a table needs it."""
 
 import asyncio
 import logging
@@ -23,11 +23,12 @@ from tidings.services.iceberg.format import (
     TableFormat,
     TopicInfo,
 )
-from tidings.services.iceberg.worker import frames
+from tidings.services.iceberg.worker import messages
 
-PATIENCE_S = 1800.0
-"""How long the process may take for an answer: a million records with a thousand fields take
-minutes, and it only gets the time that the broker leaves."""
+TIMEOUT_S = 1800.0
+"""The time limit for a response. A million records with a thousand fields take minutes, and the
+process has a low priority.
+"""
 
 _MODULE = "tidings.services.iceberg.worker.process"
 
@@ -36,34 +37,36 @@ T = TypeVar("T")
 ReadFile = Callable[[str], Awaitable[bytes | None]]
 """Returns a file by its name, or None."""
 
-_ANSWERS: msgspec.msgpack.Decoder[frames.Answer] = msgspec.msgpack.Decoder(frames.Answer)
+_MESSAGES: msgspec.msgpack.Decoder[messages.WorkerMessage] = msgspec.msgpack.Decoder(
+    messages.WorkerMessage
+)
 
 logger = logging.getLogger(__name__)
 
 
 class WorkerProcess:
-    """Makes files of tables in a child process, one table at a time."""
+    """Creates table files in a child process, one table at a time."""
 
     def __init__(self, log: Log, read: ReadFile, clock: Clock, around: tuple[str, str]) -> None:
-        """Take what is around the name of a file in its address; see `close`."""
+        """`around` is the prefix and suffix of the addresses of files. Call `close` at the end."""
         self._log = log
         self._read = read
         self._clock = clock
         self._around = around
         self._child: Child | None = None
-        # What the process knows of the registry's topic.
+        # How much of the topic `_schemas` the process has received.
         self._schema_topic = b""
         self._schema_offsets: Sequence[int] = ()
 
     async def addition(self, topic: TopicInfo, base: bytes | None) -> Addition:
         """See `TableFormat`."""
         await self._discard_if_dead()
-        await self._teach_schemas()
-        await self._ask(frames.Begin(topic, base), type(None))
+        await self._send_schemas()
+        await self._call(messages.Begin(topic, base), type(None))
         return _Addition(self)
 
-    async def _teach_schemas(self) -> None:
-        """Tell the process of the registry's new schemas."""
+    async def _send_schemas(self) -> None:
+        """Send new records of the topic `_schemas` to the process."""
         topic = self._log.state.topics.get(SCHEMAS)
         topic_id = b"" if topic is None else topic.topic_id
         if topic_id != self._schema_topic:
@@ -73,65 +76,65 @@ class WorkerProcess:
             return
         reading = Committed(self._log, SCHEMAS, self._schema_offsets)
         while batches := await reading.next():
-            await self._ask(frames.Learn(batches), type(None))
+            await self._call(messages.Learn(batches), type(None))
             reading.take(batches)
         self._schema_offsets = reading.offsets
 
     async def rebuild(self, topic: TopicInfo, base: bytes) -> Rebuild:
         """See `TableFormat`."""
         await self._discard_if_dead()
-        await self._teach_schemas()
-        await self._ask(frames.BeginRebuild(topic, base), type(None))
+        await self._send_schemas()
+        await self._call(messages.BeginRebuild(topic, base), type(None))
         return _Rebuild(self)
 
     async def rewrite_file(self, names: Names) -> Mapping[str, bytes]:
         """See `Rebuild.next_file`."""
-        return await self._ask(frames.RewriteFile(names), dict[str, bytes])
+        return await self._call(messages.RewriteFile(names), dict[str, bytes])
 
     async def merge(self, base: bytes, names: Names) -> Merger | None:
         """See `TableFormat`."""
-        files = await self._ask(frames.Merge(base, names), dict[str, bytes])
+        files = await self._call(messages.Merge(base, names), dict[str, bytes])
         return _Merger(self, files) if files else None
 
     async def drop(self, base: bytes, names: Names, before_ms: int) -> Change | None:
         """See `TableFormat`."""
-        question = frames.Drop(base, names, before_ms, self._clock.now_ms())
-        return await self._ask(question, Change | None)  # type: ignore[arg-type]  # of msgspec
+        request = messages.Drop(base, names, before_ms, self._clock.now_ms())
+        return await self._call(request, Change | None)  # type: ignore[arg-type]  # of msgspec
 
     async def files_of(self, base: bytes) -> Sequence[str]:
         """See `TableFormat`."""
-        return await self._ask(frames.FilesOf(base), list[str])
+        return await self._call(messages.FilesOf(base), list[str])
 
     async def add(self, batches: Sequence[StoredBatch]) -> int:
         """See `Addition`."""
-        return await self._ask(frames.Add(batches), int)
+        return await self._call(messages.Add(batches), int)
 
     async def finish(self, names: Names) -> Mapping[str, bytes]:
         """See `Addition.close`."""
-        return await self._ask(frames.Close(names), dict[str, bytes])
+        return await self._call(messages.Close(names), dict[str, bytes])
 
     async def append(
         self, base: bytes | None, names: Names, offsets: Sequence[int]
     ) -> Change | None:
         """See `Addition.onto`."""
-        request = frames.Append(base, names, offsets, self._clock.now_ms())
-        return await self._ask(request, Change | None)  # type: ignore[arg-type]  # of msgspec
+        request = messages.Append(base, names, offsets, self._clock.now_ms())
+        return await self._call(request, Change | None)  # type: ignore[arg-type]  # of msgspec
 
     async def replace(self, base: bytes, names: Names) -> Change | None:
         """See `Merger.onto`."""
-        question = frames.Replace(base, names, self._clock.now_ms())
-        return await self._ask(question, Change | None)  # type: ignore[arg-type]  # of msgspec
+        request = messages.Replace(base, names, self._clock.now_ms())
+        return await self._call(request, Change | None)  # type: ignore[arg-type]  # of msgspec
 
-    async def _ask(self, question: frames.Question, kind: type[T]) -> T:
-        """Return the answer to a question.
+    async def _call(self, request: messages.Request, kind: type[T]) -> T:
+        """Send a request, and return its result.
 
         Raises:
-            Unavailable: There is none.
+            Unavailable: The request or the process failed.
         """
         try:
             self._child = self._child or await Child.start(_MODULE, *self._around)
-            async with asyncio.timeout(PATIENCE_S):
-                response = await self._exchange(self._child, question)
+            async with asyncio.timeout(TIMEOUT_S):
+                response = await self._exchange(self._child, request)
         except (ChildExited, MessageTooLarge, OSError) as error:
             await self.close()
             reason = str(error) or ("it timed out" if isinstance(error, OSError) else "it died")
@@ -140,20 +143,20 @@ class WorkerProcess:
             # The response would arrive for another request.
             await self.close()
             raise
-        if isinstance(response, frames.Failed):
+        if isinstance(response, messages.Failed):
             raise Unavailable(f"the table files could not be created: {response.reason}")
         return msgspec.convert(response.result, kind)
 
     async def _exchange(
-        self, child: Child, question: frames.Question
-    ) -> frames.Done | frames.Failed:
-        await child.send(question)
+        self, child: Child, request: messages.Request
+    ) -> messages.Done | messages.Failed:
+        await child.send(request)
         while True:
-            match message := await child.receive(_ANSWERS, frames.MESSAGE_BYTES_MAX):
-                case frames.Said(level, text):
+            match message := await child.receive(_MESSAGES, messages.MESSAGE_BYTES_MAX):
+                case messages.LogRecord(level, text):
                     logger.log(level, "%s", text)
-                case frames.Read(name):
-                    await child.send(frames.File(await self._read(name)))
+                case messages.Read(name):
+                    await child.send(messages.File(await self._read(name)))
                 case _:
                     return message
 

@@ -1,4 +1,4 @@
-"""Lists the data files of a snapshot, as Iceberg does: in manifests, and a list of these."""
+"""Reads and writes the manifests and the manifest list of a snapshot."""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
@@ -57,7 +57,7 @@ def without(
     schema: Schema,
     io: TableIO,
 ) -> tuple[list[ManifestFile], list[DataFile]]:
-    """Return manifests in which some files are removed, and these files."""
+    """Return the manifests with some files marked as deleted, and those files."""
     kept: list[ManifestFile] = []
     stay: list[ManifestEntry] = []
     gone: list[ManifestEntry] = []
@@ -79,7 +79,7 @@ def without(
 
 
 ENTRIES_MIN = 100
-"""Manifests with fewer files are put together when files are merged."""
+"""Manifests with fewer entries are combined whenever files are removed."""
 
 
 def _as(

@@ -14,7 +14,7 @@ from pyiceberg.schema import Schema
 
 SNAPSHOTS_MAX = 100
 SNAPSHOT_MS_MAX = 24 * 60 * 60 * 1000
-"""How many snapshots stay, and how long."""
+"""The most snapshots that are kept, and their greatest age."""
 
 TOTALS = ("total-records", "total-files-size", "total-data-files")
 
@@ -24,10 +24,10 @@ Json = dict[str, Any]
 
 
 class Metadata:
-    """The metadata of a table, which can be changed."""
+    """The mutable metadata of a table."""
 
     def __init__(self, fields: Json) -> None:
-        """Take what `decode` or `new` returns."""
+        """Use `decode` or `new` to create one."""
         self._fields = fields
 
     @classmethod
@@ -126,7 +126,7 @@ class Metadata:
     ) -> None:
         """Make a new snapshot the current one, and drop old ones."""
         before = self.snapshot
-        # Iceberg's readers expect times that do not go back.
+        # Readers expect timestamps that never decrease.
         now_ms = max(now_ms, self._fields["last-updated-ms"])
         snapshot = {
             "snapshot-id": snapshot_id,

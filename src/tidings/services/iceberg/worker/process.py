@@ -18,7 +18,7 @@ from tidings.data.schemas.catalog import Catalog
 from tidings.errors import Unavailable
 from tidings.services.iceberg.addresses import Addresses
 from tidings.services.iceberg.format import StoredBatch
-from tidings.services.iceberg.worker import frames
+from tidings.services.iceberg.worker import messages
 from tidings.services.iceberg.worker.appending import Addition
 from tidings.services.iceberg.worker.rebuilding import Rebuild
 from tidings.services.iceberg.worker.rows import rows_of
@@ -28,7 +28,7 @@ from tidings.services.iceberg.worker.upkeep import Merger, files_of, without_old
 NICENESS = 10
 """When cores are scarce, the broker has priority."""
 
-_REQUESTS: msgspec.msgpack.Decoder[frames.Question] = msgspec.msgpack.Decoder(frames.Question)
+_REQUESTS: msgspec.msgpack.Decoder[messages.Request] = msgspec.msgpack.Decoder(messages.Request)
 
 logger = logging.getLogger(__name__)
 
@@ -49,21 +49,21 @@ class Worker:
             while True:
                 self._channel.send(self._respond(self._channel.receive(_REQUESTS)))
 
-    def _respond(self, request: frames.Question) -> frames.Done | frames.Failed:
+    def _respond(self, request: messages.Request) -> messages.Done | messages.Failed:
         try:
-            return frames.Done(self._execute(request))
+            return messages.Done(self._execute(request))
         except ChildExited:
             raise
         except Unavailable as error:
-            return frames.Failed(str(error))
+            return messages.Failed(str(error))
         except Exception as error:
             logger.exception("the table worker failed")
-            return frames.Failed(f"{type(error).__name__}: {error}")
+            return messages.Failed(f"{type(error).__name__}: {error}")
 
     def _read_file(self, name: str) -> bytes:
-        self._channel.send(frames.Read(name))
+        self._channel.send(messages.Read(name))
         response = self._channel.receive(_REQUESTS)
-        assert isinstance(response, frames.File), "the broker sends the requested file"
+        assert isinstance(response, messages.File), "the broker sends the requested file"
         if response.data is None:
             raise FileNotFoundError(name)
         return response.data
@@ -75,30 +75,30 @@ class Worker:
         apply_records(self._catalog, (rows for _, rows in rows_of(batches)))
         self._schemas = Schemas(lambda: self._catalog)
 
-    def _execute(self, request: frames.Question) -> object:
+    def _execute(self, request: messages.Request) -> object:
         match request, self._job:
-            case frames.Learn(batches), _:
+            case messages.Learn(batches), _:
                 self._learn(batches)
-            case frames.Begin(topic, base), _:
+            case messages.Begin(topic, base), _:
                 self._job = Addition(topic, base, self._schemas, self._store)
-            case frames.Add(batches), Addition() as addition:
+            case messages.Add(batches), Addition() as addition:
                 return addition.add(batches)
-            case frames.Close(names), Addition() as addition:
+            case messages.Close(names), Addition() as addition:
                 return addition.close(names)
-            case frames.Append(base, names, offsets, now_ms), Addition() as addition:
+            case messages.Append(base, names, offsets, now_ms), Addition() as addition:
                 return addition.onto(base, names, offsets, now_ms)
-            case frames.Merge(base, names), _:
+            case messages.Merge(base, names), _:
                 self._job = Merger(base, names, self._store)
                 return self._job.files
-            case frames.BeginRebuild(topic, base), _:
+            case messages.BeginRebuild(topic, base), _:
                 self._job = Rebuild(topic, base, self._schemas, self._store)
-            case frames.RewriteFile(names), Rebuild() as rebuild:
+            case messages.RewriteFile(names), Rebuild() as rebuild:
                 return rebuild.next_file(names)
-            case frames.Replace(base, names, now_ms), (Merger() | Rebuild()) as job:
+            case messages.Replace(base, names, now_ms), (Merger() | Rebuild()) as job:
                 return job.onto(base, names, now_ms)
-            case frames.Drop(base, names, before_ms, now_ms), _:
+            case messages.Drop(base, names, before_ms, now_ms), _:
                 return without_old(base, names, before_ms, now_ms, self._store)
-            case frames.FilesOf(base), _:
+            case messages.FilesOf(base), _:
                 return files_of(base, self._store)
             case _:
                 raise AssertionError(f"{type(request).__name__} is out of order")
@@ -113,7 +113,7 @@ class _ToBroker(logging.Handler):
         self._channel = channel
 
     def emit(self, record: logging.LogRecord) -> None:
-        self._channel.send(frames.Said(record.levelno, self.format(record)))
+        self._channel.send(messages.LogRecord(record.levelno, self.format(record)))
 
 
 def main() -> None:

@@ -1,4 +1,4 @@
-"""Turns stored batches into the rows of a table, whose keys and values are still bytes."""
+"""Extracts the records of stored batches, with keys and values as bytes."""
 
 import logging
 from collections.abc import Iterator, Sequence
@@ -15,7 +15,7 @@ logger = logging.getLogger(__name__)
 
 
 class _Taking(Iterator[Stored]):
-    """Passes on batches with records, and counts all."""
+    """Yields the batches that have records, and counts all batches."""
 
     def __init__(self, batches: Sequence[StoredBatch]) -> None:
         self._batches = batches
@@ -31,10 +31,10 @@ class _Taking(Iterator[Stored]):
 
 
 def rows_of(batches: Sequence[StoredBatch]) -> Iterator[tuple[int, pa.RecordBatch]]:
-    """Yield the records of batches, some megabytes at a time, with the columns of `RAW`.
+    """Yield the records of batches in chunks with the columns of `RAW`.
 
-    With them comes how many of the batches they and all records before them are from. A batch that
-    nobody can read becomes one row, with the whole batch as its value.
+    Each chunk comes with the number of batches consumed so far. A malformed batch becomes one row,
+    with the whole batch as its value.
     """
     done = 0
     while done < len(batches):
@@ -45,7 +45,7 @@ def rows_of(batches: Sequence[StoredBatch]) -> Iterator[tuple[int, pa.RecordBatc
                 told = taking.count
                 yield done + told, rows
         except InvalidRequest:
-            # It is one of those that were taken since.
+            # The malformed batch is among those consumed since the last chunk.
             for place in range(done + told, done + taking.count):
                 yield place + 1, _alone(batches[place], spans)
             done += taking.count
@@ -54,7 +54,7 @@ def rows_of(batches: Sequence[StoredBatch]) -> Iterator[tuple[int, pa.RecordBatc
 
 
 def _spans(batches: Sequence[StoredBatch]) -> dict[int, range]:
-    """Return which offsets of each partition are wanted."""
+    """Return the offsets to read from each partition."""
     spans: dict[int, range] = {}
     for batch in batches:
         spans.setdefault(batch.partition, range(batch.first_offset, OFFSET_END))

@@ -1,4 +1,4 @@
-"""The files of a table as PyIceberg reads and writes them: in memory."""
+"""An in-memory `FileIO`, through which PyIceberg reads and writes table files."""
 
 from collections.abc import Callable
 from io import BytesIO
@@ -26,7 +26,7 @@ class TableIO(FileIO):
     """Reads files with a function, and collects new ones."""
 
     def __init__(self, addresses: Addresses, read: Callable[[str], bytes], names: Names) -> None:
-        """Take the names that new files get, one after the other."""
+        """New files get consecutive names from `names`."""
         super().__init__({})
         self._addresses = addresses
         self._read = read
@@ -102,7 +102,7 @@ class _Output(OutputFile):
 
 
 class _Kept(BytesIO):
-    """A stream whose bytes stay when it is closed."""
+    """A stream that keeps its bytes when it is closed."""
 
     def __init__(self, files: dict[str, bytes], name: str) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""Prints the answer of a query, or writes it into a file."""
+"""Prints the result of a query, or writes it to a file."""
 
 import asyncio
 import os
@@ -16,7 +16,7 @@ from typing import IO, NamedTuple
 import pyarrow as pa
 
 from tidings.cli.output import is_terminal, say, say_bytes, say_table, show_progress
-from tidings.data.sql.answers import WRITERS, Write, as_text, rows_of, write_csv
+from tidings.data.sql.results import WRITERS, Write, as_text, rows_of, write_csv
 from tidings.data.sql.session import BATCH_ROWS, Session
 from tidings.errors import InvalidRequest
 
@@ -31,12 +31,13 @@ CELL_CHARACTERS_MAX = 100
 PROGRESS_PAUSE_S = 0.5
 
 
-async def answer(
+async def run_query(
     session: Session, query: str, form: str, file: Path | None, *, exact_csv: bool = False
 ) -> None:
-    """Ask a query, and write the answer in a format: `TABLE`, or one of `WRITERS`.
+    """Run a query, and write its result in a format: `TABLE`, or one of `WRITERS`.
 
-    These wait in a file until they are complete, because a late record may change the columns.
+    The latter are spooled to a file until they are complete, because a late record may change the
+    columns.
 
     Raises:
         TidingsError, BrokerRefused: See `Session.ask`.
@@ -46,7 +47,7 @@ async def answer(
     rows = ""
     if form == TABLE:
         with _progress(session):
-            table = await session.ask_soon(query, *_what_is_shown())
+            table = await session.ask_soon(query, *_table_reader())
         say_table(table.names, table.rows)
         more = ", and there are more: --format csv prints all" if table.is_cut else ""
         rows = f"{_count(len(table.rows), 'row')}{more}. "
@@ -57,7 +58,7 @@ async def answer(
                 await session.ask_soon(query, partial(_write, write, spool))
             spool.seek(0)
             await loop.run_in_executor(None, _deliver, spool, file)
-    _tell(session, rows, loop.time() - begin_s)
+    _report(session, rows, loop.time() - begin_s)
 
 
 class _Table(NamedTuple):
@@ -66,7 +67,7 @@ class _Table(NamedTuple):
     is_cut: bool = False
 
 
-def _what_is_shown() -> tuple[Callable[[pa.RecordBatchReader], _Table], int]:
+def _table_reader() -> tuple[Callable[[pa.RecordBatchReader], _Table], int]:
     return (_first_rows, ROWS_MAX) if is_terminal() else (_all_rows, BATCH_ROWS)
 
 
@@ -75,14 +76,14 @@ def _all_rows(rows: pa.RecordBatchReader) -> _Table:
 
 
 def _first_rows(rows: pa.RecordBatchReader) -> _Table:
-    """Return what fits on a screen."""
+    """Return the rows that a terminal shows."""
     found = list(islice(rows_of(rows), ROWS_MAX + 1))
     cells = [[_short(_cell(each)) for each in row] for row in found[:ROWS_MAX]]
     return _Table(rows.schema.names, cells, len(found) > ROWS_MAX)
 
 
 def _cell(value: object) -> object:
-    """Return a number as it is, so that it stands on the right, and others as text."""
+    """Keep an integer, so that it is right-aligned, and format anything else as a string."""
     if isinstance(value, Decimal) and value.as_tuple().exponent == 0:
         value = int(value)  # such as a sum of whole numbers
     return value if type(value) is int else as_text(value)
@@ -101,7 +102,7 @@ def _write(write: Write, spool: IO[bytes], rows: pa.RecordBatchReader) -> None:
 
 
 def _deliver(spool: IO[bytes], file: Path | None) -> None:
-    """Write a complete answer where the user wants it."""
+    """Copy a complete result to a file or to standard output."""
     if file is None:
         if is_terminal():
             for line in spool:
@@ -148,8 +149,8 @@ def _count(count: int, thing: str) -> str:
     return f"{count:,} {thing}{'s' * (count != 1)}"
 
 
-def _tell(session: Session, rows: str, took_s: float) -> None:
-    """Say what the query has looked at, and what is not in its columns."""
+def _report(session: Session, rows: str, took_s: float) -> None:
+    """Print how many records the query read, and which did not fit their columns."""
     read = [
         f"{_count(table.records_read, 'record')} of {name}"
         for name, table in session.tables.items()

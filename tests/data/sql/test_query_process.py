@@ -15,8 +15,8 @@ import pytest
 import tidings
 from tidings.data.sql import apart
 from tidings.data.sql.apart import Queries
-from tidings.data.sql.child import ANSWER_BYTES_MAX, CONFIG
-from tidings.data.sql.messages import Done, Question
+from tidings.data.sql.child import CONFIG, RESULT_BYTES_MAX
+from tidings.data.sql.messages import Done, QueryRequest
 from tidings.data.sql.session import Session
 from tidings.data.sql.source import LoopReader
 from tidings.embedded import EmbeddedLog
@@ -57,7 +57,7 @@ def noted(monkeypatch: pytest.MonkeyPatch) -> list[asyncio.subprocess.Process]:
 
 
 async def ask(queries: Queries, log: EmbeddedLog, query: str) -> Done:
-    said = [step async for step in queries.ask(log.source(), Question(query))]
+    said = [step async for step in queries.ask(log.source(), QueryRequest(query))]
     assert isinstance(said[-1], Done)
     return said[-1]
 
@@ -130,7 +130,7 @@ def test_query_reaches_nothing_of_the_machine(
 def test_query_that_takes_too_much_is_ended(
     query: str, patience_s: float, reason: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(apart, "PATIENCE_S", patience_s)
+    monkeypatch.setattr(apart, "TIMEOUT_S", patience_s)
 
     async def act(queries: Queries, log: EmbeddedLog) -> None:
         assert reason in (await ask(queries, log, query)).reason
@@ -148,11 +148,11 @@ def test_query_that_fails_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def act(queries: Queries, log: EmbeddedLog) -> None:
         source = Ending(log._log, log._lifetime)
-        for question, reason in (
-            (Question("select 1", time_zone="Mars/Base"), "no time zone Mars/Base"),
-            (Question("from orders"), "ended with SIGTERM"),
+        for request, reason in (
+            (QueryRequest("select 1", time_zone="Mars/Base"), "no time zone Mars/Base"),
+            (QueryRequest("from orders"), "ended with SIGTERM"),
         ):
-            said = [step async for step in queries.ask(source, question)]
+            said = [step async for step in queries.ask(source, request)]
             assert isinstance(said[-1], Done)
             assert reason in said[-1].reason
 
@@ -194,7 +194,7 @@ def test_large_answer_is_cut() -> None:
         done = await ask(queries, log, "select repeat('x', 10000) as x from range(1000000000)")
         answer = msgspec.json.decode(done.answer)
         assert answer["is_cut"]
-        assert len(done.answer) < 2 * ANSWER_BYTES_MAX
+        assert len(done.answer) < 2 * RESULT_BYTES_MAX
 
     with_queries(act)
 
@@ -207,7 +207,7 @@ def test_query_that_nobody_waits_for_ends(
 
     async def act(queries: Queries, log: EmbeddedLog) -> None:
         forever = "select count(*) from range(1000000000000), range(1000), orders"
-        async with aclosing(queries.ask(log.source(), Question(forever))) as steps:
+        async with aclosing(queries.ask(log.source(), QueryRequest(forever))) as steps:
             await anext(steps)
             with pytest.raises(Unavailable):
                 await ask(queries, log, "select 1")

@@ -1,7 +1,7 @@
-"""What the broker and its child process say to each other.
+"""The messages between the broker and its worker process.
 
-The broker asks, and the child answers with `Done` or `Failed`. Before that it may ask for files,
-and say something for the log.
+The worker responds to each request with `Done` or `Failed`. Before that, it may request files and
+send log records.
 """
 
 from collections.abc import Sequence
@@ -20,7 +20,7 @@ class _Message(msgspec.Struct, frozen=True, array_like=True, tag=True, gc=False)
 
 
 class Learn(_Message, frozen=True):
-    """Learn more of the registry's schemas."""
+    """Apply new records of the topic `_schemas`."""
 
     batches: Sequence[StoredBatch]
 
@@ -97,12 +97,12 @@ class FilesOf(_Message, frozen=True):
 
 
 class File(_Message, frozen=True):
-    """A file that the child asked for; None if there is none."""
+    """A file that the worker requested, or None if it does not exist."""
 
     data: bytes | None
 
 
-Question = (
+Request = (
     Learn
     | Begin
     | Add
@@ -119,28 +119,28 @@ Question = (
 
 
 class Read(_Message, frozen=True):
-    """Asks for a file."""
+    """Requests a file."""
 
     name: str
 
 
-class Said(_Message, frozen=True):
-    """A line for the log."""
+class LogRecord(_Message, frozen=True):
+    """A log record."""
 
     level: int
     text: str
 
 
 class Done(_Message, frozen=True):
-    """The result of what the broker asked."""
+    """The result of a request."""
 
     result: Any = None
 
 
 class Failed(_Message, frozen=True):
-    """Why there is none."""
+    """The error of a request."""
 
     reason: str
 
 
-Answer = Read | Said | Done | Failed
+WorkerMessage = Read | LogRecord | Done | Failed

@@ -1,4 +1,4 @@
-"""Writes the answer of a query as CSV, lines of JSON or Parquet."""
+"""Writes the result of a query as CSV, JSON Lines or Parquet."""
 
 import base64
 import io
@@ -28,20 +28,20 @@ _encode = msgspec.json.Encoder(decimal_format="number").encode
 
 
 def rows_of(rows: pa.RecordBatchReader) -> Iterator[tuple[Any, ...]]:
-    """Yield the rows one by one, with values that `as_json` and `as_text` take."""
+    """Yield each row as a tuple of values for `as_json` and `as_text`."""
     for batch in rows:
         yield from zip(*map(_values, batch.columns), strict=True)
 
 
 def _values(column: pa.Array) -> list[Any]:
     try:
-        return list(column.to_pylist())
-    except (OverflowError, ValueError):
+        return list(column.to_pylist(maps_as_pydicts="strict"))
+    except (OverflowError, ValueError, TypeError):
         return [_value(each) for each in column]
 
 
 def _value(value: pa.Scalar) -> Any:  # noqa: ANN401 -- any value of DuckDB
-    """Return a value of Python. Times that Python lacks are text."""
+    """Convert a scalar to Python. A date or time that is out of Python's range becomes a string."""
     try:
         return value.as_py()
     except (OverflowError, ValueError):
@@ -55,7 +55,7 @@ def _value(value: pa.Scalar) -> Any:  # noqa: ANN401 -- any value of DuckDB
 
 
 def as_json(value: Any) -> Any:  # noqa: ANN401 -- any value of DuckDB
-    """Return a value for msgspec. Bytes that are no text are in base64, as in `consume`."""
+    """Return a value that msgspec can encode. Bytes that are not UTF-8 become base64."""
     match value:
         case bytes():
             try:
@@ -75,7 +75,7 @@ def as_json(value: Any) -> Any:  # noqa: ANN401 -- any value of DuckDB
 
 
 def _interval(value: pa.MonthDayNano) -> str:
-    """Return an interval as SQL takes it: `1 month 2 days 03:04:05.6`."""
+    """Format an interval as an SQL literal: `1 month 2 days 03:04:05.6`."""
     sign = "-" if value.nanoseconds < 0 else ""
     seconds, nanoseconds = divmod(abs(value.nanoseconds), 10**9)
     time = f"{sign}{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}"
@@ -89,7 +89,7 @@ def _interval(value: pa.MonthDayNano) -> str:
 
 
 def as_text(value: Any) -> str:  # noqa: ANN401 -- see `as_json`
-    """Return a value as a table or a CSV file has it."""
+    """Format a value for a table cell or a CSV file."""
     match value:
         case None:
             return ""
@@ -128,7 +128,7 @@ def _csv_line(cells: Iterable[str]) -> str:
 
 
 def write_jsonl(rows: pa.RecordBatchReader, file: IO[bytes]) -> None:
-    """Write an object for each row, on a line."""
+    """Write each row as a JSON object on one line."""
     names = rows.schema.names
     for row in rows_of(rows):
         values: Sequence[Any] = [as_json(value) for value in row]
@@ -146,8 +146,10 @@ def write_parquet(rows: pa.RecordBatchReader, file: IO[bytes]) -> None:
             for batch in rows:
                 writer.write_batch(batch)
     except pa.ArrowNotImplementedError as error:
-        raise InvalidRequest(f"Parquet lacks a type. Make it text with ::text. {error}") from error
+        raise InvalidRequest(
+            f"Parquet cannot store a type. Cast it with ::text. {error}"
+        ) from error
 
 
 WRITERS: dict[str, Write] = {"csv": write_csv, "jsonl": write_jsonl, "parquet": write_parquet}
-"""By the names of the formats, which are also the ends of file names."""
+"""The writer of each format, by its file extension."""

@@ -1,4 +1,4 @@
-"""The prompt of `tidings sql`, with history and completion."""
+"""The interactive shell of `tidings sql`, with history and completion."""
 
 import asyncio
 import re
@@ -58,9 +58,9 @@ _WORDS = [
 ]
 
 
-async def converse(session: Session, answer: Callable[[str], Awaitable[None]]) -> None:
-    """Answer queries until the user leaves with Ctrl-D."""
-    say("Ask topics in DuckDB's SQL. Tab completes topics and fields; Ctrl-D leaves.")
+async def run_shell(session: Session, answer: Callable[[str], Awaitable[None]]) -> None:
+    """Run queries until the user presses Ctrl-D."""
+    say("Enter DuckDB SQL. Tab completes topics and fields; Ctrl-D exits.")
     prompt: PromptSession[str] = PromptSession(
         "sql> ",
         history=FileHistory(Path.home() / HISTORY),
@@ -89,7 +89,7 @@ async def _attempt(answer: Callable[[str], Awaitable[None]], query: str) -> None
 
 
 async def until_interrupted(work: Coroutine[None, None, None]) -> None:
-    """Do something that Ctrl-C ends, and not the whole command."""
+    """Run a task so that Ctrl-C cancels it without leaving the shell."""
     loop = asyncio.get_running_loop()
     before = signal.getsignal(signal.SIGINT)
     async with asyncio.TaskGroup() as tasks:
