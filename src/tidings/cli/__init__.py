@@ -5,11 +5,11 @@ A command is imported only when it is used, so that a challenge node starts quic
 - `serve` runs a broker with its `settings`; `serve_output` reports its addresses, and `logs`
   configures logging.
 - `acls`, `cluster`, `console`, `consume`, `export`, `groups`, `health`, `produce`, `schemas`,
-  `top`, `topics`, `transactions` and `users` are clients. They share `asking` (`--broker` and
-  error handling), `connecting` (TLS and logins), `positions`, `confirming` and `completing`.
+  `tables`, `top`, `topics`, `transactions` and `users` are clients. They share `asking` (`--broker`
+  and error handling), `connecting` (TLS and logins), `positions`, `confirming` and `completing`.
 - `produce_input` reads the input formats of `produce`, and `record_format` has the format strings
   of `consume`. `topic_changes` and `group_reset` have subcommands of `topics` and `groups`.
-- `sql` prints results with `sql_answers`, and has the shell in `sql_prompt`.
+- `sql` prints results with `sql_results`, and has the shell in `sql_shell`.
 - `copy`, `verify` and `cost` are for operators.
 - `challenge` (also `tidings check`), `maelstrom` and `sim` share `options`. `copied_options` has
   Maelstrom's options, and `run_folders` saves runs.
@@ -51,6 +51,7 @@ _COMMANDS = {
     "serve": "serve",
     "sql": "sql",
     "sim": "sim",
+    "tables": "tables",
     "top": "top",
     "topics": "topics",
     "transactions": "transactions",

@@ -5,7 +5,8 @@ the request over a `connection`.
 
 - `consuming` reads topics, `topic_source` reads them for queries, and `admin`
   manages topics and groups.
-- `record_lines` has records as JSON.
+- `record_lines` has records as JSON, and `loading` sends the rows of data files.
+- `record_filter` selects records by conditions and full-text `search`.
 - `coordinated` asks the coordinators of groups from within another broker.
 - `share_offsets` has the positions of share groups.
 - `group_reader` is a member of a consumer group, for the REST proxy.

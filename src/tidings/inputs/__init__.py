@@ -14,6 +14,7 @@ correct form.
 - `rows`: CSV, JSON and Parquet files.
 - `text`: files with a byte-order mark, or in UTF-16.
 - `times`: `2026-01-31T12:00`.
+- `type_hints`: `value.total:double`.
 - `urls`: names and passwords in URLs.
 
 `visible` is for the way back: it makes text of clients safe for terminals and log lines.

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from tidings.data.sql.apart import Queries
 
 import tidings
-from tidings.data.sql import apart
-from tidings.data.sql.apart import Queries
+from tidings.data.sql import query_process
 from tidings.data.sql.child import CONFIG, RESULT_BYTES_MAX
 from tidings.data.sql.messages import Done, QueryRequest
 from tidings.data.sql.session import Session
@@ -45,14 +45,14 @@ def with_queries(act: Callable[[Queries, EmbeddedLog], Awaitable[None]]) -> None
 def noted(monkeypatch: pytest.MonkeyPatch) -> list[asyncio.subprocess.Process]:
     """Return a list that gets each process that is started for queries."""
     started: list[asyncio.subprocess.Process] = []
-    start = apart._start
+    start = query_process._start
 
     async def starting():
         child = await start()
         started.append(child.process)
         return child
 
-    monkeypatch.setattr(apart, "_start", starting)
+    monkeypatch.setattr(query_process, "_start", starting)
     return started
 
 
@@ -130,7 +130,7 @@ def test_query_reaches_nothing_of_the_machine(
 def test_query_that_takes_too_much_is_ended(
     query: str, patience_s: float, reason: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(apart, "TIMEOUT_S", patience_s)
+    monkeypatch.setattr(query_process, "TIMEOUT_S", patience_s)
 
     async def act(queries: Queries, log: EmbeddedLog) -> None:
         assert reason in (await ask(queries, log, query)).reason
@@ -202,7 +202,7 @@ def test_large_answer_is_cut() -> None:
 def test_query_that_nobody_waits_for_ends(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(apart, "QUERIES_MAX", 1)
+    monkeypatch.setattr(query_process, "QUERIES_MAX", 1)
     started = noted(monkeypatch)
 
     async def act(queries: Queries, log: EmbeddedLog) -> None:

@@ -449,6 +449,11 @@ def test_answer_of_a_link_is_a_table_and_a_chart(browser: Browser, console: Cons
     rows = "[...document.querySelectorAll('.answer tbody tr')].map((each) => each.innerText)"
     assert str(page.sees(rows)[0]).split()[0] == "line"  # type: ignore[index]
     assert page.sees("document.querySelectorAll('.bars rect').length") == 3
+    series = "select to_timestamp(range // 3 * 60), 'c' || range % 3, range from range(12)"
+    page.type("textarea", series)
+    page.click("Run")
+    page.sees("document.querySelectorAll('.series path').length === 3")
+    page.sees_text("Download CSV")
     page.type("textarea", "select * from (values (10.5), (null), (2.5)) as sizes(size)")
     page.click("Run")
     for _ in range(2):

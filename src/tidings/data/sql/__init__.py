@@ -5,5 +5,6 @@ between DuckDB's versions. Each topic in a query is a `table`, which converts re
 scans it. It gets them through `reading` from a `source`, within the `bounds` of the query's
 filters. `names` quotes topics and fields, and `results` writes the rows.
 
-Untrusted queries run in another process: `apart` starts a `child`, and serves its `messages`.
+Untrusted queries run in another process: `query_process` starts a `child`, and serves its
+`messages`.
 """

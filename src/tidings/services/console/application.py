@@ -1,6 +1,5 @@
 """The console as an ASGI application: the page, and the handlers of its requests."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -13,7 +12,7 @@ from starlette.routing import Route
 from starlette.types import ASGIApp
 
 import tidings
-from tidings.data.sql.apart import Queries
+from tidings.data.sql.query_process import Queries
 from tidings.services.access import Access, Reach
 from tidings.services.console import (
     acls,
@@ -34,6 +33,7 @@ from tidings.services.console.lag_history import LagHistory
 from tidings.services.console.safety import RequestContext
 from tidings.services.console.sql import queries as sql
 from tidings.services.visitors import visitor
+from tidings.web.supervision import supervised
 
 
 def console_application(
@@ -71,10 +71,8 @@ def console_application(
 
     @asynccontextmanager
     async def lifespan(_application: Starlette) -> AsyncIterator[None]:
-        async with asyncio.TaskGroup() as tasks:
-            following = tasks.create_task(history.run())
+        async with supervised("the console's lag history", history.run):
             yield
-            following.cancel()
         queries.close()
         access.close()
 

@@ -1,6 +1,5 @@
 """The REST proxy as an ASGI application."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from random import Random
@@ -20,6 +19,7 @@ from tidings.services.rest_proxy.messages import Failure, error_response
 from tidings.services.rest_proxy.schemas import ProxySchemas
 from tidings.services.visitors import visitor, visitor_of
 from tidings.web.forwarding import without_prefix
+from tidings.web.supervision import supervised
 
 _FAILURES = (Failure, HTTPException, TidingsError, BrokerRefused, ExceptionGroup, ClientDisconnect)
 
@@ -32,11 +32,9 @@ def proxy_application(reach: Reach, registry: ASGIApp | None, rng: Random) -> St
 
     @asynccontextmanager
     async def lifespan(_application: Starlette) -> AsyncIterator[None]:
-        async with asyncio.TaskGroup() as tasks:
-            heartbeats = tasks.create_task(consumers.run())
+        async with supervised("the REST proxy's heartbeats", consumers.run):
             yield
-            heartbeats.cancel()
-            await consumers.close()
+        await consumers.close()
         access.close()
 
     return Starlette(

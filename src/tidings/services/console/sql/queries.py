@@ -11,12 +11,12 @@ from starlette.routing import Route
 
 from tidings import extras
 from tidings.client.topic_source import ClusterSource
-from tidings.data.sql.apart import Queries
 from tidings.data.sql.messages import Done, Progress, QueryRequest
+from tidings.data.sql.query_process import Queries
 from tidings.errors import InvalidRequest
 from tidings.services.access import Access
 from tidings.services.console.answers import FAILURES, Json, failure
-from tidings.services.console.safety import HEADER
+from tidings.web.guard import OWN_PAGE_HEADER
 
 
 def routes(access: Access, queries: Queries) -> list[Route]:
@@ -44,9 +44,9 @@ def routes(access: Access, queries: Queries) -> list[Route]:
     async def answer(request: Request) -> Response:
         """Send how far a query is, and its answer, as lines of JSON."""
         extras.SQL.require("SQL")
-        if HEADER not in request.headers:
+        if OWN_PAGE_HEADER not in request.headers:
             # A link on another site must not keep this machine busy.
-            raise HTTPException(403, f"A query needs the header {HEADER}.")
+            raise HTTPException(403, f"A query needs the header {OWN_PAGE_HEADER}.")
         asked = request.query_params
         download = asked.get("download", "")
         if download not in ("", "csv", "jsonl"):

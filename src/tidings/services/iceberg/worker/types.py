@@ -85,9 +85,7 @@ def _iceberg_type(type_: Type, before: IcebergType | None, ids: Iterator[int]) -
             known = None
         field_id = known.field_id if known else next(ids)
         part_type = _iceberg_type(part, known.field_type if known else None, ids)
-        return NestedField(
-            field_id, name, part_type, required=False, doc=_doc(part)
-        )
+        return NestedField(field_id, name, part_type, required=False, doc=_doc(part))
 
     match type_:
         case Struct(fields):
