@@ -41,7 +41,7 @@ class Identity(msgspec.Struct, frozen=True):
 
     format: int
     cluster_id: str
-    """22 characters, as Kafka's: 16 random bytes in base64 for URLs."""
+    """As in Kafka: 16 random bytes as 22 characters of URL-safe base64."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ async def open_folder(path: Path, rng: Random) -> AsyncIterator[Folder]:
 
 @asynccontextmanager
 async def open_any_folder(path: Path, rng: Random) -> AsyncIterator[Folder]:
-    """Open a data folder as `open_folder` does, also if its data has moved.
+    """Like `open_folder`, but also opens a folder whose data has moved.
 
     Raises:
         Unavailable, InvalidRequest, Corrupt: See `open_folder`.
@@ -109,8 +109,8 @@ async def fill_folder(path: Path, cluster_id: str) -> AsyncIterator[Folder]:
 def _check_fillable(path: Path) -> None:
     if (path / IDENTITY_FILE).exists():
         raise InvalidRequest(
-            f"{path} has the data of a broker already. If `tidings copy` filled it, that copy is"
-            " complete. Otherwise choose an empty folder"
+            f"{path} already holds a broker's data. If `tidings copy` filled it, that copy is "
+            "complete. Otherwise choose an empty folder"
         )
     if path.exists() and not (path / JOURNAL_FILE).exists():
         _refuse_strangers(path)
@@ -126,7 +126,7 @@ def finish_folder(folder: Folder) -> None:
 
 
 def _open(path: Path, identify: Callable[[], str], stack: contextlib.AsyncExitStack) -> Folder:
-    """Open everything; `stack` closes it in the opposite order, the lock last of all."""
+    """Open all parts. `stack` closes them in reverse order, so the lock is released last."""
     try:
         stack.enter_context(locked(path))
         cluster_id = identify()
@@ -204,7 +204,7 @@ _OWN_NAMES = (LOCK_FILE, WANTED_FILE, BLOBS_FOLDER, f"{IDENTITY_FILE}.new", "los
 
 
 def _write_whole(path: Path, data: bytes) -> None:
-    """Write a file so that it exists whole or not at all, whenever the process ends."""
+    """Write a file atomically, so that a crash never leaves part of it."""
     new = path.with_name(f"{path.name}.new")
     with new.open("wb") as file:
         file.write(data)

@@ -1,7 +1,7 @@
-"""Locks a data folder. The system releases the lock with the process, however that ends.
+"""Locks a data folder. The operating system releases the lock when the process exits.
 
-On Windows the lock is far behind the end of the file, as SQLite does it, so that other processes
-can read the process id.
+On Windows the locked range is far beyond the end of the file, as in SQLite, so that other processes
+can still read the process id.
 """
 
 import contextlib
@@ -15,7 +15,7 @@ from tidings.errors import Unavailable
 LOCK_FILE = "lock"
 
 WANTED_FILE = "wanted"
-"""There while another process waits for the folder. A broker then stops."""
+"""Exists while another process waits for the folder. A broker that sees it stops."""
 
 _HOLDER_BYTES = 20
 
@@ -56,7 +56,7 @@ def is_wanted(path: Path) -> bool:
     return (path / WANTED_FILE).exists()
 
 
-# The first half is for the type checker, which knows no other way to name a platform.
+# The type checker recognizes only the first form of the platform test.
 if sys.platform == "win32" or os.name == "nt":
     import apsw
 

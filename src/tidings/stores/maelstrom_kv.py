@@ -1,4 +1,4 @@
-"""Maelstrom's key-value services: a client of them, and the ports on top of it.
+"""A client for Maelstrom's key-value services, and both stores on top of it.
 
 lin-kv   <journal>/<slot>         an entry, as base64 text; created once, never changed
          <journal>/cell/<name>    a cell, as base64 text
@@ -28,7 +28,7 @@ DEFINITE_CODES = (1, 10, 11, 12, 14, 20, 21, 22, 30)
 
 
 class CallFailed(TidingsError):
-    """A node or service answered with an error.
+    """A node or service replied with an error.
 
     Attributes:
         code: Maelstrom's error code.
@@ -79,7 +79,7 @@ class KeyValue:
         On seq-kv a missing key proves nothing: the view may be stale.
 
         Raises:
-            Indeterminate: No answer in time.
+            Indeterminate: The call timed out.
             Unavailable: The service refused.
         """
         body = {"type": "read", "key": key}
@@ -90,7 +90,7 @@ class KeyValue:
         """Set `key`, whatever its value is.
 
         Raises:
-            Indeterminate: No answer in time; the write may still happen.
+            Indeterminate: Timed out; the write may still happen.
             Unavailable: The service refused.
         """
         await self._call({"type": "write", "key": key, "value": value})
@@ -103,7 +103,7 @@ class KeyValue:
         Returns whether it was set. On seq-kv False may come from a stale view.
 
         Raises:
-            Indeterminate: No answer in time; the swap may still happen.
+            Indeterminate: Timed out; the swap may still happen.
             Unavailable: The service refused for a reason other than the value of the key.
         """
         body = {"type": "cas", "key": key, "from": old, "to": new, "create_if_not_exists": create}
@@ -118,14 +118,14 @@ class KeyValue:
         with the key has its only value.
 
         Raises:
-            Indeterminate: No answer in time; the key may still be set.
+            Indeterminate: Timed out; the key may still be set.
             Unavailable: The service refused for a reason other than the value of the key.
         """
         return await self.compare_and_swap(key, value, value, create=True)
 
 
 TIMEOUT_S = 2.0
-"""The timeout of a service, which is never away, only slow."""
+"""The timeout for a service, which can be slow but is never down."""
 
 ENTRY_BYTES_MAX = 1024 * 1024
 
@@ -160,13 +160,13 @@ class MaelstromOrderStore:
         return Appended() if created else Occupied()
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
-        """See `OrderStore`. The slots are read side by side."""
-        found: list[str | None] = [None] * count_max
+        """See `OrderStore`. The slots are read concurrently."""
+        values: list[str | None] = [None] * count_max
         failures: list[TidingsError] = []
 
         async def read(place: int) -> None:
             try:
-                found[place] = await self._kv.read(self._slot_key(start + place))
+                values[place] = await self._kv.read(self._slot_key(start + place))
             except TidingsError as error:
                 failures.append(error)
 
@@ -178,11 +178,11 @@ class MaelstromOrderStore:
                     tasks.create_task(read(place))
         if failures:
             raise Unavailable(str(failures[0])) from failures[0]
-        filled = found[: found.index(None)] if None in found else found
+        filled = values[: values.index(None)] if None in values else values
         return [_to_bytes(text) for text in filled]
 
     async def trim(self, below: Slot) -> None:
-        """Do nothing: see the class."""
+        """Do nothing, because lin-kv cannot delete."""
 
     async def read_cell(self, name: str) -> bytes | None:
         """See `OrderStore`."""
@@ -194,7 +194,7 @@ class MaelstromOrderStore:
 
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         """See `OrderStore`."""
-        # No cell holds null, so that null swaps only what does not exist.
+        # No cell holds null, so a swap from null succeeds only if the cell does not exist.
         expected = None if old is None else _to_text(old)
         return await self._kv.compare_and_swap(
             self._cell_key(name), expected, _to_text(new), create=old is None
@@ -210,7 +210,7 @@ class MaelstromBlobStore:
         self._kv = KeyValue(caller, "seq-kv", timeout_s=TIMEOUT_S)
         self._journal = journal
         self._fresh_key = f"{journal}/fresh/{node_id}"
-        # Distinguishes this life of the node from earlier ones, whose values would change nothing.
+        # Distinguishes this run of the node from earlier ones, whose values would change nothing.
         self._life = f"{rng.getrandbits(64):016x}"
         self._fresh_count = 0
 
@@ -229,7 +229,7 @@ class MaelstromBlobStore:
         try:
             text = await self._kv.read(self._blob_key(name))
             if text is None:
-                # seq-kv answers from the newest state once this client has changed something.
+                # seq-kv serves the newest state once this client has written something.
                 self._fresh_count += 1
                 await self._kv.write(self._fresh_key, f"{self._life}-{self._fresh_count}")
                 text = await self._kv.read(self._blob_key(name))
@@ -238,12 +238,12 @@ class MaelstromBlobStore:
         return None if text is None else _to_bytes(text)
 
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        """See `BlobStore`. seq-kv reads values whole."""
+        """See `BlobStore`. seq-kv has no range reads."""
         data = await self.get(name)
         return None if data is None else data[position : position + size_bytes]
 
     async def delete(self, name: str) -> None:
-        """Do nothing: see the class."""
+        """Do nothing, because seq-kv cannot delete."""
 
 
 def _to_text(data: bytes) -> str:

@@ -1,19 +1,19 @@
-"""The blob store in an object store: S3 and what speaks like it, Google's, Azure's, by URL.
+"""The blob store on S3 and compatible stores, Google Cloud Storage, or Azure.
 
 Requires the `s3` extra.
 
     <path of the URL>/<journal>/<name>.blob    a blob; its CRC-32 as metadata `crc32`
-    <path of the URL>/<journal>/table/….avro   the same for files of Iceberg tables
+    <path of the URL>/<journal>/table/….avro   the same for Iceberg table files
 
-A name is kept readable: what is no ASCII letter, digit or hyphen, nor the slash between two parts,
-becomes `_` and two hexadecimal digits for each of its bytes; a part without a character becomes
-`_`. So no object's name is a folder of another's, which some servers could not store. One that
-would be too long becomes `_long/` and its SHA-256.
+Names stay readable. Each byte other than an ASCII letter, a digit, a hyphen or a separating slash
+becomes `_` and two hexadecimal digits, and an empty part becomes `_`. So no key is a folder prefix
+of another, which some servers cannot store. A name that would be too long becomes `_long/` and its
+SHA-256.
 
-Nothing is listed, except to see whether a store is empty. Blobs are deleted one by one: some
-servers have no request that deletes several. A put is never repeated here, for an old one must not
-arrive after a delete; whoever repeats it writes the same bytes again. Reads are repeated within
-their deadline.
+Objects are listed only to check whether a store is empty. Blobs are deleted one by one, because
+some servers have no bulk delete. A put is never retried here, since a late one must not arrive
+after a delete; a caller that retries writes the same bytes again. Reads are retried within their
+deadline.
 """
 
 import asyncio
@@ -45,19 +45,19 @@ T = TypeVar("T")
 SCHEMES = ("s3", "s3a", "gs", "az", "adl", "azure", "abfs", "abfss", "https")
 
 TIMEOUT_S = 15.0
-"""How long a call may take; there are blobs of 16 MiB and more."""
+"""The timeout of a call; blobs can exceed 16 MiB."""
 
 CONNECT_TIMEOUT_S = 3.0
 
 ENDING_S = 0.05
-"""How long the thread that delivered the last answer has to leave Python.
+"""How long to wait for the thread that delivered the last response to leave Python.
 
-If the interpreter ended earlier, that thread would abort the process (with asyncio's loop, not with
-uvloop).
+If the interpreter exited earlier, that thread would abort the process (with asyncio's loop, not
+with uvloop).
 """
 
 READ_RETRIES_MAX = 3
-"""How often a read that the server failed is repeated, if there is time."""
+"""The maximum number of retries of a failed read, within its timeout."""
 
 PART_BYTES = 8 * 1024 * 1024
 """Larger blobs are put in parts of this size, several at a time."""
@@ -65,21 +65,21 @@ PART_BYTES = 8 * 1024 * 1024
 PARTS_AT_A_TIME = 4
 
 KEY_CHARACTERS_MAX = 400
-"""Object stores take 1,024 bytes at least, with the path of the URL and the journal's name."""
+"""Object stores allow at least 1,024 bytes, including the URL's path and the journal's name."""
 
 _UNSAFE = re.compile(rb"[^A-Za-z0-9-]")
 _CRC = "crc32"
 _CODE = re.compile(r"<Code>(\w+)</Code>")
 _MISSING = ("NoSuchKey", "BlobNotFound")
-"""The only answers that prove that an object does not exist.
+"""The only error codes that prove that an object does not exist.
 
-Servers also answer "not found" for a missing bucket, account or upload, and proxies for any path
-that they do not know.
+Servers also return "not found" for a missing bucket, account or upload, and proxies do so for any
+unknown path.
 """
 
 _MISSES = (FileNotFoundError, NotFoundError)
 _FAILURES = (BaseError, OSError)
-"""The library raises Python's own errors where there are some."""
+"""The library raises built-in exceptions where one fits."""
 
 _DENIALS = (PermissionDeniedError, UnauthenticatedError, PermissionError)
 
@@ -103,27 +103,27 @@ CLIENT_OPTIONS = frozenset(
         "user_agent",
     }
 )
-"""Options of the HTTP client. The library takes them apart from those of the object store."""
+"""Options of the HTTP client, which the library takes separately from those of the store."""
 
 _OF_PROVIDERS = ("AWS_", "AZURE_", "GOOGLE_")
-"""How the names of variables begin in which the library looks for options."""
+"""The prefixes of the environment variables from which the library reads options."""
 
 TOLD_CHARACTERS_MAX = 300
 
 
 class _Missing(Unavailable):
-    """The server says that there is no such object."""
+    """The server reports that the object does not exist."""
 
 
 class _Unexplained(Unavailable):
-    """The server answered "not found", and not what is missing."""
+    """The server returned "not found" without saying what is missing."""
 
 
 @asynccontextmanager
 async def open_s3(
     url: str, journal: str = "journal", *, timeout_s: float = TIMEOUT_S
 ) -> AsyncIterator["S3BlobStore"]:
-    """Open the blob store of a journal, and see that it answers.
+    """Open the blob store of a journal, and check that it responds.
 
     Args:
         url: `s3://bucket/path`, `gs://…`, `az://…`; options of obstore's may follow, such as
@@ -146,7 +146,7 @@ async def open_s3(
 
 
 class S3BlobStore:
-    """The blobs of one journal. `open_s3` makes it."""
+    """The blobs of one journal. Created by `open_s3`."""
 
     can_delete = True
 
@@ -179,9 +179,9 @@ class S3BlobStore:
         """See `BlobStore`."""
 
         async def get() -> bytes:
-            found = await obstore.get_async(self._reader, self._key(name))
-            data = bytes(await found.bytes_async())
-            crc = found.attributes.get(_CRC, "")
+            response = await obstore.get_async(self._reader, self._key(name))
+            data = bytes(await response.bytes_async())
+            crc = response.attributes.get(_CRC, "")
             if crc and crc != f"{zlib.crc32(data):08x}":
                 raise Corrupt(f"blob {name} is damaged: it fails its checksum")
             return data
@@ -189,15 +189,16 @@ class S3BlobStore:
         return await self._find(get)
 
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        """See `BlobStore`. The server reads only that part; there is no checksum of it."""
+        """See `BlobStore`. The server reads only that range, which has no checksum."""
 
         async def get() -> bytes:
             try:
-                # At least one byte: a request for none is refused, or answered without a reason.
-                found = await obstore.get_range_async(
+                # Request at least one byte, because servers reject an empty range, sometimes
+                # without a code.
+                data = await obstore.get_range_async(
                     self._reader, self._key(name), start=position, length=max(size_bytes, 1)
                 )
-                return bytes(found)[:size_bytes]
+                return bytes(data)[:size_bytes]
             except _MISSES:
                 raise
             except _FAILURES:
@@ -213,7 +214,7 @@ class S3BlobStore:
         try:
             await self._find(lambda: obstore.delete_async(self._writer, self._key(name)))
         except _Unexplained:
-            # Azure deletes in batches, whose answers have no code. Its answers to reads do.
+            # Azure deletes in batches, whose responses have no error code. Its read responses do.
             if await self.get_range(name, 0, 1) is not None:
                 raise
 
@@ -229,10 +230,10 @@ class S3BlobStore:
         return await self._answer(look)
 
     async def _find(self, call: Callable[[], Awaitable[T]]) -> T | None:
-        """Make a call; return None if the server says that there is no such object.
+        """Run a call; return None if the object does not exist.
 
         Raises:
-            Unavailable: No answer in time, or a refusal.
+            Unavailable: The call timed out or was rejected.
         """
         try:
             return await self._answer(call)
@@ -240,10 +241,10 @@ class S3BlobStore:
             return None
 
     async def _answer(self, call: Callable[[], Awaitable[T]]) -> T:
-        """Make a call.
+        """Run a call.
 
         Raises:
-            Unavailable: No answer in time, or a refusal.
+            Unavailable: The call timed out or was rejected.
         """
         try:
             async with asyncio.timeout(self._timeout_s):
@@ -273,7 +274,7 @@ def _error_text(error: Exception) -> str:
 
 
 def encoded(name: str) -> str:
-    """Return a name as the keys of objects have it: see the module."""
+    """Encode a blob name for use in an object key, as the module's docstring describes."""
     parts = [_UNSAFE.sub(_escape, part.encode()).decode() or "_" for part in name.split("/")]
     key = "/".join(parts)
     return key if len(key) <= KEY_CHARACTERS_MAX else f"_long/{sha256(name.encode()).hexdigest()}"

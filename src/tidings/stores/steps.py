@@ -1,4 +1,4 @@
-"""Reads many slots with several requests, so that the answer to each stays small."""
+"""Reads many slots with several requests, so that each response stays small."""
 
 from collections.abc import Awaitable, Callable
 
@@ -13,15 +13,15 @@ async def read_in_steps(
     *,
     step_max: int,
 ) -> list[bytes] | Trimmed:
-    """Do what `OrderStore.read` does, by calling `read` for at most `step_max` slots at a time."""
+    """Like `OrderStore.read`, but calls `read` for at most `step_max` slots at a time."""
     entries: list[bytes] = []
     while len(entries) < count_max:
         count = min(count_max - len(entries), step_max)
-        found = await read(Slot(start + len(entries)), count)
-        if isinstance(found, Trimmed):
+        step = await read(Slot(start + len(entries)), count)
+        if isinstance(step, Trimmed):
             # Trimmed since the first of these requests, so `start` is trimmed as well.
-            return found
-        entries += found
-        if len(found) < count:
+            return step
+        entries += step
+        if len(step) < count:
             break
     return entries

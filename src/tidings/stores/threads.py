@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 WAITING_MAX = 1024
-"""The most calls that wait or run; more are refused."""
+"""The maximum number of queued and running calls; further ones are rejected."""
 
 TIMEOUT_S = 10.0
 """How long a caller waits: longer than a busy disk takes."""
@@ -28,30 +28,30 @@ CLOSE_TIMEOUT_S = 2 * TIMEOUT_S
 
 
 class Threads:
-    """Threads for one event loop, the one that is running when they are created."""
+    """A thread pool for the event loop that is running when it is created."""
 
     def __init__(
         self, name: str, count: int = 1, *, afterwards: Callable[[], None] | None = None
     ) -> None:
-        """Start `count` threads; each calls `afterwards` after it has answered a call."""
+        """Start `count` threads; each calls `afterwards` after completing a call."""
         self._loop = asyncio.get_running_loop()
         # Each with the future that its caller waits for.
         self._calls: SimpleQueue[tuple[Callable[[], Any], asyncio.Future[Any]] | None]
         self._calls = SimpleQueue()
         self._afterwards = afterwards
-        # What the callers of unanswered calls wait for, and when they give up (loop time); the
-        # oldest first. Only the loop changes it.
+        # The futures of pending calls and their deadlines in loop time, oldest first. Only the loop
+        # changes it.
         self._waiting: dict[asyncio.Future[Any], float] = {}
-        # One timer for all, because one for each call would take as long as all else here.
+        # One timer for all calls, because a timer per call would double the overhead.
         self._watch: asyncio.TimerHandle | None = None
         self._is_closed = False
         self._ended = [self._loop.create_future() for _ in range(count)]
         for number, ended in enumerate(self._ended):
-            # A daemon, so that a disk which never answers cannot keep the process from ending.
+            # A daemon, so that a hung disk cannot prevent the process from exiting.
             Thread(target=self._work, args=(ended,), name=f"{name} {number}", daemon=True).start()
 
     async def call(self, function: Callable[[], T]) -> T:
-        """Carry out `function` on a thread; return what it returns, or raise what it raises.
+        """Run `function` on a thread, and return its result or raise its exception.
 
         After a cancellation or a timeout the call may still be made.
 
@@ -72,8 +72,8 @@ class Threads:
         try:
             return await answer
         finally:
-            # An error knows the variables of this frame, and the answer has the error. They would
-            # keep each other, and the data of the call, until Python looks for cycles.
+            # An exception references this frame, and the future references the exception. The cycle
+            # would keep the call's data alive until the next garbage collection.
             del answer, function
 
     async def close(self) -> bool:
@@ -91,7 +91,7 @@ class Threads:
         return True
 
     def _give_up(self) -> None:
-        """Tell the callers who have waited for too long; look again when the next one has."""
+        """Fail the calls that have timed out, and set the timer for the next deadline."""
         self._watch = None
         now_s = self._loop.time()
         for answer, end_s in self._waiting.items():
@@ -123,7 +123,7 @@ class Threads:
 
     def _carry_out(self, function: Callable[[], T], answer: asyncio.Future[T]) -> None:
         try:
-            # Not if the caller gave up before it was begun.
+            # Skip the call if its caller gave up before it started.
             result = None if answer.done() else function()
         except Exception as error:  # noqa: BLE001 - whatever it is, it is the caller's
             self._tell(self._settle, answer, None, error)

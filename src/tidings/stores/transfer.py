@@ -1,11 +1,11 @@
-"""How stores say that their journal is being copied, or has moved.
+"""The markers which show that a journal is being copied, or has moved.
 
-Every broker looks into the cell `cluster` when it starts, and every node reads each slot. So both
-say it in a form that no version takes for something else:
+Every broker reads the cell `cluster` at startup, and every node reads each slot. So both hold a
+marker that no version can mistake for something else:
 
-    The cell holds a `Transfer` instead of the identity of a cluster. No broker starts there.
-    The last slot holds one instead of an entry. No node reads on, so it acknowledges nothing that
-    was appended after it.
+- The cell holds a `Transfer` instead of the cluster's identity, so no broker starts.
+- The last slot holds one instead of an entry. No node reads past it, so nothing that was appended
+  later is acknowledged.
 """
 
 import msgspec
@@ -18,14 +18,14 @@ CELL = "cluster"
 """The cell with the identity of a cluster, or with a transfer."""
 
 _MAP = 0x80
-"""How MessagePack begins a small map. Identities are arrays."""
+"""The first byte of a small MessagePack map. Identities are arrays."""
 
 
 class Transfer(msgspec.Struct, frozen=True):
     """A journal that is copied from some stores to others. Fields may be added, with defaults."""
 
     copy: str
-    """The name of this copy, made at random."""
+    """A random name for this copy operation."""
     place: str
     """The other stores, without passwords."""
     identity: bytes
@@ -34,7 +34,7 @@ class Transfer(msgspec.Struct, frozen=True):
     """Whether the journal was here and has moved. Otherwise it is still being copied to here."""
 
     def __str__(self) -> str:
-        """Return what to do."""
+        """Return a message that says what to do."""
         if self.is_source:
             return f"this data has moved to {self.place}: start the broker there"
         return (
@@ -49,7 +49,7 @@ def encode_end(transfer: Transfer) -> bytes:
 
 
 def decode_end(slot: bytes) -> Transfer | None:
-    """Return what ends a journal in this slot; None if it holds an entry."""
+    """Return the transfer in a journal's last slot; None if the slot holds an entry."""
     return _decode(slot[1:]) if slot[:1] == MOVED else None
 
 
@@ -71,10 +71,10 @@ def _decode(data: bytes) -> Transfer:
 
 
 def refuse_moved(cell: bytes | None) -> None:
-    """Check that no journal has moved from the stores whose cell `cluster` has this value.
+    """Check the value of the cell `cluster` for a journal that has moved away.
 
     Raises:
-        AccessDenied: It has.
+        AccessDenied: The journal has moved.
     """
     transfer = decode_cell(cell)
     if transfer is not None and transfer.is_source:

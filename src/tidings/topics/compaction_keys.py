@@ -1,9 +1,9 @@
-"""Decides which records of a batch compaction keeps, by their keys.
+"""Selects the records of a batch that compaction keeps, by their keys.
 
-A batch keeps its place, its producer and its compression, and the records in it keep their offsets
-and times, as in Kafka. When compaction first finds a record without value, it stores in the batch
-until when such records stay. That time replaces the base timestamp, an attribute bit marks this,
-and the records' timestamps are relative to it.
+As in Kafka, a batch keeps its position, producer and compression, and its records keep their
+offsets and timestamps. When compaction first finds a tombstone, it stores a delete horizon in the
+batch. The horizon replaces the base timestamp, an attribute bit marks that, and the records'
+timestamps become relative to it.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -31,7 +31,7 @@ KEY_BYTES_MAX = 32
 """Longer keys are represented by a hash, which has one byte more. `_walk.c` has the same value."""
 
 DELETE_HORIZON = 0x40
-"""The attribute of a batch whose base timestamp is the end of records without value."""
+"""The attribute bit of a batch whose base timestamp is the delete horizon of its tombstones."""
 
 _TIME_MS_MAX = 2**63 - 1
 
@@ -52,9 +52,9 @@ def note_keys_in_python(
     digest: Callable[[bytes], bytes],
     /,
 ) -> bool:
-    """Note the offset of each of `count` records that has a key; False if one is malformed.
+    """Record the offset of each of `count` records that has a key.
 
-    Then nothing is noted.
+    If a record is malformed, nothing is recorded and the result is False.
     """
     try:
         records = list(_records(data, count, digest))
@@ -132,7 +132,7 @@ class KeyedBatches:
         return header.producer_id if header.is_transactional else NO_PRODUCER_ID
 
     def note_keys(self, data: bytes, base_offset: int, newest: dict[bytes, int]) -> None:
-        """See `BatchFormat`. A malformed batch, which earlier versions took, counts for nothing."""
+        """See `BatchFormat`. A malformed batch, which earlier versions accepted, is skipped."""
         header = read_header(data)
         plain = None if header.is_control else _plain(header, data)
         if plain is not None:
@@ -164,7 +164,7 @@ class KeyedBatches:
         return _rewrite(data, header, bytes(plain), kept, horizon_ms)
 
     def empty(self, data: bytes) -> bytes:
-        """See `BatchFormat`. A marker stays: some clients go beyond it, but not beyond nothing."""
+        """See `BatchFormat`. A marker is kept: some clients cannot skip an empty batch."""
         header = read_header(data)
         if header.is_control:
             return data

@@ -1,4 +1,4 @@
-"""Runs work beside the event loop that needs nothing of the broker, such as decompression."""
+"""Runs self-contained CPU work, such as decompression, off the event loop."""
 
 import asyncio
 from collections.abc import Callable
@@ -8,21 +8,21 @@ from typing import Protocol, TypeVar
 T = TypeVar("T")
 
 THREADS_MAX = 2
-"""Threads for such work. More work waits; its requests count against the broker's memory."""
+"""The size of the pool. Further work waits, and its requests count against the memory limit."""
 
 
 class Workers(Protocol):
-    """What carries out such work."""
+    """An executor for such work."""
 
     async def run(self, work: Callable[[], T]) -> T:
-        """Return what `work` returns, or raise what it raises."""
+        """Run `work`, and return its result or raise its exception."""
 
     def close(self) -> None:
-        """Drop the work that has not begun."""
+        """Cancel the work that has not started."""
 
 
 class WorkerThreads:
-    """Threads; the event loop goes on meanwhile."""
+    """Runs the work on threads, so that the event loop is not blocked."""
 
     def __init__(self) -> None:
         self._threads = ThreadPoolExecutor(THREADS_MAX, "worker")
@@ -37,7 +37,7 @@ class WorkerThreads:
 
 
 class NoThreads:
-    """Does the work at once, as a simulation must, which has no threads."""
+    """Runs the work inline, for simulations, which have no threads."""
 
     async def run(self, work: Callable[[], T]) -> T:
         """See `Workers`."""

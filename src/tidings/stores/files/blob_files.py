@@ -28,17 +28,17 @@ from tidings.stores.files.writing import write_blob
 
 
 class BlobFiles:
-    """A folder of blobs. Any thread may call; every error of the disk is an `OSError`."""
+    """A folder of blobs. Thread-safe; disk errors are raised as `OSError`."""
 
     def __init__(self, folder: Path, packed: str | None = None) -> None:
-        """Open a folder; nothing is written yet.
+        """Open a folder without writing to it.
 
-        Blobs whose names begin with `packed` and end in a number go into packs; None: none do.
+        Blobs whose names start with `packed` and end in a number go into packs. With None, none do.
         """
         self._folder = folder
         self._new = folder / "new"
         self._numbers = count()
-        # The folders of two digits whose own entry is on disk, by name.
+        # The two-digit subfolders whose directory entries are known to be durable.
         self._synced: dict[str, bool] = {}
         self._packed = packed
         self._packs = Packs(folder / "packs")
@@ -71,10 +71,10 @@ class BlobFiles:
         return self._folder / digest[:2] / digest
 
     def put(self, name: str, data: bytes) -> None:
-        """Store a blob, on disk when this returns, unless it exists already.
+        """Store a blob durably, unless it already exists.
 
         Raises:
-            OSError: It may not be on disk, but never is in part.
+            OSError: The blob may not be stored, but it is never stored partially.
         """
         header = encode_header(name, data)
         if self._packed is not None and name.startswith(self._packed):
@@ -82,9 +82,9 @@ class BlobFiles:
             if place is not None and self._packs.put(place, header, data):
                 return
         path = self.path(name)
-        # If it exists already, its folder's entry may still not be on disk (D2). Unlike that of a
-        # file, the sync of a folder that failed once cannot succeed by mistake: the journal of the
-        # file system has failed, which takes nothing more.
+        # Even if the file exists, its directory entry may not be durable yet (D2). Retrying a
+        # failed folder sync is safe, unlike a file sync: the file system's journal has failed, and
+        # rejects all further writes.
         if not path.exists():
             self._store(path, header, data)
         sync_folder(path.parent)
@@ -110,19 +110,19 @@ class BlobFiles:
                 remove(new)
 
     def get(self, name: str) -> bytes | None:
-        """Return a blob's bytes, checked; None if there is no such blob.
+        """Return a blob's verified bytes, or None if it does not exist.
 
         Raises:
-            Corrupt: They are not those that were put.
+            Corrupt: The bytes fail their checksum.
             OSError: They cannot be read.
         """
         return self._read(name, 0, None)
 
     def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        """Return a part of a blob's bytes, checked; None if there is no such blob.
+        """Return a verified range of a blob, or None if the blob does not exist.
 
         Raises:
-            Corrupt: They are not those that were put.
+            Corrupt: The bytes fail their checksum.
             OSError: They cannot be read.
         """
         return self._read(name, position, size_bytes)
@@ -150,8 +150,8 @@ class BlobFiles:
             os.close(file)
 
     def _open(self, name: str) -> tuple[int, int] | None:
-        """Open the file in which a blob is; return it, and where in it the blob begins."""
-        # A file of its own takes precedence over the remains of a crash in a pack.
+        """Open the file that contains a blob; return its descriptor and the blob's position."""
+        # A separate file takes precedence over what a crash left in a pack.
         with contextlib.suppress(FileNotFoundError):
             return open_file(self.path(name), READ), 0
         number = numbered(name)
@@ -162,10 +162,10 @@ class BlobFiles:
         return None
 
     def delete(self, name: str) -> None:
-        """Remove a blob if it exists, for good when this returns.
+        """Durably remove a blob, if it exists.
 
         Raises:
-            OSError: It may still exist, or come back.
+            OSError: The blob may still exist, or reappear after a crash.
         """
         path = self.path(name)
         with contextlib.suppress(FileNotFoundError):
@@ -176,7 +176,7 @@ class BlobFiles:
             self._packs.delete(number)
 
     def places(self) -> Iterator[Place]:
-        """Yield the place of each blob for `check`, always in the same order."""
+        """Yield the location of each blob for `check`, in a stable order."""
         for shard in sorted(self._folder.iterdir() if self._folder.exists() else ()):
             if shard == self._packs.folder:
                 yield from self._packs.places()

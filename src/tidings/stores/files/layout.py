@@ -26,10 +26,10 @@ DELETED_MAGIC = b"GONE"
 VERSION = 2
 
 _CHECKSUMS: dict[int, Callable[[bytes | memoryview], int]] = {1: zlib.crc32, VERSION: crc32c}
-"""The checksum by version.
+"""The checksum function of each version.
 
-CRC-32C takes a seventh of the time. For one block it does not release the interpreter's lock, for
-which a thread would have to wait again.
+CRC-32C is seven times as fast. For a single block it also keeps the GIL, which the thread would
+otherwise have to wait for again.
 """
 
 BLOCK_BYTES = 16 * 1024
@@ -53,11 +53,11 @@ class Header:
 
     @property
     def file_bytes(self) -> int:
-        """The size that the whole file must have."""
+        """The expected size of the file."""
         return self.data_position + self.data_bytes
 
     def blocks(self, position: int, size_bytes: int) -> tuple[int, int]:
-        """Return the bounds, in the blob, of the blocks that hold a part of it."""
+        """Return the start and end, within the blob, of the blocks that contain a range."""
         end = min(position + size_bytes, self.data_bytes)
         if end <= position:
             return 0, 0
@@ -65,7 +65,7 @@ class Header:
         return start, min(-(-end // BLOCK_BYTES) * BLOCK_BYTES, self.data_bytes)
 
     def check(self, start: int, data: bytes) -> None:
-        """Check whole blocks, of which the first begins at `start`.
+        """Verify complete blocks, the first of which begins at `start`.
 
         Raises:
             Corrupt: One of them is damaged.
@@ -98,7 +98,7 @@ def encode_header(name: str, data: bytes, version: int = VERSION) -> bytes:
 
 
 def header_bytes(start: bytes) -> int:
-    """Return the size of the header in some bytes; 0 if there is no whole one."""
+    """Return the header size that these first bytes declare; 0 if they are not a header."""
     if len(start) < _FIXED.size:
         return 0
     magic, version, name_bytes, data_bytes = _FIXED.unpack_from(start)

@@ -10,7 +10,7 @@ no index: to find a blob, the headers of its pack are read one after the other. 
 recently used packs are kept in memory.
 
     D3  Only the end of a pack is written, one blob at a time, and only by the process that made it.
-        So at most the last blob is incomplete, or lacks blocks on disk. Its put was never answered,
+        So at most the last blob is incomplete, or lacks blocks on disk. That put never returned,
         and nothing names it.
     D4  Numbers go up within a series. A blob with a lower number gets a file of its own.
     D5  The header of a deleted blob stays, marked, so that the next one can be found. The space of
@@ -47,16 +47,16 @@ from tidings.stores.files.system_calls import (
 from tidings.stores.files.writing import write_blob
 
 ALIGNMENT_BYTES = 4096
-"""Blobs begin at multiples of this, the size of blocks that file systems can free."""
+"""Blobs are aligned to this size, the smallest block that file systems can free."""
 
 PACK_BYTES_MAX = 64 * 1024 * 1024
 """A pack of this size gets no more blobs."""
 
 OPEN_PACKS_MAX = 16
-"""Packs that may get more blobs; a process has one series for each of its lanes."""
+"""The maximum number of packs open for appending; a process has one series per lane."""
 
 KNOWN_PACKS_MAX = 64
-"""The most packs whose positions are kept in memory: some hundred positions each."""
+"""The maximum number of packs whose blob positions are cached, several hundred each."""
 
 _NUMBER = re.compile(r"0|[1-9][0-9]{0,17}")
 _PACK_NAME = re.compile(r"[0-9a-f]{32}-[0-9]{1,18}")
@@ -92,7 +92,7 @@ class _Contents:
 
 @dataclass(slots=True)
 class _Growing:
-    """A pack that may get more blobs."""
+    """A pack that is open for appending."""
 
     path: Path
     file: int
@@ -100,14 +100,14 @@ class _Growing:
 
 
 class Packs:
-    """All packs of a folder. Any thread may call; every error of the disk is an `OSError`."""
+    """All packs of a folder. Thread-safe; disk errors are raised as `OSError`."""
 
     def __init__(self, folder: Path) -> None:
         """Find the existing packs."""
         self.folder = folder
-        # Held while a pack is written. Taken before the other, if both are needed.
+        # Held while a pack is written. If both locks are needed, this one is taken first.
         self._writing = Lock()
-        # Held for moments, for the attributes below. Only the writer changes the first two.
+        # Held briefly, for the attributes below. Only the writer changes the first two.
         self._looking = Lock()
         # The first numbers of a series' packs, ascending.
         self._firsts: dict[str, list[int]] = {}
@@ -129,7 +129,7 @@ class Packs:
     # Reading ------------------------------------------------------------------------------------
 
     def find(self, name: Numbered) -> Place | None:
-        """Return the place of a blob; None if there is none with this name.
+        """Return the location of a blob, or None if it does not exist.
 
         Raises:
             Corrupt: The pack is damaged where the blob may be.
@@ -149,7 +149,7 @@ class Packs:
         return None
 
     def places(self) -> Iterator[Place]:
-        """Yield the place of each blob, also of those whose header is damaged."""
+        """Yield the location of each blob, including those with a damaged header."""
         for path in self._paths():
             contents = _read_contents(path)
             damaged = (position for position, *_ in contents.damages)
@@ -166,8 +166,8 @@ class Packs:
             return header.name if end >= os.fstat(file).st_size else None
 
     def _paths(self) -> list[Path]:
-        found = self.folder.iterdir() if self.folder.exists() else ()
-        return sorted(path for path in found if _PACK_NAME.fullmatch(path.name))
+        paths = self.folder.iterdir() if self.folder.exists() else ()
+        return sorted(path for path in paths if _PACK_NAME.fullmatch(path.name))
 
     def _path(self, series: str, first: int) -> Path:
         return self.folder / f"{series}-{first}"
@@ -183,7 +183,7 @@ class Packs:
         contents = self._contents.get(path)
         if contents is None:
             contents = _read_contents(path)
-            # Its writer may have been killed before the newest blob was on disk.
+            # Its writer may have been killed before the newest blob was synced.
             sync_file(path)
             self._remember(path, contents)
         self._contents.move_to_end(path)
@@ -191,7 +191,7 @@ class Packs:
 
     def _remember(self, path: Path, contents: _Contents) -> None:
         self._contents[path] = contents
-        growing = {each.path for each in self._growing.values()}
+        growing = {pack.path for pack in self._growing.values()}
         for known in list(self._contents)[:-KNOWN_PACKS_MAX]:
             if known not in growing:
                 del self._contents[known]
@@ -199,7 +199,7 @@ class Packs:
     # Writing ------------------------------------------------------------------------------------
 
     def put(self, name: Numbered, header: bytes, data: bytes) -> bool:
-        """Append a blob to its series, on disk when this returns; False if its number is too low.
+        """Durably append a blob to its series; return False if its number is too low.
 
         Raises:
             OSError: It may not be on disk.
@@ -251,28 +251,28 @@ class Packs:
         return growing
 
     def _take_back(self, series: str) -> None:
-        """Cut off an incomplete blob, and add no more blobs to this pack."""
+        """Truncate an incomplete blob, and close the pack for appending."""
         growing = self._growing[series]
         with contextlib.suppress(OSError):
             os.ftruncate(growing.file, growing.end)
         self._end(series)
 
     def _end(self, series: str) -> None:
-        """Add no more blobs to a pack."""
+        """Close a pack for appending."""
         with self._looking:
             growing = self._growing.pop(series)
         os.close(growing.file)
-        # An empty pack that stays is harmless, and must not make a put or a stop fail.
+        # A leftover empty pack is harmless, and must not fail a put or a shutdown.
         with contextlib.suppress(OSError):
             self._remove_if_empty(series, growing.path)
 
     # Deleting -----------------------------------------------------------------------------------
 
     def delete(self, name: Numbered) -> None:
-        """Remove a blob, for good when this returns; there may be none.
+        """Durably remove a blob, if it exists.
 
         Raises:
-            OSError: It may be there still, or come back.
+            OSError: The blob may still exist, or reappear after a crash.
         """
         with self._writing:
             with self._looking:
@@ -293,12 +293,12 @@ class Packs:
         with self._looking:
             if self._look(path).positions:
                 return
-            # This comes first, because it fails on Windows during a read, and can be repeated then.
+            # This comes first because on Windows it fails during a read, and can then be retried.
             with contextlib.suppress(FileNotFoundError):
                 remove(path)
             del self._contents[path]
             first = int(path.name.rpartition("-")[2])
-            self._firsts[series] = [each for each in self._firsts[series] if each != first]
+            self._firsts[series] = [number for number in self._firsts[series] if number != first]
             if not self._firsts[series]:
                 del self._firsts[series]
         sync_folder(self.folder)
@@ -330,7 +330,7 @@ def _read_contents(path: Path) -> _Contents:
                 position += ALIGNMENT_BYTES
                 continue
             if position + header.file_bytes > end:
-                # D3: it is the last one, and not whole.
+                # D3: this is the last blob, and it is incomplete.
                 break
             if damaged is not None:
                 contents.damages.append((damaged, contents.last_number, name.number))

@@ -16,7 +16,7 @@ HEADER_BYTES_MAX = 16 * 1024 * 1024
 
 
 class Place(NamedTuple):
-    """Where a blob begins."""
+    """The location of a blob."""
 
     path: Path
     position: int = 0
@@ -66,7 +66,7 @@ def read_data(
     start, end = header.blocks(first, wanted)
     data = read_at(file, end - start, position + header.data_position + start)
     if len(data) < end - start:
-        # A read of Linux returns at most two gigabytes; no blob is that large.
+        # One read on Linux returns at most two gigabytes, which no blob exceeds.
         missing = end - start - len(data)
         raise Corrupt(f"blob {header.name} is damaged: it ends {missing} bytes early")
     header.check(start, data)

@@ -1,7 +1,4 @@
-"""The blob store in a folder of files; the files themselves are `tidings.stores.files.blob_files`.
-
-It passes calls to a few threads, and translates errors of the disk.
-"""
+"""The file-based blob store, which runs `blob_files` on threads and translates disk errors."""
 
 import logging
 from collections.abc import Callable
@@ -25,7 +22,7 @@ READER_COUNT = 2
 
 
 class FileBlobStore:
-    """Blobs in files. Make it in the event loop that uses it."""
+    """Blobs in files. Create it in the event loop that uses it."""
 
     can_delete = True
 
@@ -44,7 +41,7 @@ class FileBlobStore:
         self._readers = Threads("blob reader", READER_COUNT)
 
     async def close(self) -> None:
-        """Finish pending calls; later ones are refused."""
+        """Finish pending calls, and reject later ones."""
         if not (await self._writers.close() and await self._readers.close()):
             logger.error("the disk does not answer: the files of blobs are left as they are")
             return

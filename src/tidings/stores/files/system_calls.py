@@ -16,7 +16,7 @@ from functools import cache
 from pathlib import Path
 from threading import Lock
 
-# The first half is for the type checker, which knows no other way to name a platform.
+# The type checker recognizes only the first form of the platform test.
 if sys.platform == "win32" or os.name == "nt":
     _BINARY = getattr(os, "O_BINARY", 0)
     READ = os.O_RDONLY | _BINARY
@@ -25,12 +25,12 @@ if sys.platform == "win32" or os.name == "nt":
     _SYNC = CHANGE
 
     def read_at(file: int, size_bytes: int, position: int) -> bytes:
-        """Read from a position on. Only one thread may use the file."""
+        """Read at a position. Only one thread may use the file."""
         os.lseek(file, position, os.SEEK_SET)
         return os.read(file, size_bytes)
 
     def write_at(file: int, parts: Sequence[bytes | memoryview], position: int) -> int:
-        """Write from a position on; return how many bytes. Only one thread may use the file."""
+        """Write at a position and return the bytes written. Only one thread may use the file."""
         os.lseek(file, position, os.SEEK_SET)
         return os.write(file, parts[0])
 
@@ -64,7 +64,7 @@ if sys.platform == "win32" or os.name == "nt":
             path.unlink()
 
     _OPENING = Lock()
-    """Without it, a file that is read again and again could never be removed."""
+    """Without this lock, a file that is read continuously could never be removed."""
 
     REMOVED_AFTER_S = (0.001, 0.01, 0.1, 0.5)
     """Readers are quick, and so are most virus scanners."""
@@ -77,14 +77,14 @@ else:
     CREATE = os.O_WRONLY | os.O_CREAT | os.O_EXCL
 
     _TO_THE_DISK: int | None = getattr(fcntl, "F_FULLFSYNC", None)
-    """What macOS needs besides."""
+    """The additional flush that macOS needs."""
 
     def read_at(file: int, size_bytes: int, position: int) -> bytes:
-        """Read from a position on."""
+        """Read at a position."""
         return os.pread(file, size_bytes, position)
 
     def write_at(file: int, parts: Sequence[bytes | memoryview], position: int) -> int:
-        """Write from a position on; return how many bytes."""
+        """Write at a position and return the bytes written."""
         if hasattr(os, "pwritev"):
             return os.pwritev(file, parts, position)
         # Before macOS 11.
@@ -129,7 +129,7 @@ else:
         try:
             fcntl.fcntl(file, _TO_THE_DISK)
         except OSError as error:
-            # Not every file system can.
+            # Not every file system supports it.
             if error.errno not in _CANNOT:
                 raise
 
@@ -179,7 +179,7 @@ def give_back(file: int, position: int, size_bytes: int) -> None:
 
 @cache
 def _call(name: str, *kinds: type) -> Callable[..., object]:
-    """Return a call of Linux that Python lacks, or a function that does nothing."""
+    """Return a Linux system call that Python does not wrap, or a no-op if it is missing."""
     try:
         function = getattr(ctypes.CDLL(None), name)
     except (AttributeError, OSError, TypeError):

@@ -3,11 +3,11 @@
 from tidings.stores.files.system_calls import begin_writing_back, sync, write_at
 
 STEP_BYTES = 1024 * 1024
-"""Bytes of one write, so that the disk starts while the next bytes are copied."""
+"""The size of each write, so that the disk can start while later bytes are still being copied."""
 
 
 def write_blob(file: int, position: int, header: bytes, data: bytes) -> None:
-    """Write a blob from `position` on; it is on disk when this returns.
+    """Write a blob at `position`, and sync it.
 
     Raises:
         OSError: A part of it may be written.

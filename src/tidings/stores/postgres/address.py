@@ -12,7 +12,7 @@ TRUST_STORAGE = "trust_storage"
 """The option that accepts `fsync` and `full_page_writes` off."""
 
 _OWN_OPTIONS = (TRUST_STORAGE, "target_session_attrs")
-"""Options that are not passed to the library.
+"""Options that are not passed to the driver.
 
 The last one has no effect, because only a primary can be used.
 """
@@ -36,7 +36,9 @@ class PostgresAddress:
         scheme, _, rest = place.partition("://")
         authority, slash, database = rest.partition("/")
         credentials, at, hosts = authority.rpartition("@")
-        kept = [each for each in query.split("&") if each.partition("=")[0] not in _OWN_OPTIONS]
+        kept = [
+            option for option in query.split("&") if option.partition("=")[0] not in _OWN_OPTIONS
+        ]
         end = slash + database + ("?" if any(kept) else "") + "&".join(kept)
         names = tuple(hosts.split(","))
         return cls(

@@ -34,7 +34,7 @@ _DELETE = "DELETE FROM tidings.blob WHERE journal = $1 AND name = $2"
 
 
 class PostgresBlobStore:
-    """The blobs of one journal. `tidings.stores.postgres.open_postgres` makes it."""
+    """The blobs of one journal. Created by `tidings.stores.postgres.open_postgres`."""
 
     can_delete = True
 
@@ -63,7 +63,7 @@ class PostgresBlobStore:
         return data
 
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        """See `BlobStore`. The server reads only that part; there is no checksum of it."""
+        """See `BlobStore`. The server reads only that range, which has no checksum."""
         # PostgreSQL counts bytes from 1.
         place = (min(position, RANGE_BYTES_MAX) + 1, min(size_bytes, RANGE_BYTES_MAX))
         rows = await self._connections.read(

@@ -1,11 +1,11 @@
-"""A pool of connections to the primary, and the meaning of errors.
+"""A connection pool for the primary, and the classification of its errors.
 
-A call is sent once. If its answer does not come in time, or the connection ends first, its outcome
-is unknown. Idle connections are closed then, because another server may be the primary by now.
+A call is sent once. If it times out, or the connection ends first, its outcome is unknown. Idle
+connections are then closed, because another server may have become the primary.
 
-While a synchronous replica is away, commits wait, and the server does not notice that a client has
-left. So a write without an answer keeps its connection, and counts against `count_max`, until the
-server answers or its process has ended. It is never cancelled, because PostgreSQL would then show a
+While a synchronous replica is down, commits block, and the server does not notice that a client has
+left. So a write without a response keeps its connection, and counts against `count_max`, until the
+server responds or its process exits. It is never cancelled, because PostgreSQL would then expose a
 commit that no replica has.
 """
 
@@ -29,9 +29,9 @@ from tidings.stores.postgres.servers import (
 T = TypeVar("T")
 
 UNSETTLED_CLASSES = ("08", "57", "58", "F0", "XX")
-"""Classes of error codes after which a statement may still have been committed.
+"""Classes of SQLSTATE codes after which a statement may still have been committed.
 
-The connection failed, the server or the statement was stopped, or something broke.
+They mean a connection failure, a shutdown or cancellation, or an internal error.
 """
 
 UNSETTLED_CODES = ("40003",)
@@ -41,9 +41,9 @@ STALE_CLASSES = ("25", "26", "0A", "42")
 """Classes of errors from a former primary, or after tables or statements have changed."""
 
 POOLED_WRITE_S = 600.0
-"""How long a write through a pooler may wait before its connection is given up.
+"""How long a write through a pooler may wait before its connection is abandoned.
 
-The server process behind a pooler is unknown.
+The server process behind a pooler is unknown, so it cannot be checked.
 """
 
 _STILL_THERE = """
@@ -58,8 +58,8 @@ class Session:
     def __init__(self, opened: Opened, servers: Servers, name: str) -> None:
         """Wrap a connection.
 
-        The name is part of the statements' names, and must be unique. Behind a pooler, another
-        client's statement would be carried out instead.
+        `name` is part of the names of prepared statements and must be unique. Otherwise a pooler
+        could execute another client's statement.
         """
         self.connection = opened.connection
         self.place = opened.place
@@ -82,8 +82,8 @@ class Session:
                     self._statements[query] = statement
                 rows = await statement.fetch(*arguments)
             except asyncpg.InvalidSQLStatementNameError:
-                # A pooler gave this call another server process, which does not know the statement
-                # and did nothing. That will happen again.
+                # A pooler sent this call to another server process, which does not know the
+                # statement and did nothing. That will happen again.
                 self._servers.keeps_statements = False
             else:
                 return rows
@@ -137,17 +137,17 @@ class Connections:
             InvalidRequest, Unavailable: See `Servers.connect`.
         """
         opened = await self._servers.connect(self._timeout_s)
-        for each in self._writing:
-            if each.place != opened.place:
+        for writer in self._writing:
+            if writer.place != opened.place:
                 # That server is no longer the primary.
-                each.connection.terminate()
+                writer.connection.terminate()
         return Session(opened, self._servers, f"tidings_{self._rng.getrandbits(64):016x}")
 
     async def read(self, call: Call[T]) -> T:
-        """Make a call that only reads.
+        """Run a read-only call.
 
         Raises:
-            Unavailable: No answer in time, or a refusal.
+            Unavailable: The call timed out or was rejected.
         """
         session: Session | None = None
         try:
@@ -158,7 +158,7 @@ class Connections:
             self._sort_out(error, session)
             raise _failure(error, Unavailable) from error
         except BaseException:
-            # The caller was cancelled, and the next call would get the answer to this one.
+            # The caller was cancelled, and the next call would receive this one's response.
             if session is not None:
                 session.connection.terminate()
             raise
@@ -166,7 +166,7 @@ class Connections:
         return answer
 
     async def write(self, call: Call[T]) -> T:
-        """Make a call that writes, once.
+        """Run a write, exactly once.
 
         Raises:
             Unavailable: The server refused it, or it was never sent.
@@ -194,7 +194,7 @@ class Connections:
             raise _failure(error, Indeterminate) from error
 
     async def change(self, call: Call[T]) -> T:
-        """Make a call that writes, and that the caller may repeat.
+        """Run a write that the caller can safely retry.
 
         Raises:
             Unavailable: It was refused, or its outcome is unknown.
@@ -221,7 +221,7 @@ class Connections:
             raise
 
     async def _carry_out(self, session: Session, call: Call[T], answer: asyncio.Future[T]) -> None:
-        """Make a call to its end, also if its caller was cancelled."""
+        """Run a call to completion, even if its caller was cancelled."""
         try:
             result = await call(session)
         except FAILURES as error:
@@ -268,7 +268,7 @@ class Connections:
             self._idle.append(session)
 
     def _sort_out(self, error: Exception, session: Session | None) -> None:
-        """Keep a connection if only a statement failed on it."""
+        """Keep a connection if only its statement failed; otherwise close it."""
         if session is None:
             return
         code = getattr(error, "sqlstate", None) or ""
@@ -285,7 +285,7 @@ class Connections:
             self._idle.pop().connection.terminate()
 
     def close(self) -> None:
-        """Close all connections; writes that wait for an answer end."""
+        """Close all connections, which ends the writes that await a response."""
         self._is_closed = True
         self._close_idle()
         for session in self._writing:
@@ -293,7 +293,7 @@ class Connections:
 
 
 def _failure(error: Exception, kind: type[Unavailable | Indeterminate]) -> Exception:
-    """Return the port's error; `kind` if the outcome is unknown."""
+    """Translate an error for the port; use `kind` if the outcome is unknown."""
     verb = "refused" if isinstance(error, asyncpg.PostgresError) else "did not answer"
     return (kind if _is_unsettled(error) else Unavailable)(
         f"PostgreSQL {verb}: {error_text(error)}"

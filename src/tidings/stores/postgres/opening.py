@@ -27,16 +27,16 @@ ORDER_CONNECTIONS_MAX = 4
 BLOB_CONNECTIONS_MAX = 6
 
 ORDER_TIMEOUT_S = 5.0
-"""How long a call of the order store may take; a busy server takes half a second."""
+"""The timeout of order store calls; a busy server takes half a second."""
 
 BLOB_TIMEOUT_S = 15.0
-"""How long a call of the blob store may take; there are blobs of 16 MiB and more."""
+"""The timeout of blob store calls; blobs can exceed 16 MiB."""
 
 OPENING_TIMEOUT_S = 60.0
-"""How long migrations may take, also those of another broker that starts."""
+"""The timeout for migrations, including those of another starting broker."""
 
 POOLER_LOOKS = 10
-"""How often to check whether a proxy changes the server process behind a connection."""
+"""How many times to check whether a proxy switches the server process of a connection."""
 
 
 @dataclass(frozen=True, slots=True)

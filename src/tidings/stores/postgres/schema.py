@@ -1,13 +1,13 @@
 """The tables and their migrations.
 
-    tidings.layout   (version)                  the number of migrations that were carried out
+    tidings.layout   (version)                  the number of migrations that were applied
     tidings.journal  (name, end_slot, below)    one row for each journal: its first empty slot, and
                                                 its trim boundary
     tidings.slot     (journal, slot, entry)     the entry in each slot
     tidings.cell     (journal, name, value)
     tidings.blob     (journal, name, data, crc) crc over the data
 
-Migrations are only added at the end. Each start carries out the missing ones, in one transaction
+Migrations are only added at the end. Each start applies the missing ones, in one transaction
 under a lock, so that only one of several starting brokers does it.
 """
 
@@ -63,7 +63,7 @@ can be read faster.
 """
 
 MIGRATION_LOCK = 0x5449_4449_4E47_53
-"""The advisory lock for migrations, the same in every version."""
+"""The advisory lock for migrations. It must be the same in every version."""
 
 IS_SAFE = """(
   current_setting('synchronous_commit') <> 'off' AND
@@ -78,7 +78,7 @@ UNSAFE = "PostgreSQL now runs with settings that would lose what it acknowledged
 
 
 def find_danger(settings: Mapping[str, str], *, trusts_storage: bool) -> str | None:
-    """Return why a server could lose acknowledged data, or show it too late; None if not."""
+    """Return why a server could lose acknowledged data or expose it late; None if it is safe."""
     if settings["synchronous_commit"] == "off":
         return (
             "PostgreSQL runs with synchronous_commit = off, which loses what was acknowledged:"
@@ -101,12 +101,11 @@ def find_danger(settings: Mapping[str, str], *, trusts_storage: bool) -> str | N
 
 
 async def migrate(connection: Connection, journal: str) -> None:
-    """Carry out missing migrations, and create a journal's row; call it in a transaction.
+    """Apply missing migrations and create the journal's row. Call it in a transaction.
 
     Raises:
-        Corrupt: They are those of a later version.
-        AccessDenied: They are missing, or this role may not use them; the message says what to
-            grant.
+        Corrupt: The tables belong to a later version.
+        AccessDenied: The role cannot create or use the tables; the message says what to grant.
     """
     is_made = await connection.fetchval(_HAS_SCHEMA)
     role = await connection.fetchval("SELECT quote_ident(current_user)")
@@ -136,10 +135,10 @@ _GRANT_USE = (
 
 
 async def _version(connection: Connection) -> int:
-    """Return how many migrations were carried out.
+    """Return the number of applied migrations.
 
     Raises:
-        Corrupt: More than this version knows.
+        Corrupt: It is higher than this version knows.
     """
     if await connection.fetchval("SELECT to_regclass('tidings.layout')") is None:
         return 0

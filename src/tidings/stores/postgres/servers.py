@@ -1,4 +1,4 @@
-"""Finds the primary among the servers that a URL names, and refuses one that was replaced.
+"""Finds the primary among the servers of a URL, and rejects a primary that was replaced.
 
 Connections normally go to the server that accepted the last one. After an error all servers are
 tried at once, so that one that hangs costs no time. Of those that accept writes, the one with the
@@ -30,10 +30,10 @@ The last one also occurs if the server has ended a connection and the library ha
 """
 
 FIRST_SHARE = 0.25
-"""The share of the time for the server that accepted the last connection, if there are others."""
+"""The fraction of the timeout given to the last known primary, if there are other servers."""
 
 RIVAL_S = 0.3
-"""How long the others have to answer once one server accepts writes."""
+"""How long to wait for the other servers once one accepts writes."""
 
 _ABOUT = """
 SELECT
@@ -52,7 +52,7 @@ SELECT system_identifier, CASE WHEN pg_is_in_recovery() THEN NULL
   ELSE substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) END AS timeline
 FROM pg_control_system()
 """
-"""Names of log files begin with the timeline. Some managed services do not allow this query."""
+"""WAL file names begin with the timeline. Some managed services do not allow this query."""
 
 
 _DENIALS = (
@@ -103,7 +103,7 @@ class Servers:
         self._seen = (0, 0)
 
     def doubt(self) -> None:
-        """Try all servers for the next connection, after an error of one."""
+        """After an error, make the next connection try all servers."""
         self._current = None
 
     async def connect(self, timeout_s: float) -> Opened:
@@ -199,7 +199,7 @@ class Servers:
                 target_session_attrs="any" if host else "read-write",
             )
         except ValueError as error:
-            raise InvalidRequest(f"this is not a URL of PostgreSQL: {error_text(error)}") from error
+            raise InvalidRequest(f"invalid PostgreSQL URL: {error_text(error)}") from error
         except FAILURES as error:
             kind = AccessDenied if isinstance(error, _DENIALS) else Unavailable
             raise kind(
@@ -237,7 +237,7 @@ class Servers:
         return Opened(connection, place, process, system, timeline)
 
     async def _history(self, connection: Connection) -> tuple[int, int]:
-        """Return the system's number and its timeline; zeros if the server does not say."""
+        """Return the system identifier and the timeline; zeros if the server hides them."""
         try:
             (row,) = await in_transaction(connection, _HISTORY)
         except asyncpg.PostgresError as error:
@@ -248,7 +248,7 @@ class Servers:
 
 
 def _worst(errors: Sequence[Unavailable | InvalidRequest]) -> Unavailable | InvalidRequest:
-    """Return the error that explains best why there is no primary."""
+    """Return the error that best explains why there is no primary."""
     for error in errors:
         if isinstance(error, InvalidRequest | Unsafe):
             return error
@@ -257,7 +257,7 @@ def _worst(errors: Sequence[Unavailable | InvalidRequest]) -> Unavailable | Inva
 
 
 async def in_transaction(connection: Connection, query: str, *arguments: object) -> list[Any]:
-    """Carry out one statement; return its rows. If it is cancelled, close the connection.
+    """Execute one statement and return its rows. Cancellation closes the connection.
 
     Preparing and executing a statement are two requests. Outside a transaction a pooler may send
     them to two server processes.
@@ -273,5 +273,5 @@ async def in_transaction(connection: Connection, query: str, *arguments: object)
 
 
 def error_text(error: BaseException) -> str:
-    """Return the text of an error, or its type if it has none."""
+    """Return an error's message, or its type if the message is empty."""
     return str(error) or type(error).__name__
