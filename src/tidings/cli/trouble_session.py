@@ -43,6 +43,7 @@ class Session:
         self._options = options
         self._search = Search(self._run, time.perf_counter)
         self._has_warned_of_kill = False
+        self._logs_with_exits: list[str] = []
 
     def explore(self, run_count: int) -> int:
         """Run a baseline, and then seeds that suit it, until one fails."""
@@ -77,6 +78,8 @@ class Session:
         ]
         outcome = result.failure or ("tested nothing" if self._is_untested(run) else "passed")
         say(f"{', '.join(facts)}: {outcome}")
+        if result.exits:
+            self._logs_with_exits.append(result.output.name)
         if result.was_killed and not self._has_warned_of_kill:
             self._has_warned_of_kill = True
             timeout = f"{self._task.stop_timeout_s:g} s"
@@ -93,6 +96,12 @@ class Session:
         for note in verdict.notes if verdict else ():
             is_fixable = note.startswith("order") and self._task.input is not None
             say(f"Not judged: {note}." + (" Add --input-key or --any-order." if is_fixable else ""))
+        if self._logs_with_exits:
+            say(
+                f"The application exited and was restarted in "
+                f"{counted(len(self._logs_with_exits), 'run')}, first in "
+                f"{self._logs_with_exits[0]}. Use --no-restart to treat that as a failure."
+            )
         say(f"Trouble that occurred: {describe_kinds(self._search.kinds)}.")
         say(f"{counted(run_count, 'run')} passed. Their output is in {self._task.folder}.")
         return PASSED

@@ -162,12 +162,14 @@ class Stage:
     def __init__(self) -> None:
         self.begin(None)
 
-    def begin(self, cause: Cause | None) -> None:
-        """Let something happen once."""
+    def begin(self, cause: Cause | None, observe: Callable[[bytes], None] = lambda _: None) -> None:
+        """Let something happen once, and pass each request to `observe`."""
+        self._observe = observe
         self._cause, self.hits, self._count = cause, 0, 0
 
     def cause_for(self, frame: bytes) -> Cause | None:
         """Return what happens to a request, if anything."""
+        self._observe(frame)
         api = API_OF_KEY.get(int.from_bytes(frame[:2], "big"))
         if self._cause is None or api is None or api.module != self._cause.module:
             return None

@@ -96,7 +96,7 @@ def _reading_from_tidings(
 async def prepare(cluster: KafkaCluster) -> None:
     """Write the orders to a new topic."""
     cluster.stage.begin(None)
-    await _create(cluster.address, {"orders": {}, "invoices": {}})
+    await create_topics(cluster.address, {"orders": {}, "invoices": {}})
     async with aiokafka.AIOKafkaProducer(bootstrap_servers=cluster.address) as producer:
         for order in ORDERS:
             await producer.send_and_wait("orders", order)
@@ -113,7 +113,7 @@ async def with_kafka(name: str, cluster: KafkaCluster) -> Counts:
 
 
 async def _fill(address: str, configs: dict[str, str]) -> None:
-    await _create(address, {"prices": configs})
+    await create_topics(address, {"prices": configs})
     async with aiokafka.AIOKafkaProducer(bootstrap_servers=address) as producer:
         for key, value in PRICES:
             await producer.send_and_wait("prices", value, key)
@@ -135,7 +135,7 @@ LATER_S = 0.01
 """So that each record has a segment, as `COMPACTED` wants it."""
 
 
-async def _create(address: str, topics: dict[str, dict[str, str]]) -> None:
+async def create_topics(address: str, topics: dict[str, dict[str, str]]) -> None:
     """Create topics anew, without the group that has read them."""
     admin = AIOKafkaAdminClient(bootstrap_servers=address)
     await admin.start()

@@ -103,6 +103,7 @@ def test_application_that_exits_after_a_rejected_commit_is_restarted(tmp_path: P
         result = serve(tmp_path, "--seed", "1")
     assert result.exit_code == 0, result.output
     assert "restarted after 1 exit" in result.output
+    assert "was restarted in 1 run, first in run-1.log" in result.output
     assert "Trouble that occurred: rebalance (1)." in result.output
     assert "Not judged: order" in result.output
 

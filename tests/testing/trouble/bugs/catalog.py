@@ -74,7 +74,8 @@ BUGS = (
         "The producer stalls, or writes an internal message, when it retries several requests",
         sarama("1.32.0"),
         sarama("1.33.0"),
-        PIPELINED,
+        # The stray message crashes this application, and a restart would hide that.
+        Trial(ordered=False, only=("cut connection", "restarted broker"), no_restart=True),
     ),
     Bug(
         "Sarama 2053",

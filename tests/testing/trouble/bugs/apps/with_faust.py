@@ -1,6 +1,7 @@
-"""Copies orders to invoices with Faust's default guarantee, at least once."""
+"""Copies orders to invoices with Faust. The argument is its guarantee; default: at least once."""
 
 import os
+import sys
 import tempfile
 
 import faust
@@ -8,6 +9,7 @@ import faust
 app = faust.App(
     "billing",
     broker=f"kafka://{os.environ['KAFKA_BOOTSTRAP_SERVERS']}",
+    processing_guarantee=sys.argv[1] if sys.argv[1:] else "at_least_once",
     datadir=tempfile.mkdtemp(),
     key_serializer="raw",
     value_serializer="raw",
