@@ -274,7 +274,8 @@ class RunningBroker:
         """
 
         async def ask(log: EmbeddedLog) -> list[dict[str, Any]]:
-            rows: list[dict[str, Any]] = (await log.sql(query)).to_pylist()
+            result = await log.sql(query)
+            rows: list[dict[str, Any]] = result.to_pylist(maps_as_pydicts="strict")
             return rows
 
         return self._thread.call(ask)
