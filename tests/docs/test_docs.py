@@ -93,7 +93,7 @@ def check_tidings(arguments: list[str]) -> None:
     values, left, _ = command.make_parser(context).parse_args(rest)
     assert not left, f"{left} is left over"
     for parameter in command.params:
-        if parameter.name in values and not isinstance(parameter.type, click.Path):
+        if parameter.name in values and not isinstance(parameter.type, click.Path | click.File):
             parameter.process_value(context, values[parameter.name])
 
 
@@ -129,13 +129,15 @@ def check_command(words: list[str]) -> None:
         case ["tidings", *arguments] if "|" in arguments:
             check_tidings(arguments[: arguments.index("|")])
             check_command(arguments[arguments.index("|") + 1 :])
-        case ["tidings", *arguments]:
+        case ["tidings", *arguments, ">", _] | ["tidings", *arguments]:
             check_tidings(arguments)
         case ["make", *arguments]:
             check_make(arguments)
         case [".venv/bin/pytest", *arguments]:
             for argument in arguments:
                 assert not argument.startswith("tests") or (ROOT / argument).exists()
+        case ["python", "billing.py"]:
+            pass  # test_tutorial.py runs it
         case ["python", script, *_]:
             assert (ROOT / script).exists()
         case ["echo" | "seq", _, "|", "tidings", *arguments]:
@@ -157,7 +159,11 @@ def check_command(words: list[str]) -> None:
             pass  # test_security_page.py carries them out
         case ["python3", "-m", "venv", "venv", "&&", ".", "venv/bin/activate"]:
             pass
-        case [".", "venv/bin/activate"]:
+        case [".", "venv/bin/activate" | ".venv/bin/activate"] | [
+            "pip",
+            "install",
+            "confluent-kafka",
+        ]:
             pass
         case ["pip", "install", what, *_] if what.startswith("."):
             check_extras(what)

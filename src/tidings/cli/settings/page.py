@@ -14,7 +14,8 @@ A setting can come from these sources. The first one that has it wins:
 
 1. an option of `tidings serve`;
 2. an environment variable, unless it is empty;
-3. with `--kafka-environment`, the `KAFKA_*` variables of [Kafka's images](containers.md);
+3. with `--kafka-environment`, the `KAFKA_*` variables of [Kafka's images](containers.md),
+   which `--no-kafka-environment` turns off again;
 4. the file that `--config FILE` or `{PREFIX}_CONFIG` names: TOML, or Kafka's
    [`server.properties`](containers.md#serverproperties).
 
