@@ -123,6 +123,11 @@ def test_line_that_would_lose_content_is_rejected(run, kafka, line) -> None:
     assert stored(kafka) == []
 
 
+def test_timestamp_in_seconds_causes_a_warning(run) -> None:
+    result = run("produce", "orders", "--json", given='{"value": 1, "timestamp": 1790000000}')
+    assert "line 1 is dated 1970" in result.stderr
+
+
 def test_output_of_kcat_is_produced_unchanged(run, kafka) -> None:
     lines = [
         {"key": "a", "value": "two apples", "headers": [["h", "1"], ["n", None]], "timestamp": 5},

@@ -72,7 +72,7 @@ PROBLEMS = [
     (CLEAN.encode("cp1252"), "line 2 is not UTF-8", {"encoding": "cp1252"}),
     (CLEAN.encode("utf-16-le"), "--encoding utf-16-le", {"encoding": "utf-16-le"}),
     (CLEAN + "Total,,,1227.25,,\n", "line 6 looks like a row of totals", {"skip_footer": 1}),
-    (CLEAN + "(3 rows)\n", "line 6 has 1 cells, but there are 6", {"skip_footer": 1}),
+    (CLEAN + "(3 rows)\n", "line 6 has the wrong number of cells", {"skip_footer": 1}),
     (
         CLEAN.partition("\n")[2],
         "line 1 does not look like a header",
@@ -94,8 +94,10 @@ def test_csv_problem_is_named_and_an_option_solves_it(data, message, options) ->
     [
         ("", "empty"),
         ('a,b\nx,"open\ny,z\n', "line 2 has invalid quoting"),
-        ("a,b\nx,y,z\nx,y\nx,y\n", "line 2 has 3 cells"),
-        ("name\nSmith, John\nDoe, Jane\n", "line 2 has 2 cells"),
+        ("a,b\nx,y,z\nx,y\nx,y\n", "line 2 has the wrong number of cells"),
+        ("name\nSmith, John\nDoe, Jane\n", "line 2 has the wrong number of cells"),
+        ("sku,price\n,$\na,1\nb,2\n", "line 2 looks like a second header or a row of units"),
+        ("People,\nname,city\nAnn,Bonn\n", "column 2 has no name on line 1"),
         ("a,a\nx,y\n", "two columns are named 'a'"),
         ("a,b\nx,y\na,b\n", "line 3 repeats the header"),
         ("a,b;c\nx,y;z\n", "--delimiter"),

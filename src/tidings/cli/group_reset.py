@@ -284,7 +284,8 @@ def read_offsets(data: bytes, group: str) -> dict[Place, int]:
         cells = [cell.strip() for cell in row.cells[: row.width]]
         if row is rows[0] and [cell.lower() for cell in cells[-3:]] == _COLUMNS:
             continue
-        if len(cells) not in (3, 4) or not all(map(_INTEGER.fullmatch, cells[-2:])):
+        is_regular = len(cells) == rows[0].width and len(cells) in (3, 4)
+        if not is_regular or not all(map(_INTEGER.fullmatch, cells[-2:])):
             raise click.ClickException(
                 f"Line {row.line} is not topic,partition,offset: {','.join(row.cells)!r}"
             )

@@ -29,6 +29,7 @@ from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
 from tidings.inputs.rows.model import RowOptions, read_delimiter, read_types
 from tidings.inputs.text import read_encoding, read_separator
+from tidings.inputs.times import epoch_seconds_hint
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import Headers
 
@@ -274,7 +275,7 @@ class _Destination:
         self._partition = partition
         self._keeps_partitions = partition is None and not any_partition
         self._count = 0
-        self._has_warned = False
+        self._warnings: set[str] = set()
 
     async def open(
         self, cluster: Cluster, records: Input, survey: Survey | None, compression: str
@@ -305,21 +306,27 @@ class _Destination:
 
     def address(self, record: Outgoing) -> Outgoing:
         """Return a record with its final partition and headers."""
+        if record.timestamp_ms is not None and (hint := epoch_seconds_hint(record.timestamp_ms)):
+            self._warn_once("time", f"line {record.number} is dated 1970: {hint}")
         partition = record.partition if self._keeps_partitions else self._partition
         if partition is not None and partition >= self._count:
             # A pipe cannot be checked in advance, and stopping would leave half a copy. The
             # remainder keeps the records of each source partition together and in order.
-            if not self._has_warned:
-                self._has_warned = True
-                warn(
-                    f"{self._topic} has only {counted(self._count, 'partition')}, so records of "
-                    f"partition P go to P modulo {self._count}. Use --any-partition to partition "
-                    "by key instead."
-                )
+            self._warn_once(
+                "partition",
+                f"{self._topic} has only {counted(self._count, 'partition')}, so records of "
+                f"partition P go to P modulo {self._count}. Use --any-partition to partition "
+                "by key instead.",
+            )
             partition %= self._count
         if partition == record.partition and not self._headers:
             return record
         return record._replace(headers=[*record.headers, *self._headers], partition=partition)
+
+    def _warn_once(self, subject: str, message: str) -> None:
+        if subject not in self._warnings:
+            self._warnings.add(subject)
+            warn(message)
 
 
 async def _send(

@@ -17,6 +17,9 @@ from typing import Any, NamedTuple
 import avro.io
 import avro.schema
 import pytest
+from click.testing import CliRunner
+
+from tidings.cli import main
 
 pytestmark = pytest.mark.real
 
@@ -35,6 +38,7 @@ class Reply(NamedTuple):
 class Proxy(NamedTuple):
     url: str
     login: str = ""
+    broker: str = ""
 
     def ask(
         self, method: str, path: str, body: object = None, form: str = "", **more: str
@@ -95,7 +99,7 @@ def serving(*options: str) -> Iterator[dict[str, Any]]:
 @pytest.fixture(scope="module")
 def proxy() -> Iterator[Proxy]:
     with serving("--port", "0") as told:
-        yield Proxy(told["rest_proxy"])
+        yield Proxy(told["rest_proxy"], broker=told["address"])
 
 
 def test_records_are_written_and_read_as_json(proxy: Proxy) -> None:
@@ -273,6 +277,48 @@ def test_large_request_is_split_and_the_response_says_what_was_stored(proxy: Pro
     assert [item["offset"] for item in body["offsets"]] == [*range(1500), None, 1500]
     assert body["offsets"][1500]["error_code"] == 50002
     assert proxy.ask("GET", "/topics/large/partitions/0/offsets").body["end_offset"] == 1501
+
+
+@pytest.mark.parametrize("vendor", ["confluent", "redpanda"])
+def test_sessions_as_the_vendors_document_them(proxy: Proxy, vendor: str) -> None:
+    topic = f"/topics/{vendor}"
+    places = [{"topic": vendor, "partition": number} for number in (0, 1)]
+    offsets = [{**place, "offset": 0} for place in places]
+    anything = "application/vnd.kafka.v2+json, application/vnd.kafka+json, application/json"
+
+    def call(method: str, path: str, body: object = None, form: str = "", status: int = 200):
+        reply = proxy.ask(method, path, body, form, Accept=anything)
+        assert reply.status == status, (path, reply.body)
+        return reply.body
+
+    create = ["topics", "create", vendor, "--partitions", "2", "--broker", proxy.broker]
+    assert CliRunner().invoke(main, create).exit_code == 0
+    call("POST", topic, {"records": [{"key": "k", "value": 5.5, "partition": 0}]}, "json")
+    call("POST", f"{topic}/partitions/1", {"records": [{"value": "MQ=="}]}, "binary")
+    for path in "/", "/status/ready", "/brokers", "/topics", topic, f"{topic}/partitions/1":
+        call("GET", path)
+    config = {"format": "JSON", "auto.offset.reset": "earliest", "auto.commit.enable": "false"}
+    if vendor == "redpanda":
+        config |= {"fetch.min.bytes": "1", "consumer.request.timeout.ms": "10000"}
+    instance = call("POST", f"/consumers/{vendor}/", config)["base_uri"].removeprefix(proxy.url)
+    call("POST", f"{instance}/subscription", {"topics": [vendor]}, status=204)
+    records = call("GET", f"{instance}/records?timeout=30000&max_bytes=100000")
+    assert sorted(record["value"] for record in records) == [1, 5.5]
+    if vendor == "redpanda":
+        call("POST", f"{instance}/offsets", {"partitions": offsets}, status=204)
+    else:
+        call("POST", f"{instance}/offsets", {"offsets": offsets})
+    commits = call("GET", f"{instance}/offsets", {"partitions": places})["offsets"]
+    assert [commit["offset"] for commit in commits] == [int(vendor == "confluent")] * 2
+    call("DELETE", f"{instance}/subscription", status=204)
+    call("POST", f"{instance}/assignments", {"partitions": places}, status=204)
+    assert call("GET", f"{instance}/assignments") == {"partitions": places}
+    call("POST", f"{instance}/positions", {"offsets": offsets}, status=204)
+    for end in "beginning", "end":
+        call("POST", f"{instance}/positions/{end}", {"partitions": places}, status=204)
+    call("DELETE", instance, status=204)
+    primitive = {"value_schema": '{"name":"int","type": "int"}', "records": [{"value": 12}]}
+    assert call("POST", topic, primitive, "avro")["value_schema_id"]
 
 
 def test_partition_is_read_without_a_group(proxy: Proxy) -> None:

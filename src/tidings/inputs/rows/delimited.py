@@ -29,6 +29,7 @@ from tidings.inputs.text import decode_line
 SAMPLE_LINES = 200
 """The number of lines from which the delimiter and the header are detected."""
 
+_NO_VALUE = re.compile(r"|-|n/?a|nan|null|none|[+-]?inf(?:inity)?|#.*", re.IGNORECASE)
 _TOTAL = re.compile(
     r"(?:grand |sub)?totals?:?|sum(?:me|a)?:?|gesamt:?|合計|合计|итого:?", re.IGNORECASE
 )
@@ -118,9 +119,9 @@ class _Table:
             if len(cells) != width:
                 if len(cells) < named or Cells(line, cells).width > width:
                     raise InvalidRequest(
-                        f"line {line} has {len(cells)} cells, but there are {width} columns. Check "
-                        f"the quotes and the delimiter ({self.dialect.delimiter!r}). For lines "
-                        "around the table, use --skip-lines and --skip-footer."
+                        f"line {line} has the wrong number of cells ({len(cells)}, not {width}). "
+                        f"Check the quotes and the delimiter ({self.dialect.delimiter!r}). For "
+                        "lines around the table, use --skip-lines and --skip-footer."
                     )
                 cells = (cells + [""] * width)[:width]
             yield Cells(line, cells)
@@ -138,11 +139,17 @@ class _Table:
             for column, cell in zip(columns, row.cells, strict=True):
                 column.observe(row.line, cell)
         if self._options.skip_lines is None and not self._options.columns:
-            _check_first_row(first_rows)
+            _check_first_row(first_rows, self._header_line)
         if row is not None and self._options.skip_footer is None:
             _check_last_row(row)
         for number, column in enumerate(columns, 1):
             if not column.name and column.filled:
+                # Only an index column, as pandas writes it, is commonly left without a name.
+                if number > 1 and self._options.skip_lines is None and not self._options.columns:
+                    raise InvalidRequest(
+                        f"column {number} has no name on line {self._header_line}. Name it, or "
+                        "give the number of lines above the header with --skip-lines."
+                    )
                 column.name = f"column{number}"
                 while column.name in self._names:
                     column.name += "_"
@@ -150,7 +157,7 @@ class _Table:
         return columns
 
 
-def _check_first_row(rows: Sequence[Cells]) -> None:
+def _check_first_row(rows: Sequence[Cells], header_line: int) -> None:
     """Reject a second header row or a row of units: labels above columns of numbers."""
     if len(rows) < 3 or rows[0].has_data:
         return
@@ -158,12 +165,14 @@ def _check_first_row(rows: Sequence[Cells]) -> None:
     labels = [
         cell
         for index, cell in enumerate(first.cells)
-        if cell.strip() and all(Cells(0, [row.cells[index]]).has_data for row in rest)
+        if not _NO_VALUE.fullmatch(cell.strip())
+        and all(Cells(0, [row.cells[index]]).has_data for row in rest)
     ]
-    if len(labels) > 1:
+    if labels:
         raise InvalidRequest(
             f"line {first.line} looks like a second header or a row of units. Remove it, or give "
-            "the number of lines above the header with --skip-lines."
+            f"the number of lines above the header with --skip-lines ({header_line - 1} to keep "
+            "this row)."
         )
 
 

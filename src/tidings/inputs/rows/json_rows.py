@@ -56,6 +56,8 @@ def open_json(file: BinaryIO, encoding: str | None) -> RowFile:
         )
     file.seek(0)
     data = as_utf8(file, encoding).read().replace(b"\r\n", b"\n").replace(b"\r", b"\n")
+    if not data.strip():
+        raise InvalidRequest("the file is empty")
     check_not_utf16(data)
     try:
         text = data.decode()
