@@ -57,7 +57,7 @@ def test_commands_log_in_through_tls(secure: RunningBroker) -> None:
     # A group of commands takes them as well, and asks for the password.
     result = run(secure, "topics", *told, "list", given="secret\n")
     assert "news" in result.stdout
-    assert "Password of alice" in result.stderr
+    assert "Password for alice" in result.stderr
 
 
 @pytest.mark.parametrize("user", USERS)
@@ -115,9 +115,9 @@ def test_refused_login_is_explained(
 @pytest.mark.parametrize(
     ("options", "reason"),
     [
-        (["--tls", "--command-config", __file__], "contradict each other"),
-        (["--mechanism", "PLAIN"], "Add --user"),
-        (["--user", "a", "--token-file", __file__], "Remove --user or --token-file"),
+        (["--tls", "--command-config", __file__], "cannot be combined"),
+        (["--mechanism", "PLAIN"], "requires --user"),
+        (["--user", "a", "--token-file", __file__], "--user and --token-file cannot"),
         (["--ca-file", __file__], "is not a PEM file"),
         (["--broker", "SASL_SSL://a:1"], "such as --tls and --user"),
     ],
@@ -131,12 +131,12 @@ def test_contradictory_connection_options_are_refused(options: list[str], reason
 @pytest.mark.parametrize(
     ("line", "reason"),
     [
-        ("security.protocol=TLS", "there is no security.protocol 'TLS'"),
+        ("security.protocol=TLS", "unknown security.protocol 'TLS'"),
         ("ssl.truststore.type=BCFKS", "Convert the file"),
-        ("ssl.keystore.key=x", "there is a private key, and no certificate"),
+        ("ssl.keystore.key=x", "the private key has no certificate"),
         ("ssl.ca.pem=x", "ssl.ca.pem does not contain PEM data"),
         ("sasl.mechanism=GSSAPI", "is not one of PLAIN"),
-        ("sasl.password=", "there is no user with a password"),
+        ("sasl.password=", "must have a username and a password"),
         ("=x", "begins with no name"),
     ],
 )
@@ -249,6 +249,6 @@ def test_acls_of_a_deleted_user_are_pointed_out(tmp_path: Path) -> None:
 
         change("users", "add", "bob", "--password-file", str(password))
         change("acls", "add", "--principal", "bob", "--allow", "read", "--topic", "news")
-        assert "1 ACLs for bob stay" in change("users", "delete", "bob")
+        assert "1 ACLs for bob remain" in change("users", "delete", "bob")
         told = change("users", "add", "bob", "--password-file", str(password))
-        assert "bob has 1 ACLs from before" in told
+        assert "1 existing ACLs apply to bob" in told

@@ -160,8 +160,8 @@ def table(result: Result) -> list[list[str]]:
 @pytest.mark.parametrize(
     ("arguments", "reason"),
     [
-        (["add", "--principal", "a", "--allow", "read"], "Name the resource"),
-        (["add", "--principal", "a", "--topic", "t"], "Name the operations"),
+        (["add", "--principal", "a", "--allow", "read"], "Specify a resource"),
+        (["add", "--principal", "a", "--topic", "t"], "Specify operations"),
         (
             ["add", "--principal", "a", "--topic", "t", "--allow", "eat"],
             "'eat' is not an operation",
@@ -169,10 +169,10 @@ def table(result: Result) -> list[list[str]]:
         (["add", "--principal", "a", "--topic", "t", "--deny", "all", "--host", "h"], "not an IP"),
         (
             ["add", "--principal", "a", "--group", "g", "--allow", "write"],
-            "no right to write for a",
+            "write does not apply to a",
         ),
-        (["remove"], "Name the ACLs"),
-        (["remove", "--all", "--topic", "t"], "Name the ACLs"),
+        (["remove"], "--principal or --all"),
+        (["remove", "--all", "--topic", "t"], "--principal or --all"),
         (["list", "--topic", "t", "--group", "g"], "contradict"),
     ],
 )

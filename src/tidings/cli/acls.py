@@ -37,7 +37,7 @@ def _operations(text: str) -> tuple[Operation, ...]:
         if name not in _OPERATIONS:
             raise InvalidRequest(f"{name!r} is not an operation. Use {', '.join(_OPERATIONS)}.")
     if not names:
-        raise InvalidRequest("name an operation, such as read.")
+        raise InvalidRequest("Specify an operation, such as read.")
     return tuple(_OPERATIONS[name] for name in names)
 
 
@@ -59,13 +59,13 @@ def _resource_options(command: _Command) -> _Command:
     """Give a command the options that name resources."""
     for option in reversed(
         (
-            click.option("--topic", multiple=True, metavar="NAME", help="A topic; * for all."),
+            click.option("--topic", multiple=True, metavar="NAME", help="A topic, or * for all."),
             click.option("--group", multiple=True, metavar="NAME", help="A consumer group."),
             click.option(
                 "--transactional-id", multiple=True, metavar="ID", help="A transactional id."
             ),
             click.option("--cluster", is_flag=True, help="The cluster itself."),
-            click.option("--prefixed", is_flag=True, help="The names are prefixes."),
+            click.option("--prefixed", is_flag=True, help="Treat the names as prefixes."),
         )
     ):
         command = option(command)
@@ -87,13 +87,13 @@ def _resources(
 @broker_option
 @json_option
 def acls(**_of_commands: object) -> None:
-    """List, add and remove ACLs: who may do what."""
+    """List, add and remove access control lists (ACLs)."""
 
 
 @acls.command(name="list")
-@click.option("--topic", metavar="NAME", help="Only ACLs on this topic.")
-@click.option("--group", metavar="NAME", help="Only ACLs on this consumer group.")
-@click.option("--principal", type=_PRINCIPAL, help="Only ACLs of this user.")
+@click.option("--topic", metavar="NAME", help="List only the ACLs of this topic.")
+@click.option("--group", metavar="NAME", help="List only the ACLs of this consumer group.")
+@click.option("--principal", type=_PRINCIPAL, help="List only the ACLs of this user.")
 @broker_option
 @json_option
 def list_acls(
@@ -101,7 +101,7 @@ def list_acls(
 ) -> None:
     """List the ACLs."""
     if topic is not None and group is not None:
-        raise click.UsageError("--topic and --group contradict each other. Remove one of them.")
+        raise click.UsageError("--topic and --group cannot be combined.")
     kind, name = ResourceType.ANY, None
     if topic is not None:
         kind, name = ResourceType.TOPIC, topic
@@ -118,12 +118,16 @@ def list_acls(
 
 @acls.command()
 @_resource_options
-@click.option("--principal", type=_PRINCIPAL, required=True, help="The user; * for all.")
-@click.option("--allow", type=_OPERATION_LIST, help="What the user may do, such as read,write.")
+@click.option("--principal", type=_PRINCIPAL, required=True, help="The user, or * for all.")
+@click.option("--allow", type=_OPERATION_LIST, help="The operations to allow, such as read,write.")
 @click.option(
-    "--deny", type=_OPERATION_LIST, help="What the user may not do, even if another ACL allows it."
+    "--deny",
+    type=_OPERATION_LIST,
+    help="The operations to deny. This overrides ACLs that allow them.",
 )
-@click.option("--host", type=_HOST, default=ANYTHING, help="Only from this IP address.")
+@click.option(
+    "--host", type=_HOST, default=ANYTHING, help="Apply only to connections from this IP address."
+)
 @broker_option
 def add(
     *,
@@ -138,16 +142,16 @@ def add(
     host: str,
     broker: Brokers,
 ) -> None:
-    """Allow or deny a user operations on resources."""
+    """Allow or deny operations on resources for a user."""
     resources = _resources(topic, group, transactional_id, cluster=cluster)
     rules = [(Permission.ALLOW, one) for one in allow or ()]
     rules += [(Permission.DENY, one) for one in deny or ()]
     if not resources:
         raise click.UsageError(
-            "Name the resource: --topic, --group, --transactional-id or --cluster."
+            "Specify a resource: --topic, --group, --transactional-id or --cluster."
         )
     if not rules:
-        raise click.UsageError("Name the operations with --allow or --deny.")
+        raise click.UsageError("Specify operations with --allow or --deny.")
     _check_operations([kind for kind, _ in resources], [operation for _, operation in rules])
     added = [
         Acl(kind, name, _pattern(kind, prefixed=prefixed), principal, host, operation, permission)
@@ -168,7 +172,7 @@ def _check_operations(kinds: Sequence[ResourceType], wanted: Iterable[Operation]
         if operation not in known:
             named = " or ".join(dict.fromkeys(word(kind) for kind in kinds))
             raise click.UsageError(
-                f"There is no right to {word(operation)} for a {named}. Use "
+                f"The operation {word(operation)} does not apply to a {named}. Use "
                 f"{', '.join(map(word, known))}."
             )
 
@@ -195,10 +199,10 @@ def remove(
     every: bool,
     broker: Brokers,
 ) -> None:
-    """Remove the ACLs on resources, of a user, or of a user on resources."""
+    """Remove ACLs by resource, by user, or by both."""
     resources = _resources(topic, group, transactional_id, cluster=cluster)
     if every == bool(resources or principal):
-        raise click.UsageError("Name the ACLs to remove: resources, a --principal, or --all.")
+        raise click.UsageError("Specify a resource, --principal or --all.")
     filters = [
         AclFilter(kind, name, _pattern(kind, prefixed=prefixed), principal)
         for kind, name in resources

@@ -51,7 +51,7 @@ def broker_option(command: _Command) -> _Command:
         metavar="HOST:PORT,…",
         type=BROKERS,
         callback=or_of_group,
-        help="A broker of the cluster, or several. Any Kafka broker will do.",
+        help="One or more brokers of any Kafka cluster, separated by commas.",
     )
     return option(connection_options(command))
 
@@ -59,7 +59,7 @@ def broker_option(command: _Command) -> _Command:
 def json_option(command: _Command) -> _Command:
     """Give a command, or a group of commands, `--json`."""
     option = click.option(
-        "--json", "as_json", is_flag=True, callback=or_of_group, help="Print JSON, for scripts."
+        "--json", "as_json", is_flag=True, callback=or_of_group, help="Print JSON."
     )
     return option(command)
 

@@ -30,9 +30,9 @@ _TITLES = (
 @json_option
 @connection_options
 def cluster(*, url: str, as_json: bool) -> None:
-    """Show the state of all brokers of a cluster. URL is the metrics address of one of them.
+    """Show the state of all brokers in a cluster.
 
-    Works for Tidings brokers that were started with --metrics-port. HOST:PORT is enough as URL.
+    URL is the metrics URL or HOST:PORT of a Tidings broker that was started with --metrics-port.
     """
     try:
         found = cluster_state(url, told_security())

@@ -19,5 +19,5 @@ def confirm(question: str) -> None:
             return
     except click.Abort:
         say("", err=True)
-    hint = "" if sys.stdin.isatty() else " Add --yes to go on without a question."
+    hint = "" if sys.stdin.isatty() else " Add --yes to skip the confirmation."
     raise click.ClickException(f"Nothing was changed.{hint}")

@@ -58,7 +58,7 @@ _OPTIONS = [
         is_flag=True,
         expose_value=False,
         callback=_keep,
-        help="Connect through TLS. The system's authorities must know the broker's certificate, or "
+        help="Use TLS. The broker's certificate is verified with the system's CAs, or with "
         "--ca-file.",
     ),
     click.option(
@@ -66,14 +66,14 @@ _OPTIONS = [
         type=_FILE,
         expose_value=False,
         callback=_keep,
-        help="A PEM file with the authority of the broker's certificate; implies --tls.",
+        help="A PEM file with the CA of the broker's certificate. Implies --tls.",
     ),
     click.option(
         "--certificate",
         type=_FILE,
         expose_value=False,
         callback=_keep,
-        help="A PEM file with your own certificate and its key; implies --tls.",
+        help="A PEM file with a client certificate and its private key. Implies --tls.",
     ),
     click.option(
         "--user",
@@ -82,14 +82,14 @@ _OPTIONS = [
         show_envvar=True,
         expose_value=False,
         callback=_keep,
-        help=f"Log in. The password comes from {PASSWORD_VARIABLE}, or is asked for.",
+        help=f"Log in as this user. The password comes from {PASSWORD_VARIABLE} or a prompt.",
     ),
     click.option(
         "--mechanism",
         type=Word((*SCRAMS, PLAIN)),
         expose_value=False,
         callback=_keep,
-        help="How to log in. Default: as the broker offers; PLAIN only through TLS.",
+        help="The SASL mechanism. Default: the best that the broker offers; PLAIN only over TLS.",
     ),
     click.option(
         "--token-file",
@@ -106,7 +106,7 @@ _OPTIONS = [
         show_envvar=True,
         expose_value=False,
         callback=_keep,
-        help="A properties file with these settings, as for Kafka's own tools.",
+        help="A properties file with connection settings, as used by Kafka's own tools.",
     ),
 ]
 
@@ -155,9 +155,7 @@ def _security(told: dict[str, object]) -> ClientSecurity:
     if isinstance(file, Path):
         others = [f"--{name.replace('_', '-')}" for name in told if name != "command_config"]
         if others:
-            raise click.UsageError(
-                f"--command-config and {others[0]} contradict each other. Remove one of them."
-            )
+            raise click.UsageError(f"--command-config and {others[0]} cannot be combined.")
         return security_of_file(file)
     authorities, certificate = told.get("ca_file"), told.get("certificate")
     assert authorities is None or isinstance(authorities, Path), "the option's type makes it one"
@@ -172,7 +170,7 @@ def _login(told: dict[str, object]) -> ClientLogin | None:
     token, user, mechanism = (told.get(name) for name in ("token_file", "user", "mechanism"))
     if isinstance(token, Path):
         if user is not None:
-            raise click.UsageError("A token says who you are. Remove --user or --token-file.")
+            raise click.UsageError("--user and --token-file cannot be combined.")
         try:
             return ClientLogin(
                 secret=decode_text(token.read_bytes()).strip(), mechanism=OAUTHBEARER
@@ -181,9 +179,9 @@ def _login(told: dict[str, object]) -> ClientLogin | None:
             raise click.UsageError(f"{token} is not a text file: {error}") from error
     if user is None:
         if mechanism is not None:
-            raise click.UsageError("--mechanism is for users who log in. Add --user NAME.")
+            raise click.UsageError("--mechanism requires --user.")
         return None
     password = os.environ.get(PASSWORD_VARIABLE) or click.prompt(
-        f"Password of {user}", hide_input=True, err=True
+        f"Password for {user}", hide_input=True, err=True
     )
     return ClientLogin(str(user), password, None if mechanism is None else str(mechanism))

@@ -15,7 +15,7 @@ from tidings.client.group_details import group_offsets
 @broker_option
 @json_option
 def groups(**_of_commands: object) -> None:
-    """List, describe, move and delete consumer, streams and share groups."""
+    """List, describe, reset and delete consumer, streams and share groups."""
 
 
 @groups.command(name="list")

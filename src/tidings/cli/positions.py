@@ -42,7 +42,7 @@ def position(context: click.Context, parameter: click.Parameter, text: str) -> P
     time = read_time(text)
     if time is None:
         raise click.BadParameter(
-            f"{text!r} is not a position. Write earliest, latest, an offset, a time such as "
+            f"{text!r} is not a position. Use earliest, latest, an offset, a time such as "
             "2026-01-31T12:00 or -2h, or a timestamp in milliseconds."
         )
     return time

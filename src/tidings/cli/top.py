@@ -30,15 +30,15 @@ from tidings.inputs.visible import visible
     type=Duration(min_open=True),
     default=2.0,
     show_default=True,
-    help="Time between two updates, in seconds.",
+    help="The time between updates, in seconds.",
 )
 @connection_options
-@click.option("--count", type=click.IntRange(min=1), help="Stop after this number of updates.")
+@click.option("--count", type=click.IntRange(min=1), help="Stop after this many updates.")
 def top(*, url: str, interval_s: float, count: int | None) -> None:
-    """Show the current activity of a broker until Ctrl-C. URL is the address of its metrics.
+    """Show the live activity of a broker until Ctrl-C.
 
-    Works for Tidings brokers that were started with --metrics-port. HOST:PORT is enough as URL.
-    Without a terminal, the updates are printed one after the other.
+    URL is the metrics URL or HOST:PORT of a Tidings broker that was started with --metrics-port.
+    Without a terminal, each update is printed below the previous one.
     """
     console = Console()
     try:

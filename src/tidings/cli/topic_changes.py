@@ -32,7 +32,9 @@ def configs_with_units(
 
 @click.command()
 @topic_argument
-@click.option("--partitions", type=click.IntRange(min=1), help="How many partitions in all.")
+@click.option(
+    "--partitions", type=click.IntRange(min=1), help="The new total number of partitions."
+)
 @click.option(
     "--config",
     "configs",
@@ -53,12 +55,12 @@ def alter(
     defaults: tuple[str, ...],
     broker: Brokers,
 ) -> None:
-    """Change the configs of TOPIC, or give it more partitions."""
+    """Change the configs of TOPIC, or add partitions."""
     changes: dict[str, str | None] = {**configs, **dict.fromkeys(defaults)}
     if not changes and partitions is None:
-        raise click.UsageError("Say what to change: --config, --default or --partitions.")
+        raise click.UsageError("Specify --config, --default or --partitions.")
     if len(changes) < len(configs) + len(defaults):
-        raise click.UsageError("A config is set and removed, or removed twice.")
+        raise click.UsageError("Each config may appear only once in --config and --default.")
 
     async def act(cluster: Cluster) -> None:
         # Brokers refuse this more often, so it goes first: then nothing has changed yet.
@@ -80,10 +82,10 @@ def alter(
     required=True,
     callback=position,
     metavar="latest|OFFSET|TIME|-7d",
-    help="Delete the records before this offset or time; with latest, all.",
+    help="Delete the records before this offset or time. Use latest to delete all.",
 )
-@click.option("--partition", type=click.IntRange(min=0), help="Only of this partition.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--partition", type=click.IntRange(min=0), help="Purge only this partition.")
+@click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 @broker_option
 def purge(
     *, topic: str, end: int | datetime | str, partition: int | None, yes: bool, broker: Brokers
@@ -102,8 +104,8 @@ def purge(
         for number, offset in shorter.items():
             say(f"partition {number}: offsets {starts[number]} to {offset - 1}")
         if not yes:
-            confirm(f"Delete these records of {topic}?")
+            confirm(f"Delete these records from {topic}?")
         await delete_records(cluster, topic, shorter)
-        say(f"deleted records of {topic}", err=True)
+        say(f"deleted records from {topic}", err=True)
 
     ask(broker, act)

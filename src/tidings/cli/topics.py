@@ -70,7 +70,7 @@ def describe(*, topic: str, broker: Brokers, as_json: bool) -> None:
             ],
         )
         if configs is None:
-            say("You may not see the configs.", err=True)
+            say("Not authorized to describe the configs.", err=True)
             return
         for name, value in configs.items():
             say(f"{name}={value}")
@@ -92,15 +92,19 @@ async def _records(
 
 @topics.command()
 @topic_argument
-@click.option("--partitions", type=click.IntRange(min=1), help="Default: the broker's.")
-@click.option("--replicas", type=click.IntRange(min=1), help="Default: the broker's.")
+@click.option(
+    "--partitions", type=click.IntRange(min=1), help="The partition count. Default: the broker's."
+)
+@click.option(
+    "--replicas", type=click.IntRange(min=1), help="The replication factor. Default: the broker's."
+)
 @click.option(
     "--config",
     "configs",
     multiple=True,
     metavar="NAME=VALUE",
     callback=configs_with_units,
-    help="A config of the topic, such as retention.ms=7d. Can be repeated.",
+    help="A topic config, such as retention.ms=7d. Can be repeated.",
 )
 @click.option(
     "--if-not-exists", is_flag=True, help="Succeed if the topic exists, and leave it unchanged."

@@ -57,12 +57,12 @@ def describe(*, transactional_id: str, broker: Brokers, as_json: bool) -> None:
 @click.argument("transactional_id")
 @broker_option
 def abort(*, transactional_id: str, broker: Brokers) -> None:
-    """Abort the open transaction of a TRANSACTIONAL_ID. Its producer can write no more."""
+    """Abort the open transaction of a TRANSACTIONAL_ID. This fences its producer."""
 
     async def act(cluster: Cluster) -> None:
         if await client.abort(cluster, transactional_id):
             say(f"aborted the transaction of {transactional_id}")
         else:
-            say(f"no transaction of {transactional_id} is open: nothing was done")
+            say(f"{transactional_id} has no open transaction: nothing was done")
 
     ask(broker, act)

@@ -27,7 +27,7 @@ def users(**_of_commands: object) -> None:
 @broker_option
 @json_option
 def list_users(*, broker: Brokers, as_json: bool) -> None:
-    """List the users, and how they can log in."""
+    """List the users with their SASL mechanisms."""
 
     async def act(cluster: Cluster) -> None:
         found = await client.users(cluster)
@@ -43,24 +43,24 @@ def _password(file: Path | None, name: str) -> str:
     """Return the password in a file, or ask for one."""
     if file is None:
         asked: str = click.prompt(
-            f"New password of {name}", hide_input=True, confirmation_prompt=True, err=True
+            f"New password for {name}", hide_input=True, confirmation_prompt=True, err=True
         )
         return asked
     try:
         password = decode_text(file.read_bytes()).rstrip("\r\n")
     except (OSError, UnicodeDecodeError) as error:
-        raise click.UsageError(f"{file} cannot be read: {error}.") from error
+        raise click.UsageError(f"Cannot read {file}: {error}.") from error
     if "\n" in password or "\r" in password:
         raise click.UsageError(f"{file} has several lines. It must contain only the password.")
     if not password:
-        raise click.UsageError(f"{file} has no password.")
+        raise click.UsageError(f"{file} is empty.")
     return password
 
 
 _PASSWORD_FILE = click.option(
     "--password-file",
     type=FilePath(exists=True, dir_okay=False),
-    help="The file with the password. Default: it is asked for.",
+    help="Read the password from this file instead of a prompt.",
 )
 
 
@@ -74,11 +74,11 @@ def add(*, name: str, password_file: Path | None, broker: Brokers) -> None:
     async def act(cluster: Cluster) -> None:
         if name in await client.users(cluster):
             raise click.ClickException(
-                f"There is a user {name} already. `tidings users password` changes the password."
+                f"User {name} already exists. Use `tidings users password` to change the password."
             )
         await client.set_password(cluster, name, new)
         if count := await _count_acls(cluster, name):
-            say(f"{name} has {count} ACLs from before: `tidings acls list --principal {name}`")
+            say(f"{count} existing ACLs apply to {name}: `tidings acls list --principal {name}`")
 
     new = _password(password_file, name)
     ask(broker, act)
@@ -97,7 +97,7 @@ async def _count_acls(cluster: Cluster, name: str) -> int:
 @_PASSWORD_FILE
 @broker_option
 def password(*, name: str, password_file: Path | None, broker: Brokers) -> None:
-    """Change the password of the user NAME. Clients that are connected stay."""
+    """Change the password of user NAME. Existing connections stay open."""
 
     async def act(cluster: Cluster) -> None:
         if name not in await client.users(cluster):
@@ -112,7 +112,7 @@ def password(*, name: str, password_file: Path | None, broker: Brokers) -> None:
 @click.argument("name")
 @broker_option
 def delete(*, name: str, broker: Brokers) -> None:
-    """Delete the user NAME, and end the connections of this user."""
+    """Delete user NAME, and close that user's connections."""
 
     async def act(cluster: Cluster) -> None:
         found = await client.users(cluster)
@@ -121,7 +121,7 @@ def delete(*, name: str, broker: Brokers) -> None:
         await client.delete_user(cluster, name, found[name])
         if count := await _count_acls(cluster, name):
             say(
-                f"{count} ACLs for {name} stay, for the next user of that name: "
+                f"{count} ACLs for {name} remain, and will apply to a new user with that name: "
                 f"`tidings acls remove --principal {name}` removes them"
             )
 
@@ -129,4 +129,4 @@ def delete(*, name: str, broker: Brokers) -> None:
 
 
 def _unknown(name: str) -> click.ClickException:
-    return click.ClickException(f"There is no user {name}. `tidings users list` shows all.")
+    return click.ClickException(f"User {name} does not exist. See `tidings users list`.")

@@ -7,10 +7,10 @@ _MEANING = {
     ErrorCode.group_authorization_failed: "the user lacks the right to do this",
     ErrorCode.group_id_not_found: "there is no such group",
     ErrorCode.non_empty_group: "the group has members; stop them first",
-    ErrorCode.topic_already_exists: "the topic exists already",
+    ErrorCode.topic_already_exists: "the topic already exists",
     ErrorCode.topic_authorization_failed: "the user lacks the right to do this",
     ErrorCode.unknown_member_id: "the group has members; stop them first",
-    ErrorCode.unknown_topic_id: "it was deleted, and another one may have its name now",
+    ErrorCode.unknown_topic_id: "the topic was deleted, and its name may have been reused",
     ErrorCode.unknown_topic_or_partition: "there is no such topic or partition",
 }
 """What errors mean for the requests of this client, if the broker does not explain them."""
@@ -21,7 +21,7 @@ class BrokerRefused(Exception):
 
     def __init__(self, what: str, code: int, text: str | None = None) -> None:
         self.code = ErrorCode(code)
-        reason = text or _MEANING.get(self.code, "the broker refused")
+        reason = text or _MEANING.get(self.code, "the broker rejected the request")
         super().__init__(f"{what}: {reason} ({self.code.name.upper()})")
 
 

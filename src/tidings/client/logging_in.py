@@ -90,9 +90,9 @@ async def _by_scram(
         salt, iterations = base64.b64decode(parts[b"s"]), int(parts[b"i"])
         whole_nonce = parts[b"r"]
     except (KeyError, ValueError) as error:
-        raise Unavailable("the broker does not answer as SCRAM wants it") from error
+        raise Unavailable("the broker sent an invalid SCRAM message") from error
     if not whole_nonce.startswith(nonce) or not 0 < iterations <= ITERATIONS_MAX:
-        raise Unavailable("the broker does not answer as SCRAM wants it")
+        raise Unavailable("the broker sent an invalid SCRAM message")
     salted = salted_password(scram, login.secret, salt, iterations)
     keys = credential(scram, salted, salt, iterations)
     final = b"c=biws,r=" + whole_nonce
@@ -103,4 +103,4 @@ async def _by_scram(
     last = await send(final + b",p=" + base64.b64encode(proof))
     expected = b"v=" + base64.b64encode(hmac.digest(keys.server_key, said, scram.digest))
     if not hmac.compare_digest(last.partition(b",")[0], expected):
-        raise Unavailable("the broker does not know this password itself: it may be another one")
+        raise Unavailable("the broker's SCRAM signature is invalid, so it may be an impostor")

@@ -84,7 +84,7 @@ def _headers(security: ClientSecurity) -> dict[str, str]:
 
 def _no_address(url: str) -> InvalidRequest:
     return InvalidRequest(
-        f"{without_password(url)!r} is not the address of metrics. "
+        f"{without_password(url)!r} is not a metrics URL. "
         "Write http://HOST:PORT/metrics, or HOST:PORT."
     )
 

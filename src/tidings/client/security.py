@@ -116,7 +116,7 @@ def read_client_file(file: Path) -> dict[str, str]:
 def _security(told: Mapping[str, str]) -> ClientSecurity:
     name = told.get("security.protocol", "PLAINTEXT").upper()
     if name not in list(SecurityProtocol):
-        raise InvalidRequest(f"there is no security.protocol {name!r}")
+        raise InvalidRequest(f"unknown security.protocol {name!r}")
     protocol = SecurityProtocol(name)
     return ClientSecurity(
         _context(told) if protocol.is_encrypted else None,
@@ -136,7 +136,7 @@ def _context(told: Mapping[str, str]) -> ssl.SSLContext:
     certificate = _source(told, *chain, "ssl.keystore.location", "ssl.certificate.location")
     key = _source(told, "ssl.keystore.key", "ssl.key.pem", "ssl.key.location")
     if key is not None and certificate is None:
-        raise InvalidRequest(f"there is a private key, and no certificate: add {chain[0]}")
+        raise InvalidRequest(f"the private key has no certificate: add {chain[0]}")
     authorities = ("ssl.truststore.certificates", "ssl.ca.pem")
     return client_context(
         _source(told, *authorities, "ssl.truststore.location", "ssl.ca.location"),
@@ -166,5 +166,5 @@ def _login(told: Mapping[str, str]) -> ClientLogin:
     user = told.get("sasl.username") or jaas.get("username", "")
     password = told.get("sasl.password") or jaas.get("password", "")
     if not user or not password:
-        raise InvalidRequest("there is no user with a password: write sasl.jaas.config")
+        raise InvalidRequest("sasl.jaas.config must have a username and a password")
     return ClientLogin(user, password, mechanism)

@@ -257,15 +257,15 @@ class _Bounded:
                 async with asyncio.timeout_at(until_s):
                     message = await receive()
             except TimeoutError:
-                text = f"The rest of the request did not come within {BODY_PATIENCE_S:g} s."
+                text = f"The request body did not arrive within {BODY_PATIENCE_S:g} s."
                 raise HTTPException(408, text) from None
             size = len(message.get("body", b""))
             left -= size
             self._held_bytes += size
             if self._held_bytes > BODIES_BYTES_MAX:
-                raise HTTPException(503, "Too many large requests at a time. Repeat this one.")
+                raise HTTPException(503, "Too many concurrent large requests. Try again.")
             if left < 0:
-                text = f"The request's body is larger than {self._body_bytes_max} bytes."
+                text = f"The request body is larger than {self._body_bytes_max} bytes."
                 raise HTTPException(413, text)
             is_whole = not message.get("more_body", False)
             return message

@@ -71,10 +71,10 @@ PAGES = {
     "/schemas": "orders-value",
     "/schemas/orders-value": "Version 2",
     "/transactions": "No transaction is open",
-    "/topics/news/table": "no catalog of Iceberg tables",
-    "/topics/news/access": "check no ACLs",
-    "/access": "No user logs in with a password",
-    "/access/acls": "check no ACLs",
+    "/topics/news/table": "no Iceberg catalog",
+    "/topics/news/access": "do not enforce ACLs",
+    "/access": "no users with a password",
+    "/access/acls": "do not enforce ACLs",
     "/access/quotas": "billing",
     "/brokers": "controller",
     "/brokers/configs": "log.retention.ms",
@@ -267,7 +267,7 @@ def test_topic_is_found_and_read_by_keyboard(browser: Browser, console: Console)
     page.sees_text("line 79")
     page.press("/")
     page.press("7")
-    page.sees_text("Looked at 82, which is all there is.")
+    page.sees_text("Scanned 82. The search is complete.")
     page.press("ArrowDown")
     page.sees("document.activeElement === document.querySelector('.row')")
     page.press("ArrowDown")
@@ -349,10 +349,10 @@ def test_search_goes_on_until_it_is_stopped(
     kafka.append("many", [b"x%d" % number for number in range(120)])
     page = Page(browser, console.url + "/topics/many?find=x")
     page.sees_text("50 records found.")
-    page.click("Look further")
+    page.click("Continue")
     page.sees_text("100 records found.")
-    page.click("Look further")
-    page.sees_text("120 records found. Looked at 120, which is all there is.")
+    page.click("Continue")
+    page.sees_text("120 records found. Scanned 120. The search is complete.")
     offsets = (
         "[...document.querySelectorAll('.row .offset')].map((each) => Number(each.textContent))"
     )
@@ -376,7 +376,7 @@ def test_new_topic_is_checked_while_it_is_typed(browser: Browser, console: Conso
     page.type("dialog input", "a b")
     page.sees_text("characters other than ASCII letters, digits, '.', '_' and '-'")
     page.type("dialog input", "news")
-    page.sees_text("exists already")
+    page.sees_text("already exists")
     page.type("dialog input", "with.configs")
     page.sees_text("This topic can be created.")
     page.choose("cleanup.policy", "compact")
@@ -437,7 +437,7 @@ def test_page_of_brokers_shows_what_they_do(browser: Browser) -> None:
             # The page's own requests are among them.
             page.sees_text("Metadata")
             process.kill()
-            page.sees_text("The console does not answer")
+            page.sees_text("The console is not responding")
         finally:
             process.kill()
 

@@ -396,7 +396,7 @@ def test_page_names_the_right_that_a_user_lacks(place: Place, browser: Browser) 
         ("/groups/it's", "describe", "the group it's", r"--group 'it'\''s'"),
     ):
         page = Page(browser, url_for(place, "reader", path))
-        page.sees_text(f"It needs the right {right} on {resource}.")
+        page.sees_text(f"This requires the right {right} on {resource}.")
         page.sees_text(f"--principal reader --allow {right} {option}")
 
 

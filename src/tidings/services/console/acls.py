@@ -152,15 +152,17 @@ def _acls_of(rule: Rule) -> Iterator[Acl]:
     """
     kind = RESOURCES.get(rule.resource)
     if kind is None:
-        raise InvalidRequest(f"{rule.resource!r} has no ACLs; {', '.join(RESOURCES)} have")
+        raise InvalidRequest(
+            f"Unknown resource type {rule.resource!r}. Use one of: {', '.join(RESOURCES)}."
+        )
     if not is_host(rule.host):
         raise InvalidRequest(f"{rule.host!r} is not an IP address. ACLs do not support host names.")
     if not rule.principal or not rule.operations:
-        raise InvalidRequest("An ACL names a user and an operation.")
+        raise InvalidRequest("An ACL requires a user and an operation.")
     for name in rule.operations:
         operation = _OPERATIONS.get(name)
         if operation not in operations_on(kind):
-            raise InvalidRequest(f"There is no right to {name} for a {rule.resource}.")
+            raise InvalidRequest(f"The operation {name} does not apply to a {rule.resource}.")
         yield Acl(
             kind,
             rule.name,

@@ -140,7 +140,7 @@ def _told(pace: Pace | None) -> object:
 def _id_of(request: Request) -> str:
     found = request.query_params.get("id")
     if found is None:
-        raise HTTPException(400, "The request does not say which group: add ?id=.")
+        raise HTTPException(400, "The parameter id is required.")
     return found
 
 

@@ -159,7 +159,7 @@ class LagHistory:
                         self._add(seen, await group_offsets(cluster, group))
                 except (TidingsError, BrokerRefused, ExceptionGroup) as error:
                     # The page itself says what is wrong. The samples have a gap.
-                    logger.debug("no lag of %s: %s", group, error)
+                    logger.debug("cannot read the lag of %s: %s", group, error)
 
     async def _meet_groups(self, now_s: float) -> None:
         """Start recording new groups."""

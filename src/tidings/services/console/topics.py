@@ -161,7 +161,7 @@ def _id_in(request: Request) -> UUID | None:
     try:
         return UUID(text) if text else None
     except ValueError:
-        raise HTTPException(400, f"{text!r} is not the id of a topic.") from None
+        raise HTTPException(400, f"{text!r} is not a topic id.") from None
 
 
 async def _check_id(cluster: Cluster, request: Request) -> None:
@@ -174,7 +174,7 @@ async def _check_id(cluster: Cluster, request: Request) -> None:
         return
     found = (await topics.summaries(cluster, [topic])).get(topic)
     if found is not None and found.topic_id != wanted:
-        raise HTTPException(409, f"{topic} was deleted, and made again. Look at it first.")
+        raise HTTPException(409, f"{topic} was deleted and created again. Reload the page.")
 
 
 async def _places(cluster: Cluster, topic: str, time_ms: int) -> dict[int, int]:

@@ -31,7 +31,7 @@ def routes(access: Access) -> list[Route]:
     async def abort(request: Request) -> Response:
         name = request.query_params.get("id")
         if name is None:
-            raise HTTPException(400, "The request does not say which transaction: add ?id=.")
+            raise HTTPException(400, "The parameter id is required.")
         async with access.cluster() as cluster:
             await transactions.abort(cluster, name)
         return Json({})

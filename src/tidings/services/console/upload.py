@@ -91,7 +91,7 @@ class _Upload:
         chosen = choice_of(request, "format", ("", *ROW_FORMATS, _WHOLE))
         self._format = chosen or detect_format(query.get("name", ""), file)
         if self._format is None:
-            raise InvalidRequest("The file name does not show the format. Choose one.")
+            raise InvalidRequest("Cannot detect the format from the file name. Choose a format.")
         self._rows: RowFile | None = None
         if self._format != _WHOLE:
             self._rows = open_file(file, self._format, self._options(request))

@@ -43,14 +43,14 @@ def routes(access: Access) -> list[Route]:
         """Add a user, or change the password of one."""
         wanted = await body_of(request, NewPassword)
         if not wanted.name or not wanted.password:
-            raise HTTPException(400, "A user has a name and a password.")
+            raise HTTPException(400, "A name and a password are required.")
         is_new = request.method == "POST"
         async with access.cluster() as cluster:
             if (wanted.name in await client.users(cluster)) == is_new:
                 raise HTTPException(
-                    *(409, f"There is a user {wanted.name} already.")
+                    *(409, f"User {wanted.name} already exists.")
                     if is_new
-                    else (404, f"There is no user {wanted.name}.")
+                    else (404, f"User {wanted.name} does not exist.")
                 )
             await client.set_password(cluster, wanted.name, wanted.password)
         return Json({}, 201 if is_new else 200)
@@ -61,7 +61,7 @@ def routes(access: Access) -> list[Route]:
         async with access.cluster() as cluster:
             known = await client.users(cluster)
             if name not in known:
-                raise HTTPException(404, f"There is no user {name}.")
+                raise HTTPException(404, f"User {name} does not exist.")
             await client.delete_user(cluster, name, known[name])
             if request.query_params.get("acls"):
                 await remove_acls(cluster, AclFilter(principal=user(name)))

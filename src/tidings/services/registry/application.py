@@ -84,7 +84,7 @@ async def _answer(find: Callable[[], Answers], asked: HttpRequest, rights: Right
         # The server takes no body that is too large or too slow.
         return _error(error.status_code, error.status_code, error.detail)
     except ClientDisconnect:
-        return _error(400, 400, "nobody is there to read this")
+        return _error(400, 400, "The client disconnected")
     except TidingsError as error:
         logger.warning("the schema registry could not answer: %s", error)
         return _error(500, _STORE_FAILED if error.definite else _UNKNOWN, str(error))
@@ -121,13 +121,13 @@ def _kind(asked: HttpRequest) -> str:
     }
     best = max(found, key=lambda each: found[each])
     if not found[best]:
-        raise Refused(406, f"Replies have one of these types: {', '.join(CONTENT_TYPES)}")
+        raise Refused(406, f"The Accept header must allow one of: {', '.join(CONTENT_TYPES)}")
     return best
 
 
 async def _read(asked: HttpRequest, rights: Rights) -> Request:
     if not rights.reads:
-        raise Refused(40301, f"To use schemas you need the right to read {TOPIC}")
+        raise Refused(40301, f"Reading schemas requires read access to the topic {TOPIC}")
     # Subjects may contain slashes, so the path is split before it is decoded.
     path = asked.scope["raw_path"].partition(b"?")[0].decode("latin-1")
     return Request(

@@ -58,7 +58,7 @@ def set_config(registry: Registry, request: Request, subject: str | None = None)
     try:
         new = msgspec.convert(sent, _Config)
     except msgspec.ValidationError as error:
-        raise Refused(42203, f"This cannot be set here: {error}") from error
+        raise Refused(42203, f"Unsupported setting: {error}") from error
     level = (new.compatibility or new.compatibility_level or "").upper()
     if level and level not in LEVELS:
         raise Refused(42203, f"Invalid compatibility level. Valid values are {', '.join(LEVELS)}")

@@ -73,7 +73,7 @@ def handle(registry: Registry, request: Request) -> Reply:
         ):
             handler = handlers.get(request.method)
             if handler is None:
-                raise Refused(405, f"{request.method} is not for this path")
+                raise Refused(405, f"Method {request.method} is not allowed for this path")
             told = [
                 subject_name(part) if name == "{subject}" else part
                 for name, part in zip(pattern, parts, strict=True)

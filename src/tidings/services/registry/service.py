@@ -110,7 +110,7 @@ class RegistryService:
             if not seen.is_whole:
                 raise Unavailable(f"a transaction is open in the topic {TOPIC}; try again later")
             if not may_change:
-                raise Refused(40301, f"To change schemas you need the right to write to {TOPIC}")
+                raise Refused(40301, f"Changing schemas requires write access to the topic {TOPIC}")
             if not seen.topic_id:
                 seen = seen._replace(topic_id=await self._make_topic())
             await self._compact_topic()
@@ -126,7 +126,7 @@ class RegistryService:
             except (Conflict, UnknownTopicOrPartition):
                 continue
             return reply
-        raise Unavailable("schemas keep changing; try again later")
+        raise Unavailable("too many concurrent schema changes; try again later")
 
     async def _make_topic(self) -> bytes:
         """Create the topic, unless somebody else does; return its id."""
@@ -141,8 +141,7 @@ class RegistryService:
         if topic is not None and topic.configs.get(_POLICY) != "compact":
             if self._next:
                 raise Unavailable(
-                    f"the topic {TOPIC} has not the config {_POLICY}=compact, and would lose "
-                    "schemas: set it"
+                    f"the topic {TOPIC} must have {_POLICY}=compact, or it would lose schemas"
                 )
             await self._engine.alter_topic(TOPIC, {_POLICY: "compact"})
 

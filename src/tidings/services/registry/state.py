@@ -107,11 +107,11 @@ class Registry:
         """Return the compatibility level of a subject.
 
         Raises:
-            Refused: Another registry set a level that is not known here.
+            Refused: Another registry set a level that is not supported.
         """
         name = str(self.setting(CONFIG, subject).get("compatibilityLevel", DEFAULT_LEVEL))
         if name not in LEVELS:
-            raise Refused(42203, f"The level {name!r} of subject '{subject}' is not known here")
+            raise Refused(42203, f"The level {name!r} of subject '{subject}' is not supported")
         return LEVELS[name]
 
     def mode(self, subject: str | None) -> str:

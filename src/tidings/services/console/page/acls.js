@@ -11,7 +11,7 @@ import { link, table } from "./table.js";
 const EVERYBODY = "User:*";
 
 const UNCHECKED =
-  "Everybody who can connect may do everything: these brokers check no ACLs. Those of Tidings do so once they have --super-users.";
+  "These brokers do not enforce ACLs, so anyone who can connect has full access. Start Tidings with --super-users to enforce them.";
 
 const personOf = (principal) =>
   principal === EVERYBODY ? "everybody" : principal.replace(/^User:/, "");
@@ -43,7 +43,7 @@ const COLUMNS = [
 
 export function showAcls(main, signal, links) {
   const action = h("button", { class: "primary", onclick: () => allow({}) }, "Allow…");
-  const nothing = h("p", {}, "No ACL allows anybody anything yet. Only super users get on.");
+  const nothing = h("p", {}, "There are no ACLs yet, so only super users have access.");
   return showListing(main, signal, {
     title: "ACLs",
     thing: "ACL",
@@ -86,10 +86,10 @@ export async function showAclsOfTopic(place, signal, topic) {
 function remove(rule) {
   const who = personOf(rule.principal);
   const text = rule.is_denied
-    ? `This no longer keeps ${who} from it; other ACLs may allow it.`
+    ? `${who} will no longer be denied, and other ACLs may allow access.`
     : `Unless another ACL allows it, ${who} can no longer ${rule.operations.join(", ")}.`;
-  ask(`Remove this ACL of ${who}?`, text, "Remove ACL", async () => {
+  ask(`Remove this ACL for ${who}?`, text, "Remove ACL", async () => {
     await send("DELETE", "acls", {}, rule);
-    say("The ACL is removed");
+    say("ACL removed");
   });
 }

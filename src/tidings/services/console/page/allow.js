@@ -12,7 +12,7 @@ const TASKS = {
   all: { text: "do everything", onTopics: ["all"], onGroups: ["all"] },
 };
 const OTHER = "other";
-const NAME_HINT = "orders-* stands for all names that begin so, * for all";
+const NAME_HINT = "orders-* matches a prefix, and * matches all names";
 
 /** A name as people write it: with a star at its end, it is the beginning of names. */
 function named(text) {
@@ -72,7 +72,7 @@ export async function allow({ principal = "", topic = "" }) {
     action: "Allow",
     async act() {
       await send("POST", "acls", {}, rules());
-      say("The ACLs are added");
+      say("ACLs added");
     },
   });
   change(task);
@@ -104,7 +104,7 @@ function otherFields(operations) {
   change(resource);
   const permissions = [
     ["", "allowed"],
-    ["1", "denied, whatever other ACLs allow"],
+    ["1", "denied, even if other ACLs allow it"],
   ];
   return {
     fields: [

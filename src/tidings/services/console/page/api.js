@@ -30,7 +30,7 @@ async function ask(path, options) {
     return await fetch(path, options);
   } catch (error) {
     if (error.name === "AbortError") throw error;
-    throw failure("The console does not answer. Is it still running?", 503);
+    throw failure("The console is not responding. Is it still running?", 503);
   }
 }
 

@@ -33,7 +33,7 @@ function showConfigs(place, signal) {
   return withRight(place, onCluster("describe-configs"), async () => {
     const { broker, configs, known } = await get(path, {}, signal);
     const list = configList(known, (changes) => send("PATCH", path, {}, changes));
-    const note = `As broker ${broker} has them. A change applies to all brokers.`;
+    const note = `Values from broker ${broker}. A change applies to all brokers.`;
     list.show(configs);
     place.append(h("p", { class: "figures" }, note), list.element);
     await keepFresh(signal, CONFIGS_REFRESH_S, async () => {
@@ -95,7 +95,7 @@ function activity({ metrics, activity: seen, trouble }) {
   if (trouble) return [h("p", { class: "bad" }, trouble)];
   if (!metrics) {
     const option = h("code", {}, "--metrics-port 9464");
-    const rest = " to see here what it and its stores are doing.";
+    const rest = " to see the activity of the broker and its stores.";
     return [h("p", { class: "dim" }, "Start a Tidings broker with ", option, rest)];
   }
   if (!seen) return [h("p", { class: "dim" }, "Measuring…")];
@@ -119,7 +119,7 @@ function activity({ metrics, activity: seen, trouble }) {
 
 function calls(found) {
   const busy = found.filter((call) => call.per_s > 0);
-  if (!busy.length) return h("p", { class: "dim" }, "Nothing at the moment.");
+  if (!busy.length) return h("p", { class: "dim" }, "No recent activity.");
   const columns = [
     { head: "Calls", cell: ({ name }) => name },
     { head: "Rate", cell: (call) => rate(call.per_s) },

@@ -22,7 +22,7 @@ function meaning(name, value) {
 export function configInput({ name, default: usual, choices, takes_several: several }, value = "") {
   const standard = `default: ${meaning(name, usual) || usual || "empty"}`;
   if (!choices.length) {
-    const unit = { ms: ", or such as 7d", bytes: ", or such as 1GiB" }[name.split(".").at(-1)];
+    const unit = { ms: ", or a duration such as 7d", bytes: ", or a size such as 1GiB" }[name.split(".").at(-1)];
     return h("input", {
       "aria-label": name,
       value,
@@ -45,7 +45,7 @@ export function configInput({ name, default: usual, choices, takes_several: seve
 export async function showConfigs(place, signal, topic) {
   if (!topic.configs) {
     place.append(
-      h("p", {}, "You may not see the configs of this topic: that needs describe-configs."),
+      h("p", {}, "Viewing the configs of this topic requires describe-configs."),
     );
     return undefined;
   }

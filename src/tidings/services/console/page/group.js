@@ -46,7 +46,7 @@ async function show(main, signal, name) {
     const idle = group.members.filter((member) => !member.partitions.length).length;
     body.replaceChildren(
       ...[...byTopic.keys()].map((topic) => lists.get(topic).element),
-      ...(byTopic.size ? [] : [h("p", {}, "The group has committed nothing yet.")]),
+      ...(byTopic.size ? [] : [h("p", {}, "The group has no committed offsets.")]),
       ...(idle ? [h("p", { class: "dim" }, `${plural(idle, "member")} without a partition.`)] : []),
     );
   };
@@ -74,10 +74,10 @@ function factsOf({ members, lag, beyond_end, pace }) {
   const facts = [plural(members.length, "member"), `${plural(lag, "record")} behind`];
   if (beyond_end) facts.push(`${plural(beyond_end, "record")} beyond the end: move its offsets`);
   if (!pace || !members.length || (lag === 0 && pace.per_s === 0)) return facts;
-  facts.push(pace.per_s > 0 ? `reads ${rate(pace.per_s)}` : "reads nothing at the moment");
+  facts.push(pace.per_s > 0 ? `reads ${rate(pace.per_s)}` : "not reading");
   if (lag === 0) return facts;
   if (pace.caught_up_s !== null) facts.push(`caught up in ${duration(pace.caught_up_s * 1000)}`);
-  else if (pace.per_s > 0) facts.push("does not catch up: as many new records arrive");
+  else if (pace.per_s > 0) facts.push("not catching up: records arrive at least as fast");
   return facts;
 }
 
@@ -127,7 +127,7 @@ function grouped(offsets) {
 }
 
 function forget({ group }, topic) {
-  const text = `What ${group} committed of this topic will be gone. Its other topics stay.`;
+  const text = `This deletes the committed offsets of ${group} for this topic only.`;
   ask(
     `Forget the offsets of ${topic}?`,
     text,
@@ -141,7 +141,7 @@ function forget({ group }, topic) {
 
 function remove({ group }) {
   const text =
-    "What it committed will be gone. Consumers with this name then start where their settings say.";
+    "This deletes its committed offsets. Its consumers will then start according to auto.offset.reset.";
   ask(
     `Delete the group ${group}?`,
     text,

@@ -43,7 +43,7 @@ export const showGroups = (main, signal) =>
       return { items: found.groups, count: found.count };
     },
     nothing: [
-      h("p", {}, "No consumer group has committed anything yet. Try one:"),
+      h("p", {}, "There are no consumer groups yet. To create one:"),
       h("pre", {}, "tidings consume news --group readers"),
     ],
   });

@@ -25,7 +25,7 @@ export async function showTable(place, signal, topic) {
 
   async function enable() {
     await send("PATCH", path, {}, { configs: { "table.enable": "true" } });
-    say("The topic becomes a table");
+    say("Table enabled");
     changed();
   }
 
@@ -34,7 +34,7 @@ export async function showTable(place, signal, topic) {
 }
 
 function textOf(table) {
-  if (!table) return "This console knows no catalog of Iceberg tables.";
+  if (!table) return "This console has no Iceberg catalog.";
   if (!table.is_there) {
     return table.is_enabled
       ? "The table is being written."
@@ -43,10 +43,10 @@ function textOf(table) {
   return [
     plural(table.records, "row"),
     size(table.size_bytes),
-    table.behind ? `${plural(table.behind, "record")} behind` : "has all records",
+    table.behind ? `${plural(table.behind, "record")} behind` : "up to date",
     `last written ${since(table.committed_ms)} ago`,
-    table.missed && `${plural(table.missed, "record")} deleted before it had them`,
-    !table.is_enabled && "gets no new records",
+    table.missed && `${plural(table.missed, "record")} deleted before being added`,
+    !table.is_enabled && "no longer updated",
   ]
     .filter(Boolean)
     .join(" · ");

@@ -29,7 +29,7 @@ async function show() {
   const fill = name === undefined ? page?.show : page?.showOne;
   if (!fill || parts.length > 1) {
     const all = h("a", { href: "/topics" }, "All topics");
-    main.append(h("h1", {}, "There is no such page"), h("p", {}, all));
+    main.append(h("h1", {}, "Page not found"), h("p", {}, all));
     return;
   }
   const isPart = page.showOne === page.show;

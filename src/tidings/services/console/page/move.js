@@ -9,16 +9,16 @@ import { onGroup } from "./rights.js";
 import { fixedTable } from "./table.js";
 
 const TARGETS = [
-  ["end", "the end: only what is new"],
+  ["end", "the end: only new records"],
   ["start", "the beginning: everything again"],
   ["time", "a time"],
   ["offset", "an offset"],
-  ["by", "some records back or forth"],
+  ["by", "a number of records forward or back"],
 ];
 const VALUES = {
   time: ["datetime-local", `Time in ${zoneName()}`],
   offset: ["number", "Offset"],
-  by: ["number", "Records; back with a minus"],
+  by: ["number", "Records (negative moves back)"],
 };
 const SHOWN_MAX = 50;
 
@@ -88,7 +88,7 @@ export function moveOffsets(group, preset = {}) {
         h(
           "p",
           { class: "bad" },
-          `The group has ${members}. Stop them first: offsets of a group at work cannot be moved.`,
+          `The group has ${members}. Stop them first: the offsets of an active group cannot be changed.`,
         ),
       topics.length > 1 &&
         field(
@@ -107,7 +107,7 @@ export function moveOffsets(group, preset = {}) {
     needs: onGroup("read", group.group),
     async act() {
       const { moves } = await send("POST", "group", { id: group.group }, body(false));
-      say(moves.length ? "The offsets are moved" : "There was nothing to move");
+      say(moves.length ? "Offsets moved" : "There was nothing to move");
     },
   });
   change({});
@@ -115,7 +115,7 @@ export function moveOffsets(group, preset = {}) {
 
 function planned(moves) {
   const changed = moves.filter((each) => each.to !== each.committed);
-  if (!changed.length) return [h("p", {}, "That is where it is already.")];
+  if (!changed.length) return [h("p", {}, "The offsets are already there.")];
   const columns = [
     { head: "Partition", cell: ({ topic, partition }) => `${topic} ${partition}` },
     { head: "Now", cell: ({ committed }) => count(committed) },

@@ -34,11 +34,11 @@ export async function produce(topic, partitionCount, record) {
     fields: [
       parts.key.field,
       parts.value.field,
-      field("Headers", headers, "one on each line"),
+      field("Headers", headers, "one per line"),
       partitionCount > 1 &&
         field(
           "Partition",
-          choice("Partition", [["", "by the key"], ...numbers], "", (value) => {
+          choice("Partition", [["", "by key"], ...numbers], "", (value) => {
             partition = value;
           }),
         ),
@@ -63,7 +63,7 @@ export async function produce(topic, partitionCount, record) {
           copy_of: record && { partition: record.partition, offset: record.offset, copies },
         },
       );
-      say("The record is stored");
+      say("Record stored");
       document.dispatchEvent(new Event("produced"));
     },
   });
@@ -71,7 +71,7 @@ export async function produce(topic, partitionCount, record) {
 
 function header(line) {
   const colon = line.indexOf(":");
-  if (colon < 1) throw new Error(`“${line}” is no header. Write name: value.`);
+  if (colon < 1) throw new Error(`“${line}” is not a header. Use name: value.`);
   return [line.slice(0, colon).trim(), { text: line.slice(colon + 1).trim() }];
 }
 
@@ -96,7 +96,7 @@ function part(label, old, rows, known) {
     choice(
       `Format of the ${label.toLowerCase()}`,
       [
-        ["schema", `JSON, written as ${schema.schema}`],
+        ["schema", `JSON, serialized as ${schema.schema}`],
         ["", "Plain text"],
       ],
       "schema",

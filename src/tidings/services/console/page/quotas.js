@@ -13,8 +13,8 @@ const bytes = (value) => `${size(value)}/s`;
 const perSecond = (value) => `${count(value)}/s`;
 
 const LIMITS = [
-  { name: "producer_byte_rate", head: "Produce", text: bytes, hint: "bytes a second, or 10MiB" },
-  { name: "consumer_byte_rate", head: "Consume", text: bytes, hint: "bytes a second, or 10MiB" },
+  { name: "producer_byte_rate", head: "Produce", text: bytes, hint: "bytes per second, such as 10MiB" },
+  { name: "consumer_byte_rate", head: "Consume", text: bytes, hint: "bytes per second, such as 10MiB" },
   {
     name: "request_percentage",
     head: "Requests",
@@ -25,7 +25,7 @@ const LIMITS = [
     name: "controller_mutation_rate",
     head: "Partitions",
     text: perSecond,
-    hint: "created or deleted a second",
+    hint: "created or deleted per second",
   },
   {
     name: "connection_creation_rate",
@@ -53,7 +53,7 @@ function clientsOf({ clients }) {
 }
 
 export async function showQuotas(main, signal, links) {
-  const nothing = h("p", { hidden: true }, "Nobody has a quota.");
+  const nothing = h("p", { hidden: true }, "No quotas are set.");
   const list = table([
     { head: "Clients", cell: clientsOf },
     ...LIMITS.map(({ name, head, text }) => ({
@@ -108,7 +108,7 @@ async function save(clients, inputs) {
     one.querySelector("input").value.trim() || null,
   ]);
   await send("PATCH", "quotas", {}, { clients, limits: Object.fromEntries(limits) });
-  say("The quota is set");
+  say("Quota set");
 }
 
 function change(quota) {
@@ -129,7 +129,7 @@ function add() {
   function choose(kinds) {
     names = kinds.split(" ").map((kind) => {
       const input = h("input", { autocomplete: "off", spellcheck: "false" });
-      return { kind, input, field: field(ONE[kind], input, "empty for all that have no quota") };
+      return { kind, input, field: field(ONE[kind], input, "leave empty to set the default") };
     });
     inputs = limitInputs(kinds === "ip");
     place.replaceChildren(...[...names, ...inputs].map((each) => each.field));
@@ -151,7 +151,7 @@ async function remove({ clients, limits }) {
   const none = Object.fromEntries(Object.keys(limits).map((name) => [name, null]));
   try {
     await send("PATCH", "quotas", {}, { clients, limits: none });
-    say("The quota is removed");
+    say("Quota removed");
     changed();
   } catch (error) {
     say(error.message, true);

@@ -8,8 +8,8 @@ import { around, firstLine, marked } from "./marks.js";
 import { produce } from "./produce.js";
 
 const FATES = {
-  open: "open: consumers of committed records wait for it",
-  aborted: "aborted: only consumers of uncommitted records see it",
+  open: "open: read_committed consumers wait for it",
+  aborted: "aborted: only read_uncommitted consumers see it",
 };
 
 export const placeOf = ({ partition, offset }, topic) =>
@@ -106,7 +106,7 @@ function body(value) {
     "pre",
     { class: value.kind, tabindex: "0" },
     inBlocks(value.kind === "json" && !value.is_cut ? pretty(value.text) : [value.text]),
-    value.is_cut && h("em", {}, `\nThe first part of ${size(value.size)}`),
+    value.is_cut && h("em", {}, `\nTruncated; the value has ${size(value.size)}`),
   );
 }
 
@@ -121,7 +121,7 @@ async function whole(record, topic) {
 function asJson(record) {
   const of = ({ kind, text, subject, is_cut: isCut }) => {
     if (isCut)
-      throw new Error(`Record ${record.offset} is too large for this. Download its value.`);
+      throw new Error(`Record ${record.offset} is too large to copy. Download its value instead.`);
     if (kind === "null") return "null";
     // What a schema decoded is JSON already, and JavaScript would round its numbers.
     if (kind !== "hex") return subject ? text : JSON.stringify(text);

@@ -63,7 +63,7 @@ export function recordTools(topic, wanted, { change, live, download }) {
     title: FILTER_HELP,
     list: "fields",
   });
-  const where = choice("Where to find it", PLACES, wanted.where, (value) =>
+  const where = choice("Search scope", PLACES, wanted.where, (value) =>
     change({ where: value }),
   );
   const order = choice("Order", ORDERS, wanted.order, (value) => {
@@ -143,7 +143,7 @@ function downloads(topic, wanted, download) {
   return menu("Download", "↓", [these, all], () => {
     const isPart = ["time", "offset"].includes(wanted.order);
     if (wanted.find || wanted.filter) all.textContent = "All that match";
-    else all.textContent = isPart ? "All from there on" : "All records";
+    else all.textContent = isPart ? "All from this position" : "All records";
     all.href = url(`/api/${topicPath(topic.name, "/records.jsonl")}`, askedOf(wanted));
   });
 }

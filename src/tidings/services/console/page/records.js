@@ -75,7 +75,7 @@ export async function showRecords(place, signal, topic) {
     more.textContent = "Stop";
     more.hidden = !isChoosy();
     more.onclick = () => stopping.abort();
-    progress.textContent = "Looking…";
+    progress.textContent = "Searching…";
     try {
       for await (const step of search(topic, askedOf(wanted), rest, stopping.signal)) {
         if (mine.aborted) return;
@@ -93,10 +93,10 @@ export async function showRecords(place, signal, topic) {
       }
     }
     if (mine.aborted) return;
-    progress.textContent = told(last, lookedBefore, last.rest ? "." : ", which is all there is.");
+    progress.textContent = told(last, lookedBefore, last.rest ? "." : ". The search is complete.");
     if (last.warnings) progress.append(" ", h("span", { class: "bad" }, last.warnings.join(" ")));
     more.hidden = !last.rest;
-    if (isChoosy()) more.textContent = "Look further";
+    if (isChoosy()) more.textContent = "Continue";
     else more.textContent = wanted.order === "newest" ? "Older records" : "Newer records";
     more.onclick = () => look(mine, last.rest, lookedBefore + last.looked);
   }
@@ -110,11 +110,11 @@ export async function showRecords(place, signal, topic) {
     const found = list.records().length;
     if (!isChoosy()) {
       if (found) return "";
-      return end === "…" ? "Looking…" : "There are no records here.";
+      return end === "…" ? "Searching…" : "There are no records here.";
     }
     const direction = wanted.order === "newest" ? "back to" : "up to";
     const until = rest && reached ? `, ${direction} ${moment(reached, false)}` : "";
-    return `${plural(found, "record")} found. Looked at ${count(lookedBefore + looked)}${until}${end}`;
+    return `${plural(found, "record")} found. Scanned ${count(lookedBefore + looked)}${until}${end}`;
   }
 
   /** Show new records as they come. */
@@ -127,7 +127,7 @@ export async function showRecords(place, signal, topic) {
         add(records, true);
         came += records.length;
         missed += skipped;
-        const others = missed ? `, and ${count(missed)} that came too fast to be shown` : "";
+        const others = missed ? `, and ${count(missed)} that arrived too fast to show` : "";
         if (came) progress.textContent = `${plural(came, "new record")}${others}`;
       }
     } catch (error) {

@@ -7,7 +7,7 @@ import { go } from "./navigate.js";
 
 export const FORMATS = { AVRO: "Avro", JSON: "JSON Schema", PROTOBUF: "Protobuf" };
 
-const NAME_HINT = "the topic’s name with -value or -key, unless your serializers are set otherwise";
+const NAME_HINT = "by default, the topic name followed by -value or -key";
 
 export const subjectPath = (subject) => `registry/subjects/${encodeURIComponent(subject)}`;
 

@@ -41,11 +41,11 @@ export async function withRight(place, { operation, on, option }, show, head = [
     h(
       "p",
       { class: "bad", role: "alert" },
-      "You may not see this. It needs the right ",
+      "Access denied. This requires the right ",
       h("code", {}, operation),
       ` on ${on}.`,
     ),
-    h("p", {}, "Whoever may change ACLs can give it to you:"),
+    h("p", {}, "An administrator can grant it with:"),
     h("pre", {}, `tidings acls add --principal ${principal} --allow ${operation} ${option}`),
   );
   return false;

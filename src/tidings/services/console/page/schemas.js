@@ -33,7 +33,7 @@ export const showSchemas = (main, signal) =>
       return { items: found.slice(from, from + PAGE), count: found.length };
     },
     nothing: [
-      h("p", {}, "No schema is registered yet. Serializers do that with their first record."),
+      h("p", {}, "No schemas are registered yet. Serializers register one with their first record."),
     ],
     action: h("button", { class: "primary", onclick: () => register() }, "New schema"),
   });

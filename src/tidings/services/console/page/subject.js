@@ -136,7 +136,7 @@ async function levelOf(subject, signal) {
     get("registry/config", {}, signal),
     get(config, { defaultToGlobal: true }, signal),
   ]);
-  const levels = [["", `${ofAll}, as for all`], ...LEVELS.map((each) => [each, each])];
+  const levels = [["", `${ofAll} (default)`], ...LEVELS.map((each) => [each, each])];
   return choice("Compatibility", levels, own === ofAll ? "" : own, async (value) => {
     try {
       if (value) await send("PUT", config, {}, { compatibility: value });
@@ -152,7 +152,7 @@ function remove(subject, versions, version) {
   const isLast = version === undefined || versions.length === 1;
   const what = isLast ? `the subject ${subject}` : `version ${version} of ${subject}`;
   const lost = isLast ? plural(versions.length, "version") : "It";
-  const text = `${lost} will be gone from all lists. Records that it wrote can still be read, as its id stays.`;
+  const text = `${lost} will be hidden from all lists. Existing records can still be decoded, because the id is kept.`;
   ask(`Delete ${what}?`, text, "Delete", async () => {
     const path = subjectPath(subject);
     await send("DELETE", isLast ? path : `${path}/versions/${version}`);

@@ -75,7 +75,7 @@ function factsOf(topic) {
 function keeps(configs) {
   if (!configs) return "";
   const value = (name) => configs.find((config) => config.name === name)?.value;
-  if (value("cleanup.policy") === "compact") return "keeps the newest of each key";
+  if (value("cleanup.policy") === "compact") return "keeps the latest record per key";
   const ms = Number(value("retention.ms") ?? NaN);
   if (Number.isNaN(ms)) return "";
   return ms < 0 ? "kept forever" : `kept ${duration(ms)}`;
@@ -95,11 +95,11 @@ async function showReaders(place, signal, topic) {
     const found = await get(topicPath(topic.name, "/groups"), {}, signal);
     list.show(found.groups);
     list.element.hidden = !found.groups.length;
-    if (found.is_cut) note.textContent = "There are more groups than were looked at.";
+    if (found.is_cut) note.textContent = "Only some of the groups were checked.";
     else
       note.textContent = found.groups.length
         ? ""
-        : "No consumer group has committed anything of this topic.";
+        : "No consumer group has committed offsets for this topic.";
   };
 }
 

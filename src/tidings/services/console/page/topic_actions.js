@@ -34,11 +34,11 @@ function addPartitions(topic) {
   form({
     title: "Add partitions",
     fields: [
-      field("Partitions in all", wanted),
+      field("Total partitions", wanted),
       h(
         "p",
         {},
-        "A topic cannot lose partitions again, and new records of a key may go to another one than before.",
+        "Partitions cannot be removed later, and keys may map to different partitions afterwards.",
       ),
     ],
     action: "Add",
@@ -62,17 +62,17 @@ function deleteRecords(topic) {
     ofTime.hidden = isAll;
     time.required = !isAll;
     note.textContent = isAll
-      ? `${plural(topic.records, "record")} will be gone. The topic stays.`
-      : "In each partition, all records before the first one from then on will be gone.";
+      ? `${plural(topic.records, "record")} will be deleted. The topic is kept.`
+      : "Each partition will start at its first record at or after this time.";
   }
 
   choose("all");
   const choices = [
     ["all", "all records"],
-    ["time", "those before a time"],
+    ["time", "records before a time"],
   ];
   form({
-    title: `Delete records of ${topic.name}?`,
+    title: `Delete records from ${topic.name}?`,
     fields: [field("Delete", choice("Delete", choices, "all", choose)), ofTime, note],
     action: "Delete records",
     needs: onTopic("delete", topic.name),
@@ -87,14 +87,14 @@ function deleteRecords(topic) {
 }
 
 function remove(topic) {
-  const text = `${plural(topic.records, "record")} will be gone, and what consumer groups committed for the topic.`;
+  const text = `${plural(topic.records, "record")} and all committed offsets for the topic will be deleted.`;
   ask(
     `Delete the topic ${topic.name}?`,
     text,
     "Delete topic",
     async () => {
       await send("DELETE", topicPath(topic.name), { id: topic.id });
-      say(`${topic.name} is deleted`);
+      say(`Deleted ${topic.name}`);
       go("/topics");
     },
     onTopic("delete", topic.name),

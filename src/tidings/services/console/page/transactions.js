@@ -53,9 +53,9 @@ function placesOf({ partitions }) {
 
 function abort({ transactional_id: id }) {
   const text =
-    "Readers of committed records will never see what it wrote, and its producer must start again.";
+    "read_committed consumers will never see its records, and its producer will be fenced.";
   ask(`Abort the transaction of ${id}?`, text, "Abort transaction", async () => {
     await send("DELETE", "transactions", { id });
-    say("The transaction is aborted");
+    say("Transaction aborted");
   });
 }

@@ -32,7 +32,7 @@ export function showUsers(main, signal, links) {
       const found = await get("users", { find, from }, signal);
       return { items: found.users, count: found.count };
     },
-    nothing: [h("p", {}, "No user logs in with a password yet.")],
+    nothing: [h("p", {}, "There are no users with a password yet.")],
     action: h("button", { class: "primary", onclick: add }, "New user"),
   });
 }
@@ -59,12 +59,12 @@ function add() {
 function setPassword(name) {
   const password = passwordInput();
   form({
-    title: `New password of ${name}`,
-    fields: field("Password", password, "Clients that are connected stay so."),
+    title: `New password for ${name}`,
+    fields: field("Password", password, "Existing connections stay open."),
     action: "Change password",
     async act() {
       await send("PUT", "users", {}, { name, password: password.value });
-      say(`The password of ${name} is changed`);
+      say(`Password changed for ${name}`);
     },
   });
 }
@@ -74,8 +74,8 @@ function remove(name) {
   form({
     title: `Delete the user ${name}?`,
     fields: [
-      h("p", {}, "Connections of this user end."),
-      h("label", { class: "switch" }, withAcls, "Remove the ACLs of this user as well"),
+      h("p", {}, "This closes the user’s connections."),
+      h("label", { class: "switch" }, withAcls, "Also remove the user’s ACLs"),
     ],
     action: "Delete user",
     isDangerous: true,
