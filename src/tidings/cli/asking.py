@@ -1,4 +1,4 @@
-"""The common part of commands that talk to a Kafka cluster: addresses and errors."""
+"""Shared options and error handling for the commands that connect to a Kafka cluster."""
 
 import asyncio
 import sys
@@ -21,7 +21,7 @@ INTERRUPTED = 130
 """The exit status after Ctrl-C, as in shells."""
 
 Brokers = Sequence[Address]
-"""Addresses of brokers of one cluster, of which one must answer."""
+"""Bootstrap addresses, of which one must respond."""
 
 
 def or_of_group(context: click.Context, parameter: click.Parameter, value: object) -> object:
@@ -38,7 +38,7 @@ def or_of_group(context: click.Context, parameter: click.Parameter, value: objec
 
 
 def broker_option(command: _Command) -> _Command:
-    """Give a command, or a group of commands, `--broker`, and the options to connect securely."""
+    """Add `--broker` and the TLS and login options to a command or group."""
     option = click.option(
         "-b",
         "--broker",
@@ -57,7 +57,7 @@ def broker_option(command: _Command) -> _Command:
 
 
 def json_option(command: _Command) -> _Command:
-    """Give a command, or a group of commands, `--json`."""
+    """Add `--json` to a command or group."""
     option = click.option(
         "--json", "as_json", is_flag=True, callback=or_of_group, help="Print JSON."
     )
@@ -65,7 +65,7 @@ def json_option(command: _Command) -> _Command:
 
 
 def ask(brokers: Brokers, act: Callable[[Cluster], Awaitable[None]]) -> None:
-    """Do something with a cluster; if that fails, end with exit status 1 and a message."""
+    """Connect to a cluster and run `act`. On failure, exit with status 1 and a message."""
     security = told_security()
     found = told_brokers(brokers)
 
@@ -77,7 +77,7 @@ def ask(brokers: Brokers, act: Callable[[Cluster], Awaitable[None]]) -> None:
 
 
 def carry_out(work: Coroutine[object, object, None]) -> None:
-    """Do something; if that fails, end with exit status 1 and a message."""
+    """Run a coroutine. On failure, exit with status 1 and a message."""
     try:
         asyncio.run(work)
     except KeyboardInterrupt:

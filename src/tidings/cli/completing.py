@@ -1,6 +1,6 @@
-"""Arguments whose names a shell can complete: the topics and groups of the cluster.
+"""Shell completion for topic and group names.
 
-The shell calls the command itself for that, with the options that were typed so far.
+The shell runs the command with the options that were typed so far.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from tidings.errors import TidingsError
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
 PATIENCE_S = 2.0
-"""A shell does nothing else until the names are there."""
+"""The timeout for listing names. The shell is blocked meanwhile."""
 
 _Names = Callable[[Cluster], Awaitable[Iterable[str]]]
 

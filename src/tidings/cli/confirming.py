@@ -1,4 +1,4 @@
-"""Asks before a command changes something that cannot be undone."""
+"""Asks for confirmation before an irreversible change."""
 
 import sys
 
@@ -9,7 +9,7 @@ from tidings.inputs.visible import visible
 
 
 def confirm(question: str) -> None:
-    """Go on if the answer is yes.
+    """Return if the user confirms.
 
     Raises:
         ClickException: The answer is no, or there is no terminal.

@@ -36,7 +36,7 @@ PASSWORD_VARIABLE = "TIDINGS_PASSWORD"  # noqa: S105 -- its name
 _FILE = FilePath(exists=True, dir_okay=False)
 
 _KEPT = f"{__name__}.told"
-"""The key of the values in click's context, by the names of their options."""
+"""The key in click's context under which the option values are stored."""
 
 
 def _keep(context: click.Context, parameter: click.Parameter, value: object) -> None:
@@ -46,7 +46,7 @@ def _keep(context: click.Context, parameter: click.Parameter, value: object) -> 
 
 
 def connection_options(command: _Command) -> _Command:
-    """Give a command, or a group of commands, the options."""
+    """Add the TLS and login options to a command or group."""
     for option in reversed(_OPTIONS):
         command = option(command)
     return command
@@ -112,7 +112,7 @@ _OPTIONS = [
 
 
 def told_security() -> ClientSecurity:
-    """Return the settings of the running command.
+    """Return the TLS and login settings of the running command.
 
     Raises:
         UsageError: They contradict each other, or a file cannot be used.

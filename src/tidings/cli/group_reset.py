@@ -48,7 +48,7 @@ Target = Position | Shift
 
 
 class Move(NamedTuple):
-    """What a reset does to one partition."""
+    """The old and new offset of one partition."""
 
     topic: str
     partition: int
@@ -58,7 +58,7 @@ class Move(NamedTuple):
 
 
 def _target(context: click.Context, parameter: click.Parameter, text: str | None) -> Target | None:
-    """Return what `--to` names; a callback for click."""
+    """Parse `--to`; a callback for click."""
     if text is None:
         return None
     text = text.strip()
@@ -202,7 +202,7 @@ def _choose(
 async def _destinations(
     cluster: Cluster, offsets: Sequence[GroupOffset], target: Target | None
 ) -> dict[Place, int]:
-    """Return where each partition shall continue."""
+    """Return the requested offset of each partition."""
     match target:
         case "beginning":
             return {(each.topic, each.partition): each.start for each in offsets}
@@ -226,7 +226,7 @@ async def _destinations(
 
 
 def _moves_to(offsets: Sequence[GroupOffset], wanted: Mapping[Place, int]) -> list[Move]:
-    """Return the moves to some offsets, or to the nearest that a partition has."""
+    """Return the moves to these offsets, clamped to the range of each partition."""
     known = {(each.topic, each.partition): each for each in offsets}
     moves = []
     for place, offset in sorted(wanted.items()):

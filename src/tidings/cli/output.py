@@ -1,4 +1,4 @@
-"""Prints what commands say. Text of clients cannot control the terminal."""
+"""Prints the output of commands, and escapes control characters in untrusted text."""
 
 import sys
 from collections.abc import Iterable, Sequence
@@ -15,7 +15,7 @@ _echo = click.echo  # noqa: TID251 -- everything passes here
 
 
 def is_terminal() -> bool:
-    """Whether a person sees the output."""
+    """Return whether standard output is a terminal."""
     return sys.stdout.isatty()
 
 
@@ -35,7 +35,7 @@ def say_text(text: str, *, keep: str = "\n") -> None:
 
 
 def say_bytes(data: bytes, *, ends_line: bool = True) -> None:
-    """Print a line of a record: unchanged, but on a terminal as text."""
+    """Print record bytes unchanged, or as escaped text on a terminal."""
     if is_terminal():
         _echo(visible(data.decode(errors="backslashreplace"), keep="\n\t"), nl=ends_line)
     else:

@@ -19,14 +19,14 @@ from tidings.protocol.wire.schema import Entity
 
 
 def word(value: IntEnum) -> str:
-    """Return how people write a value of Kafka's: `describe-configs`."""
+    """Return the command-line spelling of a Kafka enum value, such as `describe-configs`."""
     return value.name.lower().replace("_", "-")
 
 
 def principal_of(text: str) -> str:
-    """Return the principal that people mean by `alice` or `User:alice`."""
+    """Return the principal for `alice` or `User:alice`."""
     kind, colon, name = text.partition(":")
-    # Kafka takes `user:alice` for somebody else than `User:alice`; there is no such principal.
+    # To Kafka, `user:alice` is a different principal from `User:alice`, and one that nobody has.
     return text if colon and kind.lower() != USER.lower() else user(name if colon else text)
 
 

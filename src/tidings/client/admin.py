@@ -61,10 +61,10 @@ class GroupInfo(NamedTuple):
 
 async def topics(cluster: Cluster) -> dict[str, int]:
     """Return the number of partitions of each topic, by name; internal ones are left out."""
-    found = await cluster.metadata(None)
+    metadata = await cluster.metadata(None)
     return {
         topic.name: len(topic.partitions)
-        for topic in sorted(found.topics, key=lambda topic: str(topic.name))
+        for topic in sorted(metadata.topics, key=lambda topic: str(topic.name))
         if not topic.is_internal
     }
 
@@ -111,12 +111,12 @@ async def create_topic(
     *,
     is_try: bool = False,
 ) -> None:
-    """Create a topic, or only ask whether it could be; -1 leaves a number to the broker.
+    """Create a topic, or only validate it. -1 selects the broker's default.
 
     Raises:
         BrokerRefused: It exists, or is refused.
     """
-    wanted = {
+    request = {
         "name": topic,
         "num_partitions": partitions,
         "replication_factor": replicas,
@@ -125,19 +125,19 @@ async def create_topic(
     }
     controller = await cluster.controller()
     answers = await controller.ask(
-        "create_topics", topics=[wanted], timeout=TIMEOUT_MS, validate_only=is_try
+        "create_topics", topics=[request], timeout=TIMEOUT_MS, validate_only=is_try
     )
     (answer,) = answers.topics
     check(f"topic {topic}", answer.error_code, answer.error_message)
 
 
 async def delete_topic(cluster: Cluster, topic: str, topic_id: UUID | None = None) -> None:
-    """Delete a topic. With its id, a topic that was made again under the name stays.
+    """Delete a topic. With `topic_id`, a newer topic of the same name is not deleted.
 
-    Brokers before Kafka 2.8 know no ids, and delete the topic with this name.
+    Brokers before Kafka 2.8 have no topic ids, and delete by name.
 
     Raises:
-        BrokerRefused: There is no such topic.
+        BrokerRefused: The topic does not exist.
     """
     controller = await cluster.controller()
     named = {"name": topic if topic_id is None else None, "topic_id": topic_id}
@@ -201,7 +201,7 @@ _DESCRIBED_BY = {
     SHARE: "share_group_describe",
     STREAMS: "streams_group_describe",
 }
-"""The APIs that describe groups in which the broker assigns."""
+"""The describe API of each group type with broker-side assignment."""
 
 
 async def describe_group(cluster: Cluster, group: str, kind: str = "") -> GroupInfo:
@@ -268,7 +268,7 @@ async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int,
     Raises:
         BrokerRefused: The group has members.
     """
-    told = [
+    partitions = [
         {"partition_index": number, "committed_offset": offset, "committed_metadata": ""}
         for number, offset in offsets.items()
     ]
@@ -280,7 +280,7 @@ async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int,
             group_id=group,
             generation_id_or_member_epoch=-1,
             member_id="",
-            topics=[{"name": topic, "partitions": told}],
+            topics=[{"name": topic, "partitions": partitions}],
         )
         for partition in answer.topics[0].partitions:
             check(f"group {group}", partition.error_code)

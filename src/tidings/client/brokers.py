@@ -16,7 +16,7 @@ ASKED_AT_ONCE_MAX = 16
 
 
 class BrokerState(NamedTuple):
-    """The state of one broker; None for what its metrics lack."""
+    """The state of one broker. Values that its metrics lack are None."""
 
     node_id: int
     address: str
@@ -51,11 +51,11 @@ class ClusterState(NamedTuple):
 
 
 def cluster_state(url: str, security: ClientSecurity = OPEN) -> ClusterState:
-    """Ask one broker for the others, and then each for its state.
+    """Get the broker list from one broker, and then the state of each.
 
     Raises:
-        InvalidRequest: `url` is not one of HTTP, or of a broker without others.
-        Unavailable: There is no answer, or not from a Tidings broker.
+        InvalidRequest: `url` is not an HTTP URL, or the broker is not part of a cluster.
+        Unavailable: There is no response, or it is not from a Tidings broker.
     """
     told = [
         sample.labels for sample in read_page(url, security).get("tidings_cluster_broker_info", ())

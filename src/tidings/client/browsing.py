@@ -1,4 +1,4 @@
-"""Searches a topic in the order of time, newest or oldest records first, as far as needed.
+"""Searches a topic in time order, forwards or backwards, and reads only as much as needed.
 
 Partitions are searched in windows of offsets, and their matches are merged by time. So finding the
 newest records costs the same for any size of the topic. Decoding happens in a thread: a search
@@ -34,10 +34,10 @@ STEP_S = 0.5
 """How long a step should take, so that progress can be shown."""
 
 FEW_BYTES = 64 * 1024
-"""The least that is fetched from each partition, and as much as the first windows need."""
+"""The minimum fetch size for each partition, which is enough for the first windows."""
 
 MANY_BYTES = 4 * PARTITION_BYTES_MAX
-"""The most, for a broker that is far away."""
+"""The maximum fetch size. Large fetches help with a distant broker."""
 
 MATCHES_MAX = 1000
 """The most matches of a window; others are found when it is searched again."""
@@ -88,8 +88,7 @@ class _Partition(Generic[T]):
     number: int
     # Offsets that were not searched yet.
     left: range
-    # Where the offsets begin or end that were: records of the others are not known to be older, or
-    # newer. None: nowhere yet.
+    # The timestamp that the search has reached, or None before the first window.
     reached_ms: int | None = None
     # Matches that wait for those of other partitions, in the order of the search.
     ready: deque[Match[T]] = field(default_factory=deque)
@@ -177,8 +176,8 @@ class Browsing(Generic[T]):
 
     def _next_size(self, count: int) -> int:
         """Return how many offsets of each partition to search next."""
-        # As many as should have so many matches, by what was found so far. Compaction may have left
-        # few records on many offsets.
+        # Enough for `count` matches at the match rate so far. After compaction, many offsets may
+        # have no record.
         size = count * max(self._passed // max(self._matched, 1), 1)
         if self._window:
             size = min(size, int(self._window * min(STEP_S / max(self._took_s, 0.001), 4)))
@@ -207,7 +206,7 @@ class Browsing(Generic[T]):
         positions = {number: window.start for number, window in windows.items()}
         matches: dict[int, list[Match[T]]] = {number: [] for number in windows}
         times: dict[int, list[int]] = {number: [] for number in windows}
-        # A round trip may take long, so that each fetch should get all of a window.
+        # Round trips can be slow, so each fetch should cover a whole window.
         size_bytes = 2 * self._window * self._fetched_bytes // max(self._passed, 1)
         size_bytes = min(max(size_bytes, FEW_BYTES), MANY_BYTES)
         while positions:
@@ -301,7 +300,7 @@ def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Sifted[T]:
         looked_at += min(header.record_count, len(inside))
         records = decompress(header.compression_code, memoryview(batch)[HEADER_BYTES:])
         if not filter_.may_keep(records):
-            # That is true of all of it, also if it is only partly inside.
+            # This holds for the whole batch, even if only a part of it is in the window.
             times += [header.base_timestamp_ms, header.max_timestamp_ms]
             continue
         transaction = ABORTED if base_offset in fetched.aborted else ""

@@ -9,21 +9,21 @@ from tidings.client.connection import Connection
 from tidings.client.errors import check
 
 ALL_BROKERS = ""
-"""The name that stands for all brokers where configs are changed."""
+"""The resource name for cluster-wide configs."""
 
 _SET, _DELETE = 0, 1
 """Operations on a config."""
 
 
 class Owner(IntEnum):
-    """What has configs, with Kafka's numbers."""
+    """The types of resources that have configs, with Kafka's codes."""
 
     TOPIC = 2
     BROKER = 4
 
 
 _SET_HERE = {Owner.TOPIC: (1,), Owner.BROKER: (2, 3)}
-"""The sources of configs that a client set: for the topic, for this broker, or for all brokers."""
+"""The config sources for dynamic values: of a topic, of one broker, or cluster-wide."""
 
 
 class Config(NamedTuple):
@@ -33,7 +33,7 @@ class Config(NamedTuple):
     value: str | None
     """None if it has none, or is a secret."""
     is_set: bool
-    """Whether a client set it for this topic, or for brokers while they run."""
+    """Whether the value was set dynamically."""
     is_read_only: bool
     default: str | None
     """Its value if no client had set it."""

@@ -15,7 +15,7 @@ from tidings.protocol.wire.encoding import encode
 from tidings.protocol.wire.schema import Entity, request_class, response_class
 
 PATIENCE_S = 30.0
-"""How long a broker may take to answer."""
+"""The timeout for connecting and for each request."""
 
 RESPONSE_BYTES_MAX = 128 * 1024 * 1024
 RESPONSE_ITEMS_MAX = 5_000_000
@@ -99,7 +99,7 @@ class Wire(Protocol):
 
 
 class Connection:
-    """A connection; made by `connect`. One request at a time."""
+    """A connection that carries one request at a time. Use `connect` to create one."""
 
     def __init__(self, address: str, wire: Wire) -> None:
         self.address = address

@@ -1,7 +1,7 @@
-"""Requests about a group or a transactional id, from within a broker.
+"""Sends group and transaction requests from inside a broker.
 
-The broker checks the client's rights itself, because it knows the client's address: the coordinator
-sees that of the broker. So the coordinator is asked only for what this broker allows and cannot do.
+The local broker authorizes each request, because only it knows the client's address. The
+coordinator gets only the requests that the local broker allows but cannot serve.
 """
 
 from collections.abc import Awaitable, Callable, Iterator
@@ -21,16 +21,16 @@ class Coordinator(Protocol):
         """Send a request and return the response."""
 
     def serves(self, module: str) -> bool:
-        """Whether an API can be asked for."""
+        """Return whether the coordinator supports an API."""
 
 
 class CheckedCoordinator:
-    """A coordinator that is another broker than ours."""
+    """A coordinator on another broker."""
 
     def __init__(
         self, own: Coordinator, connect: Callable[[], Awaitable[Coordinator]], called: str
     ) -> None:
-        """Ask our `own` broker first; `called` is what errors say of the group."""
+        """Send requests to our `own` broker first. `called` names the group in error messages."""
         self._own = own
         self._connect = connect
         self._called = called
@@ -57,7 +57,7 @@ class CheckedCoordinator:
 
 
 def _error_codes(answer: object) -> Iterator[int]:
-    """Return the codes in a response, of whatever they are."""
+    """Return all error codes in a response, at any depth."""
     if isinstance(answer, tuple):
         for each in answer:
             yield from _error_codes(each)

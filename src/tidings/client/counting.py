@@ -1,8 +1,8 @@
-"""Counts the records of topics.
+"""Counts the records in topics.
 
-Not every offset has a record: markers of transactions take some, and compaction leaves gaps. Kafka
-has no request that tells how many, so the headers of all batches have to be read. That is done for
-small partitions, and only once for each batch.
+Not every offset has a record: transaction markers use some, and compaction leaves gaps. Kafka has
+no request for the count, so all batch headers must be read. This is done only for small partitions,
+and only once for each batch.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,10 +16,10 @@ from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.record_batch import read_header
 
 COUNTED_BYTES_MAX = 256 * 1024
-"""The largest partition whose records are counted. Of others, the offsets are."""
+"""The largest partition whose records are counted. For larger ones, offsets are counted."""
 
 ANSWER_BYTES_MAX = 4 * 1024 * 1024
-"""The most that is read from a broker at a time. What is left is counted the next time."""
+"""The maximum bytes to fetch from a broker in one call. The rest is counted in later calls."""
 
 PARTITIONS_MAX = 100_000
 """The most partitions whose counts are kept; all are counted again when there are more."""
@@ -35,7 +35,7 @@ class _Counted(NamedTuple):
 
 
 class RecordCounts:
-    """How many records partitions have, as far as they were counted."""
+    """Cached record counts of partitions."""
 
     def __init__(self) -> None:
         self._known: dict[tuple[str, UUID | None, int], _Counted] = {}
@@ -119,7 +119,7 @@ async def _read(
 
 
 def _continued(counted: _Counted, data: bytes) -> _Counted:
-    """Return a count that goes on with fetched batches."""
+    """Return a count that is extended by fetched batches."""
     end, records = counted.end, counted.records
     try:
         for base_offset, batch in batches_of(data):

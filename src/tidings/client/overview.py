@@ -11,7 +11,7 @@ LAGS_MAX = 10
 
 
 class Calls(NamedTuple):
-    """Calls of one kind: their rate, and how long they took. Times are None without calls."""
+    """The rate and latency of one kind of call. Latencies are None if there were no calls."""
 
     name: str
     per_s: float
@@ -120,10 +120,9 @@ def _buckets(
 
 
 def quantile(counts: Mapping[float, float], part: float) -> float | None:
-    """Estimate a quantile from the counts of a histogram, as Prometheus does.
+    """Estimate a quantile from a histogram, as Prometheus does. Returns None if it is empty.
 
-    `counts` says how many are at most as large as each bound, the last of which is infinite. None
-    if there are no values.
+    `counts` are cumulative, and the last bound is infinite.
     """
     steps = [(0.0, 0.0), *sorted(counts.items())]
     wanted = steps[-1][1] * part

@@ -1,4 +1,4 @@
-"""Describes and changes quotas: what clients may use of the brokers."""
+"""Describes and changes client quotas."""
 
 from collections.abc import Mapping
 from typing import NamedTuple
@@ -7,7 +7,7 @@ from tidings.client.cluster import Cluster
 from tidings.client.errors import check
 
 Clients = Mapping[str, str | None]
-"""The clients of a quota: `user`, `client-id` or `ip`, with a name, or None for all others."""
+"""A quota entity: `user`, `client-id` or `ip`, each with a name or None for the default."""
 
 
 class Quota(NamedTuple):

@@ -1,10 +1,10 @@
-"""What the user of a connection may do, as far as brokers say it (KIP-430)."""
+"""The authorized operations that brokers report for the current user (KIP-430)."""
 
 from tidings.client.cluster import Cluster
 from tidings.protocol.security.acls import Operation
 
 _NOT_SAID = -(2**31)
-"""From brokers that do not check rights in this way."""
+"""The value from brokers that do not report them."""
 
 
 async def may_describe_cluster(cluster: Cluster) -> bool:

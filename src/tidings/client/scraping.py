@@ -1,4 +1,4 @@
-"""Reads a broker's pages for operators."""
+"""Reads a broker's metrics and health endpoints."""
 
 import http.client
 import re
@@ -104,9 +104,9 @@ def read_page(url: str, security: ClientSecurity = OPEN) -> Page:
 
 
 def parse(text: str) -> Page:
-    """Read Prometheus' text format, as far as our brokers use it."""
+    """Parse the subset of Prometheus' text format that our brokers write."""
     page: dict[str, list[Sample]] = {}
-    # Names may contain other characters that end a line elsewhere.
+    # Not splitlines(): label values may contain other line separators.
     for line in text.split("\n"):
         match = _LINE.fullmatch(line)
         if match is not None:

@@ -17,7 +17,7 @@ from tidings.protocol.security.settings import PemSource, PemText
 PLAIN, OAUTHBEARER = "PLAIN", "OAUTHBEARER"
 
 STORE_TYPES = ("PEM", "PKCS12", "JKS")
-"""Files with certificates that can be read; which one a file is, it says itself."""
+"""The supported keystore types. The actual type is detected from the content."""
 
 SCRAMS = ("SCRAM-SHA-256", "SCRAM-SHA-512")
 
@@ -54,7 +54,7 @@ def client_context(
     authorities_password: str | None = None,
     checks_name: bool = True,
 ) -> ssl.SSLContext:
-    """Return a context that trusts these authorities, or those of the system.
+    """Return a TLS context that trusts these CAs, or by default the system's.
 
     Raises:
         InvalidRequest: A source cannot be used; the text says why.
@@ -149,7 +149,7 @@ def _context(told: Mapping[str, str]) -> ssl.SSLContext:
 
 
 def _source(told: Mapping[str, str], *names: str) -> PemSource | None:
-    """Return what the first of some properties has that is there: a file, or PEM itself."""
+    """Return the file or inline PEM of the first of these properties that is set."""
     for name in names:
         if value := told.get(name):
             return read_path(value) if name.endswith("location") else PemText(value, name)

@@ -105,13 +105,13 @@ async def offsets_of(
 async def sizes(
     cluster: Cluster, topics: Sequence[TopicSummary] | None = None
 ) -> dict[Place, int] | None:
-    """Return how many bytes the largest replica of each partition has; all if `topics` is None.
+    """Return the size in bytes of each partition's largest replica. None for `topics` means all.
 
-    It is None if the user may not describe the cluster.
+    The result is None if the user may not describe the cluster.
 
     Raises:
-        Unavailable: No answer.
-        BrokerRefused: A broker refuses to send it for another reason.
+        Unavailable: A broker did not respond.
+        BrokerRefused: A broker returned another error.
     """
     wanted = None
     if topics is not None:
@@ -146,7 +146,7 @@ async def all_configs(cluster: Cluster, topic: str) -> list[Config] | None:
 
 
 async def add_partitions(cluster: Cluster, topic: str, count: int) -> None:
-    """Give a topic more partitions, `count` in all.
+    """Increase the partition count of a topic to `count`.
 
     Raises:
         BrokerRefused: There is no such topic, or it has as many already.

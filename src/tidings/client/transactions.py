@@ -1,4 +1,4 @@
-"""Transactions, as the command line shows them."""
+"""Lists, describes and aborts transactions."""
 
 from typing import NamedTuple
 

@@ -45,10 +45,10 @@ def read_address(text: str, *, port_min: int = 1) -> Address:
 
 
 def read_addresses(text: str) -> list[Address]:
-    """Return the addresses in a list with commas or spaces.
+    """Parse a list of addresses that are separated by commas or spaces.
 
     Raises:
-        InvalidRequest: One of them is none, or there is none.
+        InvalidRequest: An address is invalid, or the list is empty.
     """
     found = [read_address(part) for part in re.split(r"[\s,]+", text) if part]
     if not found:
@@ -57,7 +57,7 @@ def read_addresses(text: str) -> list[Address]:
 
 
 def write_address(host: str, port: int) -> str:
-    """Return an address as `read_address` takes it, and as it stands in a URL."""
+    """Format an address for `read_address` or a URL."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 

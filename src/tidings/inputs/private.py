@@ -12,9 +12,9 @@ _OF_OTHERS = stat.S_IRWXO
 
 
 def make_private(folder: Path) -> None:
-    """Let only its owner into a data folder, unless other users have no access already.
+    """Restrict a data folder to its owner, if other users have access.
 
-    It has all records, and the keys of passwords. Earlier releases left it open to all users.
+    It holds all records and the password keys. Earlier releases left it open to all users.
     """
     if os.name == "nt" or not folder.stat().st_mode & _OF_OTHERS:
         return

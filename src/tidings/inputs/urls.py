@@ -1,4 +1,4 @@
-"""URLs with a name and a password, which no message may show."""
+"""URLs that may contain credentials, which no message may show."""
 
 import re
 from urllib.parse import urlsplit
@@ -14,7 +14,7 @@ _ANOTHER_HOST = re.compile(r"@[^/?#@]+(:\d+|/)")
 
 
 def without_password(text: str) -> str:
-    """Return a text in which URLs have no name and password."""
+    """Remove the credentials from all URLs in a string."""
     return _CREDENTIALS.sub("…@", text)
 
 

@@ -1,4 +1,4 @@
-"""Connections to the cluster, kept from one request of the page to the next."""
+"""A pool of cluster connections, reused across HTTP requests."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -8,14 +8,14 @@ from tidings.client.errors import BrokerRefused
 from tidings.services.visitors import Visitor, visitor
 
 IDLE_MAX = 4
-"""The most unused clusters whose connections are kept."""
+"""The maximum number of idle clusters in the pool."""
 
 Reach = Callable[[Visitor], Awaitable[Cluster]]
 """Connects to the cluster with the rights of a visitor."""
 
 
 class Access:
-    """The way to the cluster."""
+    """Opens and pools connections to the cluster on behalf of visitors."""
 
     def __init__(self, reach: Reach) -> None:
         self._reach = reach
@@ -23,11 +23,11 @@ class Access:
 
     @asynccontextmanager
     async def cluster(self) -> AsyncIterator[Cluster]:
-        """Lend a cluster to one request, which does not share its connections.
+        """Lend a cluster to one request for its exclusive use.
 
         Raises:
             Unavailable: No broker can be reached.
-            BrokerRefused, InvalidRequest: It refuses the login.
+            BrokerRefused, InvalidRequest: The login was rejected.
         """
         who = visitor.get()
         cluster = self._taken(who) or await self._reach(who)

@@ -1,7 +1,7 @@
-"""The way of the console and the REST proxy into the broker that serves them.
+"""Connects the console and the REST proxy to the broker that hosts them.
 
-Requests go to the handlers directly, as if the visitor had sent them: rights that are limited to a
-host have to see the visitor's address, not that of the broker.
+Requests go directly to the handlers, as if the visitor had sent them. Host-based ACLs must see the
+visitor's address, not the broker's.
 """
 
 from collections.abc import Sequence
@@ -67,7 +67,7 @@ class _Inside:
             raise Unavailable(f"there is no user {self._user.name} any more")
         pending = accept(frame, broker.settings)
         if pending.api.module == "describe_groups":
-            # The group may be new, and of another coordinator.
+            # The group may have just been created on another coordinator.
             await broker.catch_up()
         response = await self._handler.answer(broker, self._peer, pending, ANSWER_BYTES_MAX)
         return b"".join(response)[_SIZE_BYTES:]
@@ -77,9 +77,9 @@ class _Inside:
 
 
 def _listener_for(who: Visitor, listeners: Sequence[Listening]) -> Listening:
-    """Return the listener through which to ask other brokers for a visitor.
+    """Return the listener for reaching other brokers on behalf of a visitor.
 
-    Its loopback addresses work only if all brokers are on this machine.
+    A loopback listener works only if all brokers are on this machine.
     """
     fitting = [
         each for each in listeners if each.settings.protocol.has_login == (who.user is not None)

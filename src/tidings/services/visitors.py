@@ -1,4 +1,4 @@
-"""Who asks, and what is kept for each visitor: rights differ, and so does what the cluster says."""
+"""The sender of an HTTP request, and per-sender state: what the cluster returns depends on rights."""
 
 from collections.abc import Callable
 from contextvars import ContextVar
@@ -10,18 +10,18 @@ from tidings.web.guard import user_of
 from tidings.web.users import User
 
 VISITORS_MAX = 50
-"""The most visitors for whom something is kept; the least recent one is forgotten."""
+"""The maximum number of visitors with cached state. The least recent one is evicted."""
 
 T = TypeVar("T")
 
 
 class Visitor(NamedTuple):
-    """What the rights of a visitor depend on."""
+    """The identity that determines a visitor's rights."""
 
     host: str = ""
-    """The IP address; empty if it makes no difference."""
+    """The IP address, or empty if all addresses have the same rights."""
     user: User | None = None
-    """None: the console has no logins."""
+    """None if the service has no logins."""
 
 
 _ANYBODY = Visitor()
@@ -36,14 +36,14 @@ def visitor_of(scope: Scope) -> Visitor:
 
 
 class ForEach(Generic[T]):
-    """A value for each visitor."""
+    """Holds a separate value for each visitor."""
 
     def __init__(self, make: Callable[[], T]) -> None:
         self._make = make
         self._values: dict[Visitor, T] = {}
 
     def own(self) -> T:
-        """Return the value of the current visitor, a new one at first."""
+        """Return the value of the current visitor, creating it if needed."""
         who = visitor.get()
         found = self._values.pop(who, None)
         if found is None:

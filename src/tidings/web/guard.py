@@ -27,15 +27,15 @@ _KEY = "tidings.user"
 _CHECK = "tidings.is_user"
 
 DIGITS_MAX = 1000
-"""The most digits of a number in an address. Python refuses to read a few thousand."""
+"""The maximum length of a number in a URL. Python cannot parse a few thousand digits."""
 
 _LONG_NUMBER = re.compile(rb"\d{%d}" % (DIGITS_MAX + 1))
 
 _HERE = ("localhost", "host.docker.internal", "host.containers.internal")
-"""Names of this machine, also those that a container has for the machine it runs on."""
+"""Names for this machine, including those that containers use for their host."""
 
 _PRIVATE = ("internal", "local", "localhost")
-"""The ends of names that the public DNS never has."""
+"""Top-level domains that never occur in the public DNS."""
 
 _OF_BROWSERS = ("accept-language", "origin", "referer", "sec-fetch-mode", "sec-fetch-site")
 """Browsers send at least one of these headers."""
@@ -72,9 +72,10 @@ class Guard:
         *,
         knows_logins: bool = False,
     ) -> None:
-        """Answer users, or everybody if `is_user` is None; `names` are host names of the page.
+        """Require a login unless `is_user` is None. `names` are additional allowed host names.
 
-        An application that `knows_logins` gets all requests, and checks users with `check_of`.
+        An application that `knows_logins` gets all requests, and authenticates them with
+        `check_of`.
         """
         self._application = application
         self._is_user = is_user
@@ -82,7 +83,7 @@ class Guard:
         self._names = {name.lower() for name in names}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer a request, or say why not."""
+        """Pass a request on, or reject it."""
         if scope["type"] != "http":
             await self._application(scope, receive, send)
             return
@@ -125,14 +126,14 @@ class Guard:
 
 
 def user_of(scope: Scope) -> User | None:
-    """Return the sender of a request; None if the page asks for no login."""
+    """Return the authenticated user, or None if no login is required."""
     found = scope.get(_KEY)
     assert found is None or isinstance(found, User)
     return found
 
 
 def check_of(scope: Scope) -> IsUser | None:
-    """Return what knows the users; None if the page asks for no login."""
+    """Return the function that authenticates users, or None if no login is required."""
     found: IsUser | None = scope.get(_CHECK)
     return found
 
@@ -152,7 +153,7 @@ def _unknown_name(host: str) -> Response:
 
 
 def _error(status: int, text: str) -> Response:
-    # The fields in which the pages and the clients of a registry look.
+    # The console reads `error`, and registry clients read the other two.
     return JSONResponse({"error": text, "error_code": status, "message": text}, status)
 
 
@@ -180,7 +181,7 @@ def _address(place: tuple[str, int] | None) -> str:
 
 
 def _plain(client: tuple[str, int] | None) -> tuple[str, int] | None:
-    """Return the address of a client; one of IPv4 as such, also on a socket of IPv6."""
+    """Return the address of a client, with an IPv4-mapped address converted to IPv4."""
     found = _ip_address(_address(client))
     if client is None or not isinstance(found, ipaddress.IPv6Address) or not found.ipv4_mapped:
         return client

@@ -19,7 +19,7 @@ from uvicorn.server import ServerState
 from tidings.web.limits import CONNECTIONS_MAX
 
 BODIES_BYTES_MAX = 128 * 1024 * 1024
-"""The most bytes of all requests in progress."""
+"""The maximum total size of the bodies of all requests in progress."""
 
 HEAD_BYTES_MAX = 16 * 1024
 """The largest request line with all headers."""
@@ -42,7 +42,7 @@ _logger.setLevel(logging.ERROR)
 
 
 MakeConnection = Callable[[], asyncio.Protocol]
-"""Makes the protocol of a client."""
+"""Creates the protocol for a new connection."""
 
 
 class HttpServer:
@@ -100,7 +100,7 @@ class HttpServer:
     async def _run_encrypted(
         listening: socket.socket, connection: "MakeConnection", tls: ssl.SSLContext
     ) -> None:
-        """Serve clients after their handshake; if too many are in one, the oldest is closed."""
+        """Serve TLS. If too many handshakes are in progress, the oldest is closed."""
         loop = asyncio.get_running_loop()
         listening.settimeout(0)
         arriving: dict[asyncio.Task[None], None] = {}
@@ -126,8 +126,8 @@ class HttpServer:
                     continue
                 if len(arriving) >= CONNECTIONS_MAX:
                     oldest = next(iter(arriving))
-                    # At once: ending takes some turns of the loop, and more clients may come
-                    # meanwhile.
+                    # Remove it now: cancellation takes several loop iterations, and more clients
+                    # may arrive.
                     del arriving[oldest]
                     oldest.cancel()
                 arrival = tasks.create_task(shake_hands(client))
@@ -195,7 +195,7 @@ class _Connection(H11Protocol):
 
     def abort(self) -> None:
         """Close the connection at once; nothing more is sent."""
-        # At once: the transport reports the end in a later turn of the loop.
+        # Remove it now: the transport reports the close in a later loop iteration.
         self._waiting.pop(self, None)
         self.connections.discard(self)
         if cycle := self._newest_cycle():
@@ -219,7 +219,7 @@ class _Connection(H11Protocol):
         self._waiting.pop(self, None)
         waits = patience_s is not None or (cycle is not None and cycle.more_body)
         if waits and not self.transport.is_closing():
-            # At the end: this client has just sent or read something.
+            # Append it, because this client was just active.
             self._waiting[self] = None
         if patience_s == self._patience_s:
             return
@@ -230,9 +230,9 @@ class _Connection(H11Protocol):
 
 
 class _Bounded:
-    """An application that reads no body that is too large or takes too long.
+    """Middleware that limits the size and duration of request bodies.
 
-    It adds the date to responses, as HTTP requires.
+    It also adds the Date header, which HTTP requires.
     """
 
     def __init__(self, application: ASGIApp, body_bytes_max: int) -> None:

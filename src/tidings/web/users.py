@@ -1,4 +1,4 @@
-"""The users of a page, as `serving`, `guard` and applications see them."""
+"""The user types that `serving`, `guard` and applications share."""
 
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
@@ -12,4 +12,4 @@ class User(NamedTuple):
 
 
 IsUser = Callable[[User, str], Awaitable[bool]]
-"""Returns whether a name and a password are those of a user; the text is the visitor's address."""
+"""Returns whether a name and password are valid. The string is the visitor's address."""

@@ -419,7 +419,7 @@ def test_page_waits_for_brokers_that_are_not_there_yet(browser: Browser) -> None
         page = Page(browser, console.url + "/groups")
         page.sees_text("no broker can be reached")
         with broker(port=port):
-            page.sees_text("No consumer group")
+            page.sees_text("no consumer groups")
             assert browser.run("document.title") == "Groups · Tidings"
 
 

@@ -380,7 +380,7 @@ def test_new_user_may_do_what_the_admin_allows_in_the_console(
     page.sees("(document.querySelectorAll('tbody tr')[1].querySelector('.bad').click(), true)")
     page.sees_text("Delete the user alice?")
     page.click("Delete user")
-    page.sees_text("alice is deleted")
+    page.sees_text("Deleted alice")
     assert ask_as_alice("/api/topics/news") == 401
     assert "alice" not in run(place, "admin", "acls", "list").output
 

@@ -1,4 +1,4 @@
-"""ACLs: listed, added and removed."""
+"""Lists, adds and removes ACLs."""
 
 import itertools
 from collections.abc import Iterable, Iterator, Sequence
@@ -36,7 +36,7 @@ COUNT_MAX = 200
 """The most rules in a response."""
 
 RESOURCES = {word(kind): kind for kind in OPERATIONS_OF}
-"""The types of resources that a rule can be about."""
+"""The resource types that a rule can apply to."""
 
 _OPERATIONS = {word(each): each for each in Operation if each is not Operation.ANY}
 
@@ -45,12 +45,12 @@ class Rule(msgspec.Struct, forbid_unknown_fields=True):
     """ACLs that differ only in their operation."""
 
     principal: str
-    """A user without `User:` may be given."""
+    """The prefix `User:` is optional."""
     operations: list[str]
     resource: str
     name: str = CLUSTER_NAME
     is_prefix: bool = False
-    """Whether it is about all resources whose names begin with `name`."""
+    """Whether the rule applies to all resources whose names start with `name`."""
     host: str = ANYTHING
     is_denied: bool = False
 
@@ -60,7 +60,7 @@ def routes(access: Access) -> list[Route]:
     known = ForEach(Fresh[list[Rule] | None])
 
     async def listed(request: Request) -> Response:
-        """Return one page of the rules that have all words of a text."""
+        """Return one page of the rules that match a search."""
         words, begin = Search(request.query_params.get("find", "")), number_of(request, "from") or 0
         async with access.cluster() as cluster:
             rules = await known.own().get(lambda: _rules(cluster, AclFilter()))
@@ -82,7 +82,7 @@ def routes(access: Access) -> list[Route]:
         return Json({}, 201)
 
     async def remove(request: Request) -> Response:
-        """Remove just the ACLs of a rule."""
+        """Remove exactly the ACLs of a rule."""
         acls = list(_acls_of(await body_of(request, Rule)))
         async with access.cluster() as cluster:
             for acl in acls:
@@ -148,7 +148,7 @@ def _acls_of(rule: Rule) -> Iterator[Acl]:
     """Yield the ACLs of a rule.
 
     Raises:
-        InvalidRequest: A value means nothing, so that the ACL would have no effect.
+        InvalidRequest: A value is invalid, so the ACL would have no effect.
     """
     kind = RESOURCES.get(rule.resource)
     if kind is None:

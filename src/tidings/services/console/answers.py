@@ -32,7 +32,7 @@ _FORBIDDEN = (
 
 
 class Json(Response):
-    """A response in JSON, of anything that msgspec can encode."""
+    """A JSON response for anything that msgspec can encode."""
 
     media_type = "application/json"
 
@@ -46,7 +46,7 @@ FAILURES = (BrokerRefused, TidingsError, HTTPException, ExceptionGroup, ClientDi
 
 
 async def body_of(request: Request, kind: type[T]) -> T:
-    """Return the body of a request, checked.
+    """Parse and validate the body of a request.
 
     Raises:
         HTTPException: It is malformed.
@@ -61,7 +61,7 @@ async def body_of(request: Request, kind: type[T]) -> T:
 
 
 def number_of(request: Request, name: str, default: int | None = None) -> int | None:
-    """Return a number from the query.
+    """Return an integer query parameter.
 
     Raises:
         HTTPException: It is not a number.
@@ -111,7 +111,7 @@ def failure(error: BaseException) -> tuple[int, str]:
 
 
 async def explain(_request: Request, error: Exception) -> Response:
-    """Answer a request that failed."""
+    """Return the error response for an exception."""
     status, text = failure(error)
     headers: Mapping[str, str] | None = getattr(error, "headers", None)
     return Json({"error": text}, status, headers)

@@ -1,4 +1,4 @@
-"""Brokers: their configs, and from the metrics of Tidings what they and their stores do."""
+"""Broker configs, and broker and store activity from the metrics of Tidings."""
 
 import asyncio
 from functools import partial
@@ -27,7 +27,7 @@ from tidings.services.console.fresh import Fresh
 from tidings.services.visitors import ForEach
 
 _APART_S = 1.0
-"""The least time between two readings of the metrics that are compared."""
+"""The minimum time between two metric readings that are compared."""
 
 
 class _Reading(NamedTuple):
@@ -51,7 +51,7 @@ class Activity:
         self._told: object = None
 
     async def told(self) -> object:
-        """Return what happened between this look and the one before; None at the first look.
+        """Return the activity since the previous call, or None on the first call.
 
         Raises:
             Unavailable: The metrics cannot be read.
@@ -85,7 +85,7 @@ def routes(access: Access, metrics_url: str | None) -> list[Route]:
         return Json({**found, **metrics})
 
     async def configs(_request: Request) -> Response:
-        """Return the configs of one broker, and what they mean."""
+        """Return the configs of one broker, with their descriptions."""
         async with access.cluster() as cluster:
             node_id = (await cluster.metadata([])).controller_id
             asked = await cluster.broker(node_id)
@@ -99,7 +99,7 @@ def routes(access: Access, metrics_url: str | None) -> list[Route]:
         )
 
     async def change(request: Request) -> Response:
-        """Change configs of all brokers; one that is null is reset to its default."""
+        """Change cluster-wide configs. Null resets a config to its default."""
         wanted = plain(await body_of(request, dict[str, str | None]))
         async with access.cluster() as cluster:
             await change_configs(cluster, Owner.BROKER, ALL_BROKERS, wanted)

@@ -1,4 +1,4 @@
-"""Configs of topics and brokers: what they mean, and how people write them."""
+"""Descriptions and units of topic and broker configs."""
 
 from collections.abc import Mapping
 from typing import TypeVar
@@ -10,12 +10,12 @@ Value = TypeVar("Value", str, str | None)
 
 
 def plain(configs: Mapping[str, Value]) -> dict[str, Value]:
-    """Return configs without the units that people write, such as `7d`."""
+    """Convert values with units, such as `7d`, to plain numbers."""
     return {name: value and plain_config(name, value) for name, value in configs.items()}
 
 
 def explained(config: Config) -> dict[str, object]:
-    """Return for the page what a config means and takes."""
+    """Return the description and the valid values of a config."""
     is_boolean = config.type is ConfigType.BOOLEAN
     return {
         "name": config.name,

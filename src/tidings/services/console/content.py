@@ -8,10 +8,10 @@ from tidings.client.search import is_json, unescape
 from tidings.services.console.registered import Registered
 
 PREVIEW_CHARACTERS = 2000
-"""The most characters of a key or value in a list."""
+"""The maximum length of a key or value in a list."""
 
 WHOLE_CHARACTERS = 1024 * 1024
-"""The most characters of a single record. All of it can be downloaded."""
+"""The maximum length in the detail view. The full value can be downloaded."""
 
 _BINARY = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 """Characters that do not occur in text."""
@@ -29,7 +29,7 @@ class Content(NamedTuple):
     schema: str = ""
     """The schema that decoded it."""
     subject: str = ""
-    """Where that schema is registered."""
+    """The subject of that schema."""
     version: int = 0
 
 
@@ -38,7 +38,7 @@ def shown(
     characters: int = PREVIEW_CHARACTERS,
     decode: Callable[[bytes | None], Registered | None] = lambda _: None,
 ) -> Content:
-    """Return a key or value for the page, cut to `characters`."""
+    """Return a key or value for display, truncated to `characters`."""
     if data is None:
         return Content("null", "", 0, is_cut=False)
     registered = decode(data)

@@ -1,4 +1,4 @@
-"""The files of the page. Their address changes when one of them does: browsers can keep them."""
+"""Serves the static files. Their URLs contain a content hash, so browsers can cache them."""
 
 import mimetypes
 from functools import lru_cache
@@ -59,5 +59,5 @@ def _version() -> str:
 
 @lru_cache(maxsize=1)
 def _digest(files: tuple[tuple[Path, int], ...]) -> str:
-    """Return a digest of the contents of files, given with the times of their last changes."""
+    """Return a hash of the files' contents. The modification times are the cache key."""
     return sha256(b"".join(file.read_bytes() for file, _ in files)).hexdigest()[:12]

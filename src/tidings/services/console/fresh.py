@@ -1,20 +1,20 @@
-"""Caches slow results, for longer the longer they take."""
+"""Caches slow results, for a time that is proportional to their cost."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar
 
 KEPT_S = 2.0
-"""How long a value is kept at least."""
+"""The minimum lifetime of a value."""
 
 KEPT_TIMES = 20
-"""How many times as long as it took to find: a page that stays open costs a twentieth of a core."""
+"""The lifetime as a multiple of the computation time: an open page costs 5% of a core."""
 
 T = TypeVar("T")
 
 
 class Fresh(Generic[T]):
-    """A value that is computed again when it is old."""
+    """A value that is recomputed when it expires."""
 
     def __init__(self) -> None:
         self._value: T | None = None

@@ -1,4 +1,4 @@
-"""Consumer groups: their members, lag, and changes of their offsets."""
+"""Consumer groups: members, lag and offset resets."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -43,15 +43,17 @@ class Move(msgspec.Struct, forbid_unknown_fields=True):
     """None: all topics with committed offsets."""
     partition: int | None = None
     is_try: bool = True
-    """Only return the new offsets."""
+    """Return the new offsets without committing them."""
 
 
 def routes(access: Access, history: LagHistory) -> list[Route]:
-    """Return the routes of this module. Names of groups may have any characters: see `id`."""
+    """Return the routes of this module. Group names can have any characters, so `id` is in the
+    query.
+    """
     figures = ForEach(Fresh[list[Row]])
 
     async def listed(request: Request) -> Response:
-        """Return one page of the groups whose names have all words of a text."""
+        """Return one page of the groups that match a search."""
         words, sort = Search(request.query_params.get("find", "")), request.query_params.get("sort")
         begin = number_of(request, "from") or 0
         page = slice(begin, begin + COUNT_MAX)
@@ -61,7 +63,7 @@ def routes(access: Access, history: LagHistory) -> list[Route]:
             if sort == "lag":
                 some = partial(_rows, cluster, every[:READERS_MAX])
                 lags = {each["group"]: _lag_of(each) for each in await figures.own().get(some)}
-                # Those that were not looked at come last.
+                # Groups whose lag was not read come last.
                 found.sort(key=lambda each: -lags.get(each.group, -2))
             rows = await _rows(cluster, found[page])
         told = [{**each, "pace": _told(history.pace(str(each["group"])))} for each in rows]

@@ -1,4 +1,4 @@
-"""Records the lag and the pace of groups over the last minutes, while the console is open."""
+"""Samples the lag and consumption rate of groups while the console is open."""
 
 import asyncio
 import logging
@@ -18,7 +18,7 @@ INTERVAL_S = 5.0
 """The time between two measurements."""
 
 MINUTES = 15
-"""How long lags are kept, and how long recording continues after the last request."""
+"""How long samples are kept, and how long sampling continues after the last request."""
 
 GROUPS_MAX = 50
 """The most recorded groups; the least recently viewed is dropped first."""
@@ -27,13 +27,13 @@ SAMPLES_MAX = 2000
 """The most samples of a group: each view of its page adds one."""
 
 PACE_MS = 60_000
-"""The time over which the pace of a group is measured."""
+"""The window over which the consumption rate is measured."""
 
 logger = logging.getLogger(__name__)
 
 
 class Sample(NamedTuple):
-    """A group at some time, in all its partitions together."""
+    """The totals of a group over all its partitions at one time."""
 
     time_ms: int
     lag: int
@@ -44,11 +44,11 @@ class Sample(NamedTuple):
 
 
 class Pace(NamedTuple):
-    """How fast a group reads."""
+    """The consumption rate of a group."""
 
     per_s: float
     caught_up_s: float | None
-    """When it will have read everything, if this goes on; None if the end moves away."""
+    """The time to catch up at this rate, or None if the lag is not shrinking."""
 
 
 class Recording:
@@ -58,7 +58,7 @@ class Recording:
         self.samples = deque[Sample](maxlen=SAMPLES_MAX)
         # The committed offset and the end of each partition, in the last sample.
         self._before: dict[Place, tuple[int, int]] = {}
-        # The first sample after somebody moved the offsets.
+        # The first sample after an offset reset.
         self._since_ms = 0
 
     def add(self, now_ms: int, offsets: Sequence[GroupOffset]) -> None:
@@ -70,7 +70,7 @@ class Recording:
             if each.committed is not None
         }
         for place, (committed, end) in now.items():
-            # The first commit in a partition does not tell how much was read.
+            # The first commit in a partition does not show how many records were read.
             committed_before, end_before = self._before.get(place, (committed, end))
             if committed < committed_before:
                 self._since_ms = now_ms
@@ -158,7 +158,7 @@ class LagHistory:
                     async with self._access.cluster() as cluster:
                         self._add(seen, await group_offsets(cluster, group))
                 except (TidingsError, BrokerRefused, ExceptionGroup) as error:
-                    # The page itself says what is wrong. The samples have a gap.
+                    # The page reports the error. The samples get a gap.
                     logger.debug("cannot read the lag of %s: %s", group, error)
 
     async def _meet_groups(self, now_s: float) -> None:

@@ -27,7 +27,7 @@ class NewContent(msgspec.Struct, forbid_unknown_fields=True):
     text: str | None = None
     base64: str | None = None
     subject: str = ""
-    """With a registered schema: the text is JSON, and is written as a serializer does."""
+    """If set, the text is JSON and is serialized with this subject's schema."""
     version: int = 0
 
     async def data(self, schemas: Schemas, old: bytes | None = None) -> bytes | None:
@@ -83,7 +83,7 @@ async def append(cluster: Cluster, schemas: Schemas, topic: str, wanted: NewReco
     headers = [(name, await content.data(schemas)) for name, content in wanted.headers]
     if "headers" in copies:
         headers = list(old.headers)
-    # What is written with a schema has its id in front, so no header may name another one.
+    # A serialized value starts with its schema id, so no header may name another schema.
     written = [
         header_name(part)
         for part, content in (("key", wanted.key), ("value", wanted.value))

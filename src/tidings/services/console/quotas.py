@@ -1,4 +1,4 @@
-"""Quotas: what some clients may use of the brokers."""
+"""Lists and changes client quotas."""
 
 import msgspec
 from starlette.requests import Request
@@ -13,12 +13,12 @@ from tidings.services.console.answers import Json, body_of
 
 
 class QuotaChange(msgspec.Struct, forbid_unknown_fields=True):
-    """Limits of some clients; a limit that is null is removed."""
+    """New limits for a set of clients. Null removes a limit."""
 
     clients: dict[str, str | None]
     """See `client.Clients`."""
     limits: dict[str, str | None]
-    """Numbers; those of bytes may have units, such as `10MiB`."""
+    """Numbers. Byte rates may have units, such as `10MiB`."""
 
 
 def routes(access: Access) -> list[Route]:

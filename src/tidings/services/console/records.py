@@ -50,13 +50,13 @@ def routes(access: Access) -> list[Route]:
     schemas = Schemas()
 
     async def search(request: Request) -> Response:
-        """Send records as lines of JSON, as they are found."""
+        """Stream the matching records as JSON Lines."""
         return StreamingResponse(
             _lines(access, schemas, request), media_type="application/x-ndjson"
         )
 
     async def whole(request: Request) -> Response:
-        """Send all matching records as a file, one on each line."""
+        """Send all matching records as a JSON Lines download."""
         _filter(schemas, request, for_file)  # An error must be sent before the file starts.
         async with access.cluster() as cluster:
             await _leaders(cluster, request)
@@ -88,7 +88,7 @@ def routes(access: Access) -> list[Route]:
         return Json(await loop.run_in_executor(None, tell))
 
     async def schemas_of(request: Request) -> Response:
-        """Return the schemas with which serializers write the keys and values of a topic."""
+        """Return the latest key and value schemas of a topic."""
         async with access.cluster() as cluster:
             known = await schemas.visible(cluster)
         topic = request.path_params["topic"]
@@ -246,7 +246,7 @@ async def _follow(
         newest: list[Match[Line]] = found[-LIVE_STEP_MAX:]
         for match in newest:
             yield match.kept
-        # Sent also without records, to notice when the page was closed.
+        # Also sent without records, to detect that the page was closed.
         yield {"skipped": len(found) - len(newest)}
         await asyncio.sleep(LIVE_PAUSE_S)
 

@@ -1,4 +1,4 @@
-"""Decodes keys and values by the schemas of the cluster's registry."""
+"""Decodes keys and values with the schemas in the cluster's registry."""
 
 from typing import NamedTuple
 
@@ -22,7 +22,7 @@ class Registered(NamedTuple):
 
 
 class Schemas:
-    """The schemas that all visitors share, and those of a visitor: all or none."""
+    """The registered schemas. A visitor sees either all of them or none."""
 
     def __init__(self) -> None:
         self.registered = RegisteredSchemas()
@@ -41,9 +41,9 @@ class Schemas:
     def decode(
         self, data: bytes | None, header: bytes | None = None, *, is_exact: bool = True
     ) -> Registered | None:
-        """Return the decoded key or value; None if it has no schema. Call it in a thread.
+        """Decode a key or value, or return None if it has no schema. Call it in a thread.
 
-        `header` is the record's header that names the schema. What does not fit has no text.
+        `header` is the record header that names the schema. Invalid data gives an empty text.
         """
         try:
             found = self.registered.to_json(data, header, is_exact=is_exact)
@@ -64,7 +64,7 @@ class Schemas:
         return {"subject": subject, "version": found.version, "schema": _name_of(found)}
 
     def encode(self, subject: str, version: int, text: str, like: bytes | None) -> bytes:
-        """Return a value in JSON as a serializer writes it. Call it in a thread.
+        """Serialize JSON with a schema. Call it in a thread.
 
         Raises:
             InvalidRequest: It does not fit the schema, or packages are missing.

@@ -1,4 +1,4 @@
-"""The Iceberg table of a topic, as far as the broker that serves the console knows it."""
+"""The status of a topic's Iceberg table, from the broker that hosts the console."""
 
 from collections.abc import Awaitable, Callable
 
@@ -10,7 +10,7 @@ from tidings.services.console.answers import Json
 from tidings.services.visitors import Visitor, visitor
 
 TableOf = Callable[[Visitor, str], Awaitable[object]]
-"""Describes the table of a topic to a visitor; None if there is nothing to tell."""
+"""Returns the table status of a topic for a visitor, or None if there is none."""
 
 
 def routes(table_of: TableOf | None) -> list[Route]:

@@ -1,4 +1,4 @@
-"""Topics: listed, described, created, changed, emptied and deleted."""
+"""Lists, describes, creates, changes, purges and deletes topics."""
 
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -44,7 +44,7 @@ class NewTopic(msgspec.Struct, forbid_unknown_fields=True):
     configs: dict[str, str] = {}
     """Values may have units, such as `7d`."""
     is_try: bool = False
-    """Only ask whether the topic could be created."""
+    """Only validate the request."""
 
 
 class TopicChange(msgspec.Struct, forbid_unknown_fields=True):
@@ -84,7 +84,7 @@ def routes(access: Access) -> list[Route]:
             return Json(await _listed(cluster, known.own(), request))
 
     async def create(request: Request) -> Response:
-        """Create a topic. With `is_try`, only return why it would be refused, if it were."""
+        """Create a topic. With `is_try`, only validate it and return the error, if any."""
         wanted = await body_of(request, NewTopic)
         try:
             async with access.cluster() as cluster:
@@ -129,7 +129,7 @@ def routes(access: Access) -> list[Route]:
         return Json({})
 
     async def empty(request: Request) -> Response:
-        """Delete all records, or those before the first one of a time or later."""
+        """Delete all records, or those before the first record at or after a time."""
         topic, time_ms = request.path_params["topic"], number_of(request, "before")
         async with access.cluster() as cluster:
             await _check_id(cluster, request)
@@ -165,9 +165,9 @@ def _id_in(request: Request) -> UUID | None:
 
 
 async def _check_id(cluster: Cluster, request: Request) -> None:
-    """Refuse to change a topic that was made again since the page showed it.
+    """Reject a change if the topic was recreated after the page loaded it.
 
-    Unlike a deletion, these requests of Kafka name topics only by their names.
+    Unlike DeleteTopics, these Kafka requests identify topics only by name.
     """
     topic, wanted = request.path_params["topic"], _id_in(request)
     if wanted is None:
@@ -180,14 +180,14 @@ async def _check_id(cluster: Cluster, request: Request) -> None:
 async def _places(cluster: Cluster, topic: str, time_ms: int) -> dict[int, int]:
     """Return the first offset of each partition at or after a time."""
     leaders = await cluster.leaders(topic)
-    # In this order: what arrives meanwhile is later than the time.
+    # The order matters: records that arrive between the two calls are later than the time.
     ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
     found = await admin.offsets(cluster, topic, leaders, max(time_ms, 0))
     return {number: ends[number] if at < 0 else at for number, at in found.items()}
 
 
 async def _listed(cluster: Cluster, known: KnownTopics, request: Request) -> object:
-    """Return one page of the topics whose names have all words of a text, with figures."""
+    """Return one page of the topics that match a search, with their statistics."""
     query = request.query_params
     words, sort = Search(query.get("find", "")), query.get("sort", "name")
     every = await known.summaries.get(lambda: topics.summaries(cluster))
@@ -219,7 +219,7 @@ async def _listed(cluster: Cluster, known: KnownTopics, request: Request) -> obj
 
 
 class _Measured(NamedTuple):
-    """What is known of the partitions of some topics."""
+    """Offsets and sizes of the partitions of some topics."""
 
     starts: Mapping[Place, int]
     ends: Mapping[Place, int]

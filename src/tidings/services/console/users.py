@@ -1,4 +1,4 @@
-"""Users who log in with a password: listed, added, changed and deleted."""
+"""Lists, adds, changes and deletes users who log in with a password."""
 
 import msgspec
 from starlette.exceptions import HTTPException
@@ -26,10 +26,12 @@ class NewPassword(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def routes(access: Access) -> list[Route]:
-    """Return the routes of this module. Names of users may have any characters: see `name`."""
+    """Return the routes of this module. User names can have any characters, so they are not in
+    paths.
+    """
 
     async def listed(request: Request) -> Response:
-        """Return one page of the users whose names have all words of a text."""
+        """Return one page of the users that match a search."""
         words, begin = Search(request.query_params.get("find", "")), number_of(request, "from") or 0
         async with access.cluster() as cluster:
             known = await client.users(cluster)

@@ -28,10 +28,10 @@ CONTENT_TYPES = (
 """The types of replies, all of which are the same JSON."""
 
 NOTES_MAX = 1000
-"""How many characters of notes a header has."""
+"""The maximum length of the Warning header's text."""
 
 _KNOWS_MORE = "confluent-accept-unknown-properties"
-"""A header of clients that know of GUIDs."""
+"""The header with which clients declare that they support GUIDs."""
 
 _STORE_FAILED = 50001
 _UNKNOWN = 50002
@@ -67,7 +67,7 @@ def registry_application(
 
 
 def _client_of(asked: HttpRequest) -> Client:
-    """Return the client as ACLs name it."""
+    """Return the sender of a request as an ACL principal and host."""
     host = asked.client.host if asked.client else ""
     known = user_of(asked.scope)
     return Client(host) if known is None else Client(host, user(known.name))
@@ -99,7 +99,7 @@ async def _answer(find: Callable[[], Answers], asked: HttpRequest, rights: Right
 
 
 def _header(notes: Sequence[str]) -> str:
-    """Return notes as the quoted text of a header, which has few characters and little space."""
+    """Return notes as a quoted header value: ASCII only, and of limited length."""
     text = "; ".join(notes)[:NOTES_MAX].replace("\\", "/").replace('"', "'")
     return "".join(each if " " <= each <= "~" else "?" for each in text)
 

@@ -11,7 +11,7 @@ from tidings.services.registry.state import ALL_CONTEXTS, Registry
 from tidings.types import Json
 
 FAULTS_MAX = 10
-"""How many faults of a schema an error names."""
+"""The maximum number of schema problems in an error message."""
 
 LATEST = -1
 """The version that a reference may name."""
@@ -30,7 +30,7 @@ class Body(msgspec.Struct, rename="camel"):
 
 
 def check_name(subject: str) -> None:
-    """Refuse a name that no subject can have."""
+    """Reject an invalid subject name."""
     name = subject[1:].partition(":")[2] if subject.startswith(":.") else subject
     is_sound = name not in ("", "__GLOBAL", "__EMPTY") and subject.isprintable()
     if not is_sound or context_of(subject) == context_of(ALL_CONTEXTS):
@@ -61,7 +61,7 @@ def schema_of(registry: Registry, subject: str, body: Body) -> SchemaVersion:
 
 
 def parse(registry: Registry, schema: SchemaVersion) -> ParsedSchema:
-    """Parse the schema of a request; refuse it if it is none."""
+    """Parse the schema of a request, or reject it if it is invalid."""
     try:
         return registry.parser.parse(schema)
     except InvalidSchema as error:
@@ -69,7 +69,7 @@ def parse(registry: Registry, schema: SchemaVersion) -> ParsedSchema:
 
 
 def check_new(parsed: ParsedSchema) -> None:
-    """Refuse what only schemas of other registries may have."""
+    """Reject problems that are tolerated only in imported schemas."""
     faults = parsed.faults()
     if faults:
         raise Refused(42201, f"Invalid schema: {'; '.join(faults[:FAULTS_MAX])}")

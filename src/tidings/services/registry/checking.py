@@ -10,7 +10,7 @@ from tidings.services.registry.requests import Refused, Reply, Request, version_
 from tidings.services.registry.state import Registry
 
 PROBLEMS_MAX = 50
-"""After how many problems a comparison ends."""
+"""The number of problems after which a comparison stops."""
 
 AT_ONCE = 100
 """How many versions are parsed at a time: protoc takes long to start."""
@@ -45,18 +45,18 @@ def _check(
     found = compare(registry, schema, parsed, others)
     told = {"messages": found.problems} if is_verbose else {}
     if is_verbose and found.notes:
-        # Not among the messages: Confluent's plugin for Maven takes any of them for a refusal.
+        # Keep notes out of `messages`: Confluent's Maven plugin treats any message as a failure.
         told["notes"] = found.notes
     return Reply({"is_compatible": not found.problems, **told}, notes=found.notes)
 
 
 class Findings(NamedTuple):
-    """What a comparison with earlier versions found."""
+    """The result of comparing a schema with earlier versions."""
 
     problems: list[str]
     """Where the schema breaks the subject's compatibility level."""
     notes: list[str]
-    """Why other registries would refuse it all the same; only without problems."""
+    """Why other registries would still reject it. Set only if there are no problems."""
 
 
 def compare(
@@ -92,7 +92,7 @@ def compare(
 def _add(
     found: Findings, reader: ParsedSchema, writer: ParsedSchema, told: str, *, is_lenient: bool
 ) -> None:
-    """Add what keeps one schema from reading what another wrote."""
+    """Add the reasons why one schema cannot read data that another wrote."""
     problems = reader.misreads(writer, is_lenient=is_lenient)
     found.problems.extend(f"{told}: {each}" for each in problems)
     if not problems and len(found.notes) < PROBLEMS_MAX:
@@ -105,7 +105,7 @@ def _add(
 def _parsed(
     registry: Registry, versions: Sequence[SchemaVersion]
 ) -> Iterator[tuple[SchemaVersion, ParsedSchema | InvalidSchema]]:
-    """Yield versions with their parsed schemas, few of which are in memory together."""
+    """Yield versions with their parsed schemas, keeping only a few in memory at a time."""
     for start in range(0, len(versions), AT_ONCE):
         some = versions[start : start + AT_ONCE]
         yield from zip(some, registry.parser.parse_all(some), strict=True)

@@ -1,6 +1,6 @@
-"""Deletes subjects and versions: first softly, which hides them from lists, and then for good.
+"""Deletes subjects and versions. A soft delete hides them, and a permanent delete removes them.
 
-Deserializers still get softly deleted schemas by their ids.
+Deserializers can still fetch soft-deleted schemas by id.
 """
 
 from collections.abc import Sequence
@@ -81,7 +81,7 @@ def _without(
 
 
 def _check_unused(registry: Registry, versions: Sequence[SchemaVersion], *, for_good: bool) -> None:
-    """Refuse to delete versions that others refer to, even softly deleted ones."""
+    """Reject deleting versions that others refer to, even if those are soft-deleted."""
     leaving = {(each.subject, each.version) for each in versions}
     for each in versions:
         for user in registry.catalog.referring(each.subject, each.version):

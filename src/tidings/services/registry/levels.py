@@ -20,10 +20,10 @@ from tidings.services.registry.state import (
 from tidings.types import Json
 
 _SHARED = (GLOBAL, ALL_CONTEXTS)
-"""Always have settings: the defaults, if nothing else."""
+"""These always have settings, at least the defaults."""
 
 _OTHERS = ("compatibilityGroup", "compatibilityPolicy", "normalize")
-"""Settings beside the level."""
+"""The settings other than the compatibility level."""
 
 
 class _Config(msgspec.Struct, rename="camel", forbid_unknown_fields=True, omit_defaults=True):
@@ -123,7 +123,7 @@ def set_mode(registry: Registry, request: Request, subject: str | None = None) -
 
 
 def _clearing(registry: Registry, subject: str | None) -> dict[Key, Json]:
-    """Return the records that make room for imported schemas: softly deleted ones go for good."""
+    """Return the records that permanently delete soft-deleted schemas before an import."""
     catalog = registry.catalog
     is_context = subject is GLOBAL or (subject.startswith(":.") and subject.endswith(":"))
     names = [

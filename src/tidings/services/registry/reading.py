@@ -13,11 +13,11 @@ from tidings.services.registry.requests import VERSION_MAX, Refused, Reply, Requ
 from tidings.services.registry.state import Registry, content, told
 
 REGISTRY_ID = "schema-registry"
-"""What all registries are called that have no other name."""
+"""The default id of a schema registry."""
 
 
 def nothing(_registry: Registry, _request: Request) -> Reply:
-    """Answer a client that checks whether there is a registry."""
+    """Respond to a liveness check."""
     return Reply({})
 
 

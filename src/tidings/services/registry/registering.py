@@ -24,7 +24,7 @@ def register(registry: Registry, request: Request, subject: str) -> Reply:
     body = request.read(Body)
     new = schema_of(registry, subject, body)
     parsed = parse(registry, new)
-    # Serializers register by default, also what is there. So no mode forbids a known schema.
+    # Serializers register even existing schemas by default, so no mode rejects a known schema.
     known = _known(registry, new, parsed)
     if known is not None and _is_asked_for(registry, known, body):
         return Reply(_registered(request, known))
@@ -52,7 +52,7 @@ def register(registry: Registry, request: Request, subject: str) -> Reply:
     if found.problems:
         raise Refused(
             40901,
-            # Clients know this error by its beginning.
+            # Clients recognize this error by its first words.
             "Schema being registered is incompatible with an earlier schema for subject "
             f'"{subject}": ' + "; ".join(found.problems),
         )

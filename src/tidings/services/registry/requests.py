@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class Refused(Exception):
-    """A request that is answered with an error."""
+    """An error response."""
 
     def __init__(self, code: int, message: str) -> None:
         """Refuse a request; the first three digits of the code are the HTTP status."""
@@ -36,7 +36,7 @@ class Reply:
     """A string is sent as it is, everything else as JSON."""
     records: Sequence[Record] = ()
     notes: Sequence[str] = ()
-    """What the client's user should know, though nothing is wrong here."""
+    """Warnings for the client's user."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class Request:
 
     @property
     def asks_for_id(self) -> bool:
-        """Whether it is the call of deserializers, for the schema of an id."""
+        """Whether this is a schema lookup by id, as deserializers send it."""
         return tuple(self.path[-3:-1]) == ("schemas", "ids")
 
     def flag(self, name: str) -> bool:
@@ -68,7 +68,7 @@ class Request:
         return self.query[name][0] if self.query.get(name) else ""
 
     def number(self, name: str, default: int) -> int:
-        """Return a parameter that is a whole number."""
+        """Return an integer query parameter."""
         try:
             return int(self.text(name) or default)
         except ValueError as error:

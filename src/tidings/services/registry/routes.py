@@ -1,6 +1,6 @@
-"""Every route of the registry. What is not here is answered with 404.
+"""The routes of the registry. Any other path gets a 404.
 
-That matters: the newest clients first ask for `/associations/…`, and only accept 404 as a no.
+Recent clients probe `/associations/…` first, and take only a 404 to mean that it is unsupported.
 """
 
 from collections.abc import Callable

@@ -25,10 +25,10 @@ from tidings.services.registry.state import Registry
 from tidings.types import TopicPartition
 
 TRIES_MAX = 100
-"""How often a change is decided again because another broker appended first."""
+"""The maximum number of attempts when other brokers append first."""
 
 PATIENCE_S = 30.0
-"""How long a request may take in all."""
+"""The timeout of a request."""
 
 RECORDS_AT_ONCE = 1000
 """How many records are read before they are applied."""
@@ -129,7 +129,7 @@ class RegistryService:
         raise Unavailable("too many concurrent schema changes; try again later")
 
     async def _make_topic(self) -> bytes:
-        """Create the topic, unless somebody else does; return its id."""
+        """Create the topic unless it exists, and return its id."""
         if TOPIC not in self._engine.state.topics:
             await self._log.create_topic(TOPIC, configs={_POLICY: "compact"})
         topic = self._engine.state.topics.get(TOPIC)

@@ -41,7 +41,7 @@ READONLY_OVERRIDE = "READONLY_OVERRIDE"
 MODES = (READWRITE, READONLY, READONLY_OVERRIDE, IMPORT)
 
 ALL_CONTEXTS = ":.__GLOBAL:"
-"""The subject of the settings that count where a context has none of its own."""
+"""The subject whose settings apply to contexts that have none of their own."""
 
 
 class Registry:
@@ -92,9 +92,9 @@ class Registry:
         return found
 
     def setting(self, kind: str, subject: str | None) -> dict[str, Json]:
-        """Return the settings that count for a subject: its own, and others where it has none.
+        """Return the effective settings of a subject.
 
-        Others are those of its context, or else those of all contexts.
+        Its own take precedence, then those of its context, then the global ones.
         """
         known = self.catalog.settings[kind]
         context = context_of(subject)
@@ -130,14 +130,14 @@ class Registry:
 
 
 def not_in_mode(subject: str | None, why: str) -> Refused:
-    """Return the refusal of a request that a subject's mode forbids."""
+    """Return the error for a request that the subject's mode forbids."""
     context = context_of(subject)
     told = "" if context == DEFAULT_CONTEXT else f":{context}:"
     return Refused(42205, f"Subject {subject or ''} in context {told} {why}")
 
 
 def told(schema: SchemaVersion, request: Request) -> dict[str, Json]:
-    """Return a version as clients get it."""
+    """Return a version in the form that responses have."""
     found: dict[str, Json] = {
         "subject": schema.subject,
         "version": schema.version,

@@ -82,7 +82,7 @@ function remove(name) {
     keep: "Keep it",
     async act() {
       await send("DELETE", "users", { name, acls: withAcls.checked ? 1 : "" });
-      say(`${name} is deleted`);
+      say(`Deleted ${name}`);
     },
   });
 }
