@@ -1,4 +1,4 @@
-"""The sender of an HTTP request, and per-sender state: what the cluster returns depends on rights."""
+"""The sender of an HTTP request, and state that is kept separately for each sender."""
 
 from collections.abc import Callable
 from contextvars import ContextVar

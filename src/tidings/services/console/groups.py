@@ -47,9 +47,7 @@ class Move(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def routes(access: Access, history: LagHistory) -> list[Route]:
-    """Return the routes of this module. Group names can have any characters, so `id` is in the
-    query.
-    """
+    """Return the routes of this module. Names can have any characters, so `id` is in the query."""
     figures = ForEach(Fresh[list[Row]])
 
     async def listed(request: Request) -> Response:

@@ -5,9 +5,6 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from tidings.services.visitors import visitor, visitor_of
 from tidings.web.forwarding import without_prefix
-from tidings.web.guard import OWN_PAGE_HEADER
-
-HEADER = OWN_PAGE_HEADER
 
 _HEADERS = {
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; "

@@ -26,9 +26,7 @@ class NewPassword(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def routes(access: Access) -> list[Route]:
-    """Return the routes of this module. User names can have any characters, so they are not in
-    paths.
-    """
+    """Return the routes of this module. Names can have any characters, so they are not in paths."""
 
     async def listed(request: Request) -> Response:
         """Return one page of the users that match a search."""
