@@ -22,7 +22,9 @@ function meaning(name, value) {
 export function configInput({ name, default: usual, choices, takes_several: several }, value = "") {
   const standard = `default: ${meaning(name, usual) || usual || "empty"}`;
   if (!choices.length) {
-    const unit = { ms: ", or a duration such as 7d", bytes: ", or a size such as 1GiB" }[name.split(".").at(-1)];
+    const unit = { ms: ", or a duration such as 7d", bytes: ", or a size such as 1GiB" }[
+      name.split(".").at(-1)
+    ];
     return h("input", {
       "aria-label": name,
       value,
@@ -44,9 +46,7 @@ export function configInput({ name, default: usual, choices, takes_several: seve
 /** The part of a topic's page with its configs. */
 export async function showConfigs(place, signal, topic) {
   if (!topic.configs) {
-    place.append(
-      h("p", {}, "Viewing the configs of this topic requires describe-configs."),
-    );
+    place.append(h("p", {}, "Viewing the configs of this topic requires describe-configs."));
     return undefined;
   }
   const known = await get("topic-configs", {}, signal);

@@ -13,8 +13,18 @@ const bytes = (value) => `${size(value)}/s`;
 const perSecond = (value) => `${count(value)}/s`;
 
 const LIMITS = [
-  { name: "producer_byte_rate", head: "Produce", text: bytes, hint: "bytes per second, such as 10MiB" },
-  { name: "consumer_byte_rate", head: "Consume", text: bytes, hint: "bytes per second, such as 10MiB" },
+  {
+    name: "producer_byte_rate",
+    head: "Produce",
+    text: bytes,
+    hint: "bytes per second, such as 10MiB",
+  },
+  {
+    name: "consumer_byte_rate",
+    head: "Consume",
+    text: bytes,
+    hint: "bytes per second, such as 10MiB",
+  },
   {
     name: "request_percentage",
     head: "Requests",

@@ -63,9 +63,7 @@ export function recordTools(topic, wanted, { change, live, download }) {
     title: FILTER_HELP,
     list: "fields",
   });
-  const where = choice("Search scope", PLACES, wanted.where, (value) =>
-    change({ where: value }),
-  );
+  const where = choice("Search scope", PLACES, wanted.where, (value) => change({ where: value }));
   const order = choice("Order", ORDERS, wanted.order, (value) => {
     if (value !== "time" || time.value) return change({ order: value });
     time.value = localTime(hourAgo());

@@ -33,7 +33,11 @@ export const showSchemas = (main, signal) =>
       return { items: found.slice(from, from + PAGE), count: found.length };
     },
     nothing: [
-      h("p", {}, "No schemas are registered yet. Serializers register one with their first record."),
+      h(
+        "p",
+        {},
+        "No schemas are registered yet. Serializers register one with their first record.",
+      ),
     ],
     action: h("button", { class: "primary", onclick: () => register() }, "New schema"),
   });
