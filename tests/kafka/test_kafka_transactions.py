@@ -446,7 +446,7 @@ def test_tools_see_and_abort_transactions() -> None:
         producers = await call(broker, "describe_producers", 0, topics=topics)
         found, missing = producers.topics[0].partitions
         (producer,) = found.active_producers
-        assert (producer.current_txn_start_offset, producer.coordinator_epoch) == (0, -1)
+        assert (producer.current_txn_start_offset, producer.coordinator_epoch) == (0, 0)
         assert missing.error_code is ErrorCode.unknown_topic_or_partition
         marker = {
             "producer_id": producer_id,

@@ -32,6 +32,7 @@ from tidings.ports import Clock
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.pacing import slices
+from tidings.topics.aborted import is_aborted
 from tidings.topics.offsets_by_time import NOTHING, first_at
 from tidings.topics.workers import NO_THREADS, Workers
 from tidings.types import Offset, TopicPartition
@@ -403,16 +404,7 @@ def _is_hidden(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> boo
     """Whether a batch must not be delivered: a marker, an empty batch, or an aborted one."""
     header = read_header(batch.data)
     # Compaction may leave a batch without records.
-    return (
-        header.is_control
-        or header.record_count == 0
-        or any(
-            header.is_transactional
-            and each.producer_id == header.producer_id
-            and each.first_offset <= batch.base_offset < each.marker_offset
-            for each in aborted
-        )
-    )
+    return header.is_control or header.record_count == 0 or is_aborted(batch, aborted)
 
 
 def _code(error: TidingsError) -> ErrorCode:

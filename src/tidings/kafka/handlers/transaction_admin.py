@@ -175,10 +175,8 @@ def _producers(state: State, name: TopicPartition, transactional: set[int]) -> d
                 "producer_epoch": known.epoch,
                 "last_sequence": known.recent[-1].last_sequence if known.recent else _NONE,
                 "last_timestamp": known.placed_ms,
-                # Kafka returns the epoch of the producer's last marker, if it has one.
-                "coordinator_epoch": (
-                    0 if producer_id in transactional and producer_id not in open_since else _NONE
-                ),
+                # Clients pass it back to abort a transaction. Coordinators have no epochs here.
+                "coordinator_epoch": 0 if producer_id in transactional else _NONE,
                 "current_txn_start_offset": open_since.get(producer_id, _NONE),
             }
             for producer_id, known in partition.producers.known.items()
