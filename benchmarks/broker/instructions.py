@@ -51,13 +51,13 @@ Workload = Callable[[int, UUID], Sequence[Request]]
 """Returns the group of requests with this number, given the id of the topic."""
 
 
-def produces(connections: int, partitions: int, code: Compression = Compression.NONE) -> Workload:
+def produces(connections: int, partitions: int) -> Workload:
     """One record of 100 bytes for each partition, from an idempotent producer per connection."""
     producer_ids = [next(_producer_ids) for _ in range(connections)]
 
     def request(connection: int, number: int) -> Request:
         record = RecordFields(SystemClock().now_ms(), None, bytes(100), ())
-        records = encode_batch([record], code, (producer_ids[connection], 0, number))
+        records = encode_batch([record], Compression.NONE, (producer_ids[connection], 0, number))
         indexes = [(connection + offset) % PARTITIONS for offset in range(partitions)]
         data = [{"index": index, "records": records} for index in indexes]
         topics = [{"name": TOPIC, "partition_data": data}]
@@ -108,7 +108,6 @@ def fetches(count: int) -> Workload:
 WORKLOADS: dict[str, tuple[Workload, int]] = {
     "one Produce": (produces(1, 1), 50),
     "Produce, 50 at once": (produces(CONNECTIONS, 1), 10),
-    "Produce with lz4, 50 at once": (produces(CONNECTIONS, 1, Compression.LZ4), 4),
     "Produce to 20 partitions": (produces(1, PARTITIONS), 10),
     "one Fetch and one Produce": (fetches(1), 30),
     "49 identical Fetches and one Produce": (fetches(CONNECTIONS - 1), 6),

@@ -204,6 +204,29 @@ def test_log_seldom_grows_with_a_transaction(path: Path) -> None:
     run_real(main())
 
 
+@pytest.mark.parametrize(("version", "page_bytes"), [(1, 16 * 1024), (2, 4 * 1024)])
+def test_file_keeps_its_page_size_and_a_small_entry_writes_one_page(
+    path: Path, version: int, page_bytes: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def main() -> None:
+        with monkeypatch.context() as former:
+            if version == 1:
+                former.setattr(connection, "FORMAT_VERSION", version)
+                former.setattr(connection, "PAGE_BYTES", page_bytes)
+            async with opened(path) as order:
+                await fill(order, [b"a"])
+        async with opened(path) as order:
+            await fill(order, [b"b", b"c"], start=1)
+            assert order._wal_bytes == 2 * page_bytes
+            # A failed write cuts the log to its last commit, which must survive that.
+            await order._writer.call(lambda: order._find_out(lambda: None, Unavailable("full")))
+            log_bytes = path.with_name(f"{path.name}-wal").stat().st_size
+            assert log_bytes >= wal.HEADER_BYTES + 2 * (wal.FRAME_HEADER_BYTES + page_bytes)
+            assert await order.read(Slot(0), ALL) == [b"a", b"b", b"c"]
+
+    run_real(main())
+
+
 def test_calls_after_close_are_refused(path: Path) -> None:
     async def main() -> None:
         async with opened(path) as order:
@@ -536,12 +559,14 @@ def test_flipped_bit_is_reported_or_changes_nothing(path: Path, end: str) -> Non
         sound = {suffix: Path(f"{path}{suffix}") for suffix in ("", "-wal")}
         contents = {name: file.read_bytes() for name, file in sound.items() if file.exists()}
         rng = Random(f"flips{end}")
+        # The log ends with zeros that make room for later commits, and nothing reads those.
+        used_bytes = len(contents[end].rstrip(b"\0"))
         reported = 0
         for _ in range(FLIPS):
             for name, content in contents.items():
                 damaged = bytearray(content)
                 if name == end:
-                    damaged[rng.randrange(len(damaged))] ^= 1 << rng.randrange(8)
+                    damaged[rng.randrange(used_bytes)] ^= 1 << rng.randrange(8)
                 sound[name].write_bytes(damaged)
             Path(f"{path}-shm").unlink(missing_ok=True)
             try:

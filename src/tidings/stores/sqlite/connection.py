@@ -15,10 +15,11 @@ from tidings.types import Slot
 APPLICATION_ID = 0x54444E47
 """`TDNG`: marks a file of this program."""
 
-FORMAT_VERSION = 1
+FORMAT_VERSION = 2
+"""Of new files. Version 1 differs only in its pages of 16 KiB, and is used as it is."""
 
-PAGE_BYTES = 16 * 1024
-"""Larger pages make large entries cheaper and small ones more expensive.
+PAGE_BYTES = 4 * 1024
+"""Of new files. Each commit writes at least one whole page, however small its entry is.
 
 See docs/decisions/0010.
 """
@@ -178,10 +179,16 @@ def connect_writer(path: Path, vfs: str | None = None) -> apsw.Connection:
         connection.execute("PRAGMA synchronous = FULL")
         connection.execute(f"PRAGMA journal_size_limit = {WAL_BYTES_KEPT}")
         _check_file(connection, path)
-        wal.cut_off(connection, path, PAGE_BYTES, vfs)
+        wal.cut_off(connection, path, page_bytes_of(connection), vfs)
         keep_log(connection, is_kept=False)
         stack.pop_all()
     return connection
+
+
+def page_bytes_of(connection: apsw.Connection) -> int:
+    """Return the page size of an open file."""
+    page_bytes: int = connection.execute("PRAGMA page_size").get
+    return page_bytes
 
 
 def keep_log(connection: apsw.Connection, *, is_kept: bool = True) -> None:
@@ -227,10 +234,10 @@ def _check_identity(connection: apsw.Connection) -> None:
     if connection.execute("PRAGMA application_id").get != APPLICATION_ID:
         raise Corrupt("the journal's file is damaged, or not one of this program")
     version = connection.execute("PRAGMA user_version").get
-    if version != FORMAT_VERSION:
+    if not 1 <= version <= FORMAT_VERSION:
         raise Corrupt(
             f"the journal's file is damaged, or has layout {version};"
-            f" this program knows {FORMAT_VERSION}"
+            f" this program knows 1 to {FORMAT_VERSION}"
         )
 
 

@@ -37,12 +37,12 @@ from tidings.ports import (
 )
 from tidings.stores.sqlite import wal
 from tidings.stores.sqlite.connection import (
-    PAGE_BYTES,
     WAL_BYTES_MAX,
     SyncFailed,
     connect_reader,
     connect_writer,
     keep_log,
+    page_bytes_of,
     translated,
 )
 from tidings.stores.sqlite.rows import (
@@ -120,6 +120,8 @@ class SqliteOrderStore:
         except SyncFailed as error:
             raise Unavailable(f"{error}; nothing is written to such a disk") from error
         self._reader_connection = _looking_again(lambda: connect_reader(path, vfs))
+        with translated():
+            self._page_bytes = page_bytes_of(self._writer_connection)
         # The size of the log, which SQLite reports after each commit, and the one up to which its
         # file has room.
         self._wal_bytes = self._wal_room_bytes = 0
@@ -225,7 +227,7 @@ class SqliteOrderStore:
         try:
             with translated():
                 self._wal_room_bytes = 0
-                wal.cut_off(self._writer_connection, self._path, PAGE_BYTES, self._vfs)
+                wal.cut_off(self._writer_connection, self._path, self._page_bytes, self._vfs)
                 return outcome()
         except SyncFailed as error:
             self._break(error)
@@ -297,7 +299,7 @@ class SqliteOrderStore:
         return True
 
     def _note_wal(self, _connection: apsw.Connection, _database: str, pages: int) -> int:
-        self._wal_bytes = pages * PAGE_BYTES
+        self._wal_bytes = pages * self._page_bytes
         return apsw.SQLITE_OK
 
     def _tidy_log(self) -> None:
