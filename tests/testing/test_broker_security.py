@@ -16,7 +16,7 @@ from tidings.testing.security import Security
     ("security", "reason"),
     [
         ("TLS", "write SSL or SASL_PLAINTEXT or SASL_SSL"),
-        ("PLAINTEXT", "there is no 'PLAINTEXT'"),
+        ("PLAINTEXT", "unknown protocol 'PLAINTEXT'"),
         (Security(mechanism="GSSAPI"), "SCRAM-SHA-256"),
     ],
 )
@@ -38,11 +38,11 @@ def test_broker_without_security_has_no_users() -> None:
 
 def test_login_needs_a_user_and_rights_need_a_resource() -> None:
     with broker(security="SASL_PLAINTEXT") as secure:
-        with pytest.raises(InvalidRequest, match="name a user"):
+        with pytest.raises(InvalidRequest, match="pass a user name"):
             secure.client()
         with pytest.raises(InvalidRequest, match="one resource"):
             secure.allow("alice", "READ", topic="a", group="b")
-        with pytest.raises(InvalidRequest, match="no operation 'LOOK'"):
+        with pytest.raises(InvalidRequest, match="unknown operation 'LOOK'"):
             secure.allow("alice", "LOOK", topic="a")
 
 

@@ -2,7 +2,7 @@
 
 **A broker in a test.** `real_broker` has `broker`, which `pytest_plugin` offers as fixtures. The
 broker runs in `broker_thread`. `quarantine` keeps out clients of earlier tests, and
-`registry_of_lives` is the schema registry. `faults` and `full_disk` are faults that a test can
+`schema_registry` serves its schemas. `faults` and `full_disk` are faults that a test can
 cause. `security` has users and the settings of their clients; `authority` issues
 certificates and tokens.
 
@@ -15,7 +15,7 @@ certificates and tokens.
 run in turn.
 """
 
-TYPE_CHECKING = False  # as typing has it, which need not be imported for it
+TYPE_CHECKING = False  # like typing.TYPE_CHECKING, without importing typing
 
 if TYPE_CHECKING:
     import os

@@ -27,7 +27,7 @@ KEYS_FILE = "keys.json"
 
 
 class Authority:
-    """Issues certificates and tokens, and keeps what others need in a folder."""
+    """Issues certificates and tokens, and stores their files in a folder."""
 
     def __init__(self, folder: Path, clock: Clock) -> None:
         self._folder = folder
@@ -49,7 +49,7 @@ class Authority:
         self.certificate.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
         self._signing_key = ECKey.generate_key("P-256", {"kid": "tests"})
         self.keys = folder / KEYS_FILE
-        """The file with the keys by which tokens are checked."""
+        """The file with the public keys that verify tokens."""
         self.keys.write_text(json.dumps(KeySet([self._signing_key]).as_dict()))
 
     def issue(self, name: str, hosts: Sequence[str] = (), *, expired: bool = False) -> Path:
@@ -73,7 +73,7 @@ class Authority:
             serialization.PrivateFormat.PKCS8,
             serialization.NoEncryption(),
         ) + certificate.public_bytes(serialization.Encoding.PEM)
-        # No user's name leads out of the folder, or to the broker's file.
+        # Hex keeps a user name from escaping the folder, or from naming the broker's file.
         file = self._folder / f"{'broker' if hosts else 'user'}-{name.encode().hex()}.pem"
         # Atomically, because a broker may be reading it.
         draft = file.with_suffix(".draft")
@@ -81,7 +81,7 @@ class Authority:
         return draft.replace(file)
 
     def token(self, name: str, *, expired: bool = False) -> str:
-        """Return a token of a user."""
+        """Issue a token to a user."""
         now_s = self._clock.now_ms() // 1000
         issued_s = now_s - 2 * TOKEN_LIFETIME_S if expired else now_s
         claims = {"sub": name, "iat": issued_s, "exp": issued_s + TOKEN_LIFETIME_S}

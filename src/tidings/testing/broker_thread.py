@@ -37,7 +37,7 @@ from tidings.stores.folder import BLOBS_FOLDER, IDENTITY_FILE, JOURNAL_FILE, ope
 from tidings.testing.faults import Faults
 from tidings.testing.full_disk import Disk, on_disk
 from tidings.testing.quarantine import Quarantine
-from tidings.testing.registry_of_lives import RegistryOfLives
+from tidings.testing.schema_registry import SchemaRegistry
 from tidings.testing.trouble.history import Event, Recorder, stored_events
 from tidings.testing.trouble.injector import Trouble
 
@@ -82,7 +82,7 @@ class BrokerThread:
         self._substitute: Broker | None = None
         # The current server, and earlier ones that still have connections.
         self._servers: list[Server] = []
-        self._registry: RegistryOfLives | None = None
+        self._registry: SchemaRegistry | None = None
         # Set before `_begun` is done.
         self._loop: asyncio.AbstractEventLoop
         self._life_ends: asyncio.Event
@@ -185,7 +185,7 @@ class BrokerThread:
             if self._registry is None:
                 host, advertised = self._settings.host, self._settings.advertised_host
                 names = [] if advertised is None else [advertised]
-                self._registry = RegistryOfLives(host, names, lambda: self._broker, self._requests)
+                self._registry = SchemaRegistry(host, names, lambda: self._broker, self._requests)
             return self._registry.port
 
         return self.call(begin)

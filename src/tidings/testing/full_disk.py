@@ -9,13 +9,13 @@ _FULL = "the disk is full (a test filled it)"
 
 
 class Disk:
-    """Whether there is room."""
+    """A disk that a test can fill."""
 
     def __init__(self) -> None:
         self.is_full = False
 
-    def need_room(self) -> None:
-        """Raise Unavailable if there is none."""
+    def check_space(self) -> None:
+        """Raise Unavailable if the disk is full."""
         if self.is_full:
             raise Unavailable(_FULL)
 
@@ -33,7 +33,7 @@ class OrderStoreOnDisk:
 
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         """See `OrderStore`."""
-        self._disk.need_room()
+        self._disk.check_space()
         return await self._store.append(slot, entry)
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
@@ -50,7 +50,7 @@ class OrderStoreOnDisk:
 
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         """See `OrderStore`."""
-        self._disk.need_room()
+        self._disk.check_space()
         return await self._store.swap_cell(name, old, new)
 
 
@@ -64,7 +64,7 @@ class BlobStoreOnDisk:
 
     async def put(self, name: str, data: bytes) -> None:
         """See `BlobStore`."""
-        self._disk.need_room()
+        self._disk.check_space()
         await self._store.put(name, data)
 
     async def get(self, name: str) -> bytes | None:
@@ -81,7 +81,7 @@ class BlobStoreOnDisk:
 
 
 def on_disk(storage: Storage, disk: Disk) -> Storage:
-    """Return `storage`, which refuses writes while the disk is full."""
+    """Wrap `storage` so that it refuses writes while the disk is full."""
     return Stores(
         OrderStoreOnDisk(storage.order, disk),
         BlobStoreOnDisk(storage.blobs, disk),

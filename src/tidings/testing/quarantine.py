@@ -4,7 +4,7 @@ A client that a test forgot to close would connect again after a reset, join its
 take the next test's records. The new broker has the same address, so only its connections tell such
 a client apart. They stay open over a reset, and from then on a separate broker answers on them.
 
-A client without a connection at the time, because a fault had cut it, is recognised by its member
+A client without a connection at the time, because a fault had cut it, is recognized by its member
 id from the earlier broker.
 """
 
@@ -39,7 +39,7 @@ class Quarantine:
 
     @property
     def request_handler(self) -> RequestHandler:
-        """What answers the requests of all connections."""
+        """The request handler for all connections."""
         return RequestHandler(self._answer, self._begin, self._allows_rounds)
 
     def _allows_rounds(self, broker: Broker, peer: Peer) -> bool:
@@ -54,7 +54,7 @@ class Quarantine:
         self._present = broker
 
     def end_life(self, substitute: Broker) -> None:
-        """Let another broker answer from now on, also the requests that are still open."""
+        """Let another broker answer from now on, including requests in progress."""
         if self._present is not None:
             self._present.deadlines.give_up()
             for stored in self._present.log.state.groups.values():

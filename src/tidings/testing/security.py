@@ -1,4 +1,4 @@
-"""The security of a broker in a test: its users, and the settings of their clients."""
+"""Security for a test broker: its users, and their client settings."""
 
 import re
 import ssl
@@ -43,23 +43,23 @@ if TYPE_CHECKING:
     from tidings.testing.authority import Authority
 
 _RULES = "RULE:^CN=(.*)$/$1/"
-"""Certificates of users have nothing but their name."""
+"""A user's certificate contains only the user name."""
 
 _ESCAPED = re.compile(r'["\\]')
 
 
 @dataclass(frozen=True, kw_only=True)
 class Security:
-    """What `tidings.testing.broker(security=…)` takes."""
+    """The `security` argument of `tidings.testing.broker`."""
 
     protocol: str = "SASL_SSL"
     """`SSL`, `SASL_PLAINTEXT` or `SASL_SSL`."""
     mechanism: str = "SCRAM-SHA-256"
     """How users log in: `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512` or `OAUTHBEARER`."""
     users: Mapping[str, str] = field(default_factory=lambda: {"alice": "alice-secret"})
-    """Passwords by the names of users."""
+    """Passwords by user name."""
     super_users: Sequence[str] = ()
-    """Users with all rights.
+    """Users with all permissions.
 
     If there are any, other users need ACLs: see `RunningBroker.allow`. Otherwise all users may do
     everything that is not denied.
@@ -80,11 +80,12 @@ class SecureBroker:
         self.security = security
         known = [each.value for each in SecurityProtocol if each is not SecurityProtocol.PLAINTEXT]
         if security.protocol not in known:
-            raise InvalidRequest(f"there is no {security.protocol!r}; write {' or '.join(known)}")
-        if security.mechanism not in (*MECHANISMS, OAUTHBEARER):
             raise InvalidRequest(
-                f"there is no {security.mechanism!r}; write {', '.join((*MECHANISMS, OAUTHBEARER))}"
+                f"unknown protocol {security.protocol!r}: use {' or '.join(known)}"
             )
+        if security.mechanism not in (*MECHANISMS, OAUTHBEARER):
+            mechanisms = ", ".join((*MECHANISMS, OAUTHBEARER))
+            raise InvalidRequest(f"unknown mechanism {security.mechanism!r}: use {mechanisms}")
         self.protocol = SecurityProtocol(security.protocol)
         self._hosts = list(dict.fromkeys(["localhost", "127.0.0.1", "::1", *hosts]))
         self._passwords = dict(security.users)
@@ -142,7 +143,7 @@ class SecureBroker:
         documents: dict[str, bytes | None] = dict([document(acl)])
         documents[document(msgspec.structs.replace(acl, permission=contrary))[0]] = None
         if not self.security.super_users:
-            # Everybody else may go on.
+            # All other users keep their access.
             everybody = Acl(*place, EVERYBODY, ANYTHING, Operation.ALL, Permission.ALLOW)
             documents |= [document(everybody)]
         await broker.log.save_documents(documents)
@@ -160,9 +161,9 @@ class SecureBroker:
         self._passwords[user] = password
 
     def client(self, servers: str, user: str | None, password: str | None) -> "ClientSettings":
-        """Return how a user connects to the broker at `servers`."""
+        """Return a user's client settings for the broker at `servers`."""
         if user is None and self.protocol.has_login:
-            raise InvalidRequest("this broker asks for a login: name a user")
+            raise InvalidRequest("this broker requires a login: pass a user name")
         if password is None and user is not None:
             password = self._passwords.get(user, "")
         certificate = None
@@ -191,17 +192,17 @@ def _resource(named: Mapping[str, str | None]) -> tuple[ResourceType, str]:
     """Return the named resource; the cluster if there is none."""
     found = [(_RESOURCES[kind], name) for kind, name in named.items() if name is not None]
     if len(found) > 1:
-        raise InvalidRequest(f"a right is to one resource, not to {len(found)}")
+        raise InvalidRequest(f"an ACL applies to one resource, but {len(found)} were given")
     return found[0] if found else (ResourceType.CLUSTER, CLUSTER_NAME)
 
 
 def _operation(text: str) -> Operation:
-    """Return the operation with a name of Kafka's: `Read`, `DESCRIBE_CONFIGS`, `alter configs`."""
+    """Parse an operation's Kafka name: `Read`, `DESCRIBE_CONFIGS`, `alter configs`."""
     letters = re.sub(r"[^a-z]", "", text.lower())
     for each in Operation:
         if each.name.lower().replace("_", "") == letters:
             return each
-    raise InvalidRequest(f"there is no operation {text!r}: write READ, WRITE, CREATE, …")
+    raise InvalidRequest(f"unknown operation {text!r}: use READ, WRITE, CREATE, …")
 
 
 def new_authority(folder: Path) -> "Authority":
@@ -229,7 +230,7 @@ class ClientSettings:
     _authority: Path | None
     """The certificate of the broker's authority; None if it has none."""
     _certificate: Path | None
-    """The user's own."""
+    """The user's certificate."""
     _token: Callable[[], str] = field(repr=False)
 
     @property

@@ -2,7 +2,8 @@
 
 `produce`, `fetch` and `transactions` hit those requests. `leaders` holds elections, `coordinators`
 fails requests to coordinators, and `rebalances` changes a group's membership. `restarts` ends the
-application's process, and `inputs` changes the layout of its input. `kind` has the base classes.
+application's process, and `inputs` changes the layout of its input. `kind` has the base classes,
+and `topic_configs` the configs on which some kinds depend.
 
 Nothing may happen here that a Kafka cluster cannot cause, and each docstring says how it can. Where
 a cluster would first wait for a timeout, the wait is skipped.

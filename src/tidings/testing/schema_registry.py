@@ -1,4 +1,4 @@
-"""The schema registry of a broker in a test. It keeps its address when the broker restarts."""
+"""The schema registry of a test broker. It keeps its address when the broker restarts."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -16,24 +16,24 @@ if TYPE_CHECKING:
     from tidings.services.registry.service import RegistryService
 
 
-class RegistryOfLives:
+class SchemaRegistry:
     """Serves the schemas of the current broker, from its thread."""
 
     def __init__(
         self,
         host: str,
         names: Sequence[str],
-        living: Callable[[], Broker],
+        current_broker: Callable[[], Broker],
         tasks: asyncio.TaskGroup,
     ) -> None:
-        """Listen on any free port of `host`, which clients also reach by `names`.
+        """Listen on a free port of `host`. `names` are its other host names.
 
         Raises:
-            InvalidRequest: The packages of the registry are not installed.
+            InvalidRequest: The `registry` extra is not installed.
         """
         extras.REGISTRY.require("The schema registry")
         self._names = names
-        self._living = living
+        self._current_broker = current_broker
         # The current broker, and the server of its schemas.
         self._service: tuple[Broker, RegistryService] | None = None
         self._socket = listen(host, 0)
@@ -41,7 +41,7 @@ class RegistryOfLives:
         self._task = tasks.create_task(self._serve(), name="schema registry")
 
     def stop(self) -> None:
-        """Answer no more requests."""
+        """Stop serving."""
         self._task.cancel()
         if self._service is not None:
             self._service[1].close()
@@ -53,14 +53,14 @@ class RegistryOfLives:
             await asyncio.get_running_loop().create_future()
 
     def _application(self) -> "ASGIApp":
-        from tidings.services.registry.application import registry_application  # noqa: PLC0415 -- when asked
+        from tidings.services.registry.application import registry_application  # noqa: PLC0415 -- on the first request
 
         return registry_application(self._find)
 
     def _find(self) -> "RegistryService":
         from tidings.services.registry.service import RegistryService  # noqa: PLC0415 -- see above
 
-        broker = self._living()
+        broker = self._current_broker()
         if self._service is not None and self._service[0] is not broker:
             self._service[1].close()
             self._service = None
