@@ -15,7 +15,7 @@ from tidings.testing.security import Security
 @pytest.mark.parametrize(
     ("security", "reason"),
     [
-        ("TLS", "write SSL or SASL_PLAINTEXT or SASL_SSL"),
+        ("TLS", "use SSL or SASL_PLAINTEXT or SASL_SSL"),
         ("PLAINTEXT", "unknown protocol 'PLAINTEXT'"),
         (Security(mechanism="GSSAPI"), "SCRAM-SHA-256"),
     ],

@@ -9,7 +9,12 @@ import fetched
 
 APPS = Path(__file__).parent / "apps"
 
-SLF4J = "org.slf4j:slf4j-api:1.7.36"
+JAVA_LIBRARIES = (
+    "org.slf4j:slf4j-api:1.7.36",
+    "org.lz4:lz4-java:1.8.0",
+    "com.github.luben:zstd-jni:1.5.6-4",
+)
+"""Java's client needs these even without compression."""
 
 _MAVEN_COPY = ["--batch-mode", "--quiet", "dependency:copy"]
 
@@ -67,7 +72,7 @@ class Release(NamedTuple):
         fetched._run([go, "build", "-trimpath", "-mod=mod", "-o", "app", "."], folder)
 
     def _build_java(self, folder: Path) -> None:
-        for artifact in (f"org.apache.kafka:{self.package}:{self.version}", SLF4J):
+        for artifact in (f"org.apache.kafka:{self.package}:{self.version}", *JAVA_LIBRARIES):
             options = [f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"]
             fetched._run([fetched.program("mvn"), *_MAVEN_COPY, *options], folder)
         shutil.copy(APPS / self.app, folder)
