@@ -33,6 +33,9 @@ class PlainFormat:
         rows = [row for name in old for row in json.loads(await self._read(name))]
         return PlainMerger(old, {f"{names.origin}{names.first}": json.dumps(rows).encode()})
 
+    async def rebuild(self, _topic: object, base: bytes) -> "PlainRebuild":
+        return PlainRebuild(base, self._read)
+
     async def drop(self, base: bytes, names: Names, before_ms: int) -> Change | None:
         """Take all files for as old as the run."""
         snapshots = json.loads(base)
@@ -69,6 +72,23 @@ class PlainAddition:
 
     async def onto(self, base: bytes | None, names: Names, _offsets: Sequence[int]) -> Change:
         return change(json.loads(base) if base else [[]], self._new, [], names)
+
+
+class PlainRebuild:
+    def __init__(self, base: bytes, read) -> None:
+        self._base, self._read = base, read
+        self._old: list[str] = json.loads(base)[-1]
+        self._new: list[str] = []
+
+    async def next_file(self, names: Names) -> Mapping[str, bytes]:
+        if len(self._new) == len(self._old):
+            return {}
+        rows = await self._read(self._old[len(self._new)])
+        self._new.append(f"{names.origin}{names.first}")
+        return {self._new[-1]: rows}
+
+    async def onto(self, base: bytes, names: Names) -> Change | None:
+        return change(json.loads(base), self._new, self._old, names) if base == self._base else None
 
 
 class PlainMerger:

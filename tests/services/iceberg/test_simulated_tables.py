@@ -1,6 +1,8 @@
 """The protocol of tables while writers die, answers get lost, and two write at once."""
 
 import asyncio
+import json
+from contextlib import suppress
 from random import Random
 
 import pytest
@@ -8,6 +10,7 @@ from plain_format import BATCHES_MAX, PlainFormat
 from table_world import CONFIGS, DAY_S, TOPIC, Archive, TableWorld
 
 from tidings.engine.write.reserve import RESERVE_BYTES
+from tidings.errors import UnknownTopicOrPartition
 from tidings.kafka.kept_for_tables import KeptForTables
 from tidings.services.iceberg import cleaning, files, writer
 from tidings.services.iceberg.table import Table
@@ -63,6 +66,44 @@ def test_rows_are_the_committed_records_each_once_whatever_fails(seed: int) -> N
             world.judge()
             assert world.files_left() == world.files_needed()
             assert len(world.states) > 10, f"the table of {TOPIC} was hardly written"
+            healthy.cancel()
+            driver.cancel()
+
+    run(scene())
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_rebuilds_lose_no_row_whatever_fails(seed: int) -> None:
+    async def request_rebuilds(world: TableWorld) -> None:
+        for _ in range(int(TROUBLE_S / 4)):
+            await asyncio.sleep(4)
+            with suppress(UnknownTopicOrPartition):
+                await world.log.alter_topic(TOPIC, {"table.rebuild": "true"})
+
+    async def scene() -> None:
+        async with asyncio.timeout(3600), asyncio.TaskGroup() as tasks:
+            world = TableWorld(seed, tasks)
+            driver = tasks.create_task(world.log.run())
+            await world.create()
+            async with asyncio.TaskGroup() as trouble:
+                trouble.create_task(world.churn(TROUBLE_S))
+                trouble.create_task(request_rebuilds(world))
+                for node in ("n0", "n1"):
+                    trouble.create_task(world.keep_writing(node, 0.03, TROUBLE_S))
+            healthy = tasks.create_task(world.write("n0", 0, None, None))
+            await world.produce(0, 1)
+            before = await world.written()
+            await world.log.alter_topic(TOPIC, {"table.rebuild": "true"})
+            await asyncio.sleep(TIDY_S)
+            assert "table.rebuild" not in world.log.state.topics[TOPIC].configs
+            old, new = (
+                json.loads(world.blobs.all[document.metadata])[-1]
+                for document in (before, await world.written())
+            )
+            assert new
+            assert not {*old} & {*new}, "every file was rewritten"
+            world.judge()
+            assert world.files_left() == world.files_needed()
             healthy.cancel()
             driver.cancel()
 

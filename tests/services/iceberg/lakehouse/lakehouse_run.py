@@ -3,8 +3,8 @@
     make lakehouse OPTIONS="--records 10000000 --kills 30 --seed 1"
 
 Records are produced over the whole time. SIGKILL ends the broker, or the process that writes the
-table, at random moments. In the end Spark and Trino count the rows: each record is there once.
-Exits with 1 if not, and names a reader that cannot be had here.
+table, at random moments. Then Spark, ClickHouse and Trino join it with a second table and count the
+rows. Exits with 1 unless each record is there once, and names any reader that is not available.
 """
 
 import argparse
@@ -30,7 +30,7 @@ from confluent_kafka import Producer  # noqa: E402
 from confluent_kafka.admin import AdminClient, NewTopic  # noqa: E402
 from fetched import Missing  # noqa: E402
 from ports import free_port  # noqa: E402
-from readers import Row, ask_spark, ask_trino  # noqa: E402
+from readers import Row, ask_clickhouse, ask_spark, ask_trino  # noqa: E402
 
 PARTITIONS = 4
 
@@ -40,8 +40,12 @@ LIFE_S = (1.0, 12.0)
 TABLE_PATIENCE_S = 600.0
 """How long the table may take for its next rows once nobody is killed any more."""
 
+PAYMENTS = 10
+"""The first orders have a record in a second table."""
+
 QUESTION = """
-select count(*), count(distinct value.id), sum(value.id), max("offset") from tidings.topics.orders
+select count(*), count(distinct o.value.id), sum(o.value.id), count(p.value.order_id)
+from tidings.topics.orders o left join tidings.topics.payments p on p.value.order_id = o.value.id
 """
 
 
@@ -86,11 +90,16 @@ class Orders(threading.Thread):
             self.failures.append(str(error))
 
 
-def create_topic(address: str) -> None:
+def create_topics(address: str) -> None:
     configs = {"table.enable": "true", "table.interval": "1s"}
-    topic = NewTopic("orders", PARTITIONS, 1, config=configs)
+    topics = [NewTopic(name, PARTITIONS, 1, config=configs) for name in ("orders", "payments")]
     client = AdminClient({"bootstrap.servers": address})
-    client.create_topics([topic])["orders"].result(START_PATIENCE_S)
+    for creation in client.create_topics(topics).values():
+        creation.result(START_PATIENCE_S)
+    producer = Producer({"bootstrap.servers": address})
+    for number in range(PAYMENTS):
+        producer.produce("payments", json.dumps({"order_id": number, "coupons": []}))
+    producer.flush()
 
 
 class Broker(BrokerProcess):
@@ -124,20 +133,20 @@ def kill_again_and_again(broker: Broker, kills: int, rng: Random) -> None:
     say(f"killed: the broker {counts['broker']} times, the writer of tables {counts['writer']}")
 
 
-def rows_of(catalog: str) -> int:
+def rows_of(catalog: str, topic: str) -> int:
     """Return how many rows the newest snapshot says it has; 0 without a table."""
     try:
-        with urllib.request.urlopen(f"{catalog}/v1/namespaces/topics/tables/orders") as answer:
+        with urllib.request.urlopen(f"{catalog}/v1/namespaces/topics/tables/{topic}") as answer:
             snapshots = json.load(answer)["metadata"]["snapshots"]
     except HTTPError:
         return 0
     return int(snapshots[-1]["summary"]["total-records"])
 
 
-def wait_for_rows(catalog: str, count: int) -> None:
+def wait_for_rows(catalog: str, topic: str, count: int) -> None:
     rows, since_s = 0, time.perf_counter()
     while rows < count:
-        found = rows_of(catalog)
+        found = rows_of(catalog, topic)
         if found > rows:
             rows, since_s = found, time.perf_counter()
         assert time.perf_counter() < since_s + TABLE_PATIENCE_S, f"the table stopped at {rows} rows"
@@ -145,9 +154,9 @@ def wait_for_rows(catalog: str, count: int) -> None:
 
 
 def is_right(row: Row, count: int) -> bool:
-    rows, ids, total, last = row
-    say(f"  {rows} rows, {ids} different ids, their sum {total}, last offset {last}")
-    return (rows, ids, total) == (count, count, count * (count - 1) // 2)
+    rows, ids, total, paid = row
+    say(f"  {rows} rows, {ids} different ids, their sum {total}, {paid} paid")
+    return (rows, ids, total, paid) == (count, count, count * (count - 1) // 2, PAYMENTS)
 
 
 def main() -> int:
@@ -168,25 +177,27 @@ def main() -> int:
         broker.start()
         try:
             assert broker.is_ready_within(START_PATIENCE_S), "the broker is not ready"
-            create_topic(broker.address)
+            create_topics(broker.address)
             orders = Orders(broker.address, wanted.records, wanted.kills * sum(LIFE_S) / 2)
             orders.start()
             kill_again_and_again(broker, wanted.kills, Random(wanted.seed))
             orders.join()
             assert not orders.failures, orders.failures[:3]
             say(f"{wanted.records} records are acknowledged")
-            wait_for_rows(catalog, wanted.records)
+            wait_for_rows(catalog, "orders", wanted.records)
+            wait_for_rows(catalog, "payments", PAYMENTS)
             say("the table has them")
             results = []
             for reader, ask in (
-                ("Spark", lambda: ask_spark(catalog, QUESTION.replace('"', "`"))),
+                ("Spark", lambda: ask_spark(catalog, QUESTION)),
+                ("ClickHouse", lambda: ask_clickhouse(catalog, QUESTION)),
                 ("Trino", lambda: ask_trino(catalog, QUESTION, folder / "trino")),
             ):
                 try:
                     say(f"{reader}:")
                     results.append(is_right(ask(), wanted.records))
                 except Missing as error:
-                    say(f"  cannot be had here: {error}")
+                    say(f"  not available: {error}")
         finally:
             broker.terminate()
     return 0 if results and all(results) else 1

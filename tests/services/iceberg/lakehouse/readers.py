@@ -1,4 +1,4 @@
-"""Spark and Trino, set up as docs/tables.md says, and told to stay on the loopback."""
+"""Spark, Trino and ClickHouse, set up as docs/tables.md says, and kept on the loopback."""
 
 import json
 import os
@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from urllib.error import URLError
 
-from fetched import Missing, java, spark, trino
+from fetched import Missing, _kept, _run, java, spark, trino
 from ports import free_port
 
 HERE = Path(__file__).parent
@@ -27,6 +27,18 @@ STARTING = "SERVER_STARTING_UP"
 """Before that Trino refuses connections, or forgets them."""
 
 TRINO_JAVA_MIN = 24
+
+CHDB = "chdb-core==26.11.1"
+"""ClickHouse as a Python library, from its makers."""
+
+CLICKHOUSE_READER = """
+import sys
+from chdb import session
+connection = session.Session()
+for statement in filter(str.strip, sys.argv[1].split(";")):
+    connection.query(statement)
+print(connection.query(sys.argv[2], "CSV"))
+"""
 
 Row = Sequence[object]
 
@@ -58,6 +70,32 @@ def ask_spark(catalog: str, question: str) -> Row:
     assert done.returncode == 0, done.stderr[-3000:]
     row: Row = json.loads(done.stdout.splitlines()[-1])
     return row
+
+
+def clickhouse() -> Path:
+    """Return a folder with chDB. Raises Missing if the registry is unreachable."""
+
+    def install(folder: Path) -> None:
+        options = ["--quiet", "--no-deps", "--target", str(folder), CHDB]
+        _run([sys.executable, "-m", "pip", "install", *options])
+
+    return _kept("clickhouse", [CHDB], install)
+
+
+def ask_clickhouse(catalog: str, question: str) -> Row:
+    """Return the first row of a result of ClickHouse, whose cells must be integers."""
+    setup = lines_for("sql", "DataLakeCatalog", catalog)
+    question = re.sub(r"tidings\.(topics\.\w+)", r"tidings.`\1`", question)
+    done = subprocess.run(
+        [sys.executable, "-c", CLICKHOUSE_READER, setup, question],
+        env={**os.environ, "PYTHONPATH": str(clickhouse()), "AWS_EC2_METADATA_DISABLED": "true"},
+        capture_output=True,
+        text=True,
+        timeout=PATIENCE_S,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr[-3000:]
+    return [int(cell) for cell in done.stdout.strip().split(",")]
 
 
 def ask_trino(catalog: str, question: str, folder: Path) -> Row:

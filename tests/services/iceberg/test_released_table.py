@@ -1,0 +1,42 @@
+"""A table that the release 3045ee27 wrote keeps opening and growing, and can be rebuilt.
+
+It has 1,200 records such as {"n": 7, "city": "Köln", "item": {"id": 0}}, with doubles for numbers.
+Every hundredth is not JSON. The first 300 of partition 0 were deleted from the topic.
+"""
+
+import tarfile
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Producer
+from table_broker import duckdb_reader, running_broker
+
+pytestmark = pytest.mark.real
+
+ARCHIVE = Path(__file__).with_name("table_3045ee27.tar.xz")
+
+JOIN = """
+SELECT count(*), count(o.raw), sum(o.value.n), any_value(typeof(o.value.n)), sum(p.value.fee)
+FROM tidings.topics.orders o LEFT JOIN tidings.topics.payments p ON p.value.n = o.value.n
+"""
+
+
+def test_released_table_grows_joins_and_gets_integers(tmp_path: Path) -> None:
+    with tarfile.open(ARCHIVE) as archive:
+        archive.extractall(tmp_path, filter="data")
+    (tmp_path / "tables").rename(tmp_path / "data")
+    total = sum(n for n in range(1201) if n % 100 != 99)
+    with (
+        running_broker(tmp_path, "--retention-ms=-1") as broker,
+        duckdb_reader(broker.catalog) as connection,
+    ):
+        producer = Producer({"bootstrap.servers": broker.address})
+        producer.produce("orders", b'{"n": 1200, "tags": []}')
+        producer.produce("payments", b'{"n": 7, "fee": 2}')
+        producer.flush()
+        broker.alter("payments", "table.enable=true")
+        broker.wait_for_rows("orders", 1201)
+        broker.wait_for_rows("payments", 1)
+        assert connection.sql(JOIN).fetchall() == [(1201, 12, total, "DOUBLE", 2)]
+        broker.run("tables", "rebuild", "orders", "--types=value.n:long")
+        assert connection.sql(JOIN).fetchall() == [(1201, 12, total, "BIGINT", 2)]
