@@ -1,8 +1,9 @@
-"""An oracle in plain Python: whether a record can be recovered from its row."""
+"""Random records, and a plain Python oracle for whether a record is recoverable from its row."""
 
 import json
 import math
 from decimal import Decimal
+from random import Random
 
 
 def same(sent, cell) -> bool:
@@ -50,3 +51,28 @@ def recoverable(data: bytes | None, sent, cell, raw: bytes | None) -> bool:
         return cell is None
     as_bytes = cell.encode() if isinstance(cell, str) else cell
     return as_bytes == data or (sent is not None and same(sent, cell))
+
+
+SCALARS = [
+    *(None, True, 0, 7, -1, 2**53 + 1, 2**63, 0.5, 4.0, 1e300, float("inf"), 0.1 + 0.2),
+    *("", "x", "5", "null", "2026-01-31", "ö\n{}", "\ud800", "\0"),
+]
+NAMES = ["a", "b", "A", "a.b", "user-agent", "ö", "", "element"]
+MALFORMED = [b"text", b"", b"[1]", b"{", b'{"a":1,}', b'{"a":"\xff"}', b'{"a":1}\n{"a":2}', None]
+
+
+def random_value(rng: Random, depth: int = 0):
+    chance = rng.random() if depth else 0
+    if chance < 0.25 and depth < 3:
+        return {name: random_value(rng, depth + 1) for name in rng.sample(NAMES, rng.randrange(4))}
+    if chance < 0.45 and depth < 3:
+        return [random_value(rng, depth + 1) for _ in range(rng.randrange(3))]
+    return rng.choice(SCALARS)
+
+
+def random_records(rng: Random, count: int) -> list:
+    """Return objects, most of which are alike, and a few malformed records and tombstones."""
+    usual = [random_value(rng) for _ in range(rng.randint(1, 3))]
+    return [
+        rng.choice([*usual * 6, random_value(rng), rng.choice(MALFORMED)]) for _ in range(count)
+    ]

@@ -123,7 +123,7 @@ class Child:
         body = memoryview(msgspec.msgpack.encode(message))
         pieces = [body[at : at + WRITE_BYTES_MAX] for at in range(0, len(body), WRITE_BYTES_MAX)]
         try:
-            for piece in (_LENGTH.pack(len(body)), *pieces):
+            for piece in (memoryview(_LENGTH.pack(len(body))), *pieces):
                 self._outgoing.write(piece)
                 await self._outgoing.drain()
         except (OSError, RuntimeError) as error:  # uvloop raises the latter for a closed pipe

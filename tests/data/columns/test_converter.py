@@ -8,7 +8,7 @@ from random import Random
 import pyarrow as pa
 import pytest
 
-from row_oracle import recoverable
+from row_oracle import random_records, recoverable
 from tidings.data.columns import column, inference
 from tidings.data.columns.batches import RAW
 from tidings.data.columns.column import Target
@@ -159,21 +159,6 @@ def test_timestamp_after_the_year_9999_is_kept_and_reported():
 
 
 SEEDS = range(40)
-SCALARS = [
-    *(None, True, 0, 7, -1, 2**53 + 1, 2**63, 0.5, 4.0, 1e300, float("inf"), 0.1 + 0.2),
-    *("", "x", "5", "null", "2026-01-31", "ö\n{}", "\ud800", "\0"),
-]
-NAMES = ["a", "b", "A", "a.b", "user-agent", "ö", "", "element"]
-MALFORMED = [b"text", b"", b"[1]", b"{", b'{"a":1,}', b'{"a":"\xff"}', b'{"a":1}\n{"a":2}', None]
-
-
-def random_value(rng: Random, depth: int = 0):
-    chance = rng.random() if depth else 0
-    if chance < 0.25 and depth < 3:
-        return {name: random_value(rng, depth + 1) for name in rng.sample(NAMES, rng.randrange(4))}
-    if chance < 0.45 and depth < 3:
-        return [random_value(rng, depth + 1) for _ in range(rng.randrange(3))]
-    return rng.choice(SCALARS)
 
 
 @pytest.mark.parametrize("target", Target)
@@ -182,10 +167,7 @@ def test_every_record_is_recoverable_and_both_paths_agree(target, monkeypatch):
     monkeypatch.setattr(column, "SINGLY_MAX", 1)
     for seed in SEEDS:
         rng = Random(seed)
-        usual = [random_value(rng) for _ in range(rng.randint(1, 3))]
-        values = [
-            rng.choice([*usual * 6, random_value(rng), rng.choice(MALFORMED)]) for _ in range(20)
-        ]
+        values = random_records(rng, 20)
         converter, batch = Converter(Schemas(Catalog), target), batch_of(values)
         converter.learn([batch[: rng.randrange(10)]])
         (rows,) = converter.until_stable(lambda: list(converter.convert(batch)))  # noqa: B023

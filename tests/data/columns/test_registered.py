@@ -259,5 +259,17 @@ def test_header_can_name_the_schema():
     assert converted(schema, [b"\2"], Target.EXPORT, headers=headers) == ([{"id": 1}], [False])
 
 
+def test_value_of_the_type_bytes_has_no_length():
+    assert converted('"bytes"', [b"\2a"], Target.QUERY) == ([b"\2a"], [False])
+
+
+def test_integer_key_that_begins_like_a_schema_id_stays_bytes():
+    keys = pa.array([(2**24 + number).to_bytes(8, "big") for number in range(3)])
+    headers = pa.array([[]] * 3, HEADERS)
+    key = Column("key", Schemas(catalog), Target.QUERY)
+    key.learn(key.decode(keys, headers))
+    assert key.convert(keys, headers).array == keys
+
+
 def test_schema_can_be_a_single_number():
     assert converted('"long"', [b"\6"], Target.QUERY) == ([3], [False])

@@ -313,3 +313,14 @@ def test_failure_of_the_compiler_is_not_remembered(monkeypatch):
             decoder.read(record)
         assert "protoc failed" in decoder.tell(record).reason
     assert decoder.read(record).value == {"id": 7}
+
+
+def test_compiler_that_was_killed_while_idle_is_replaced():
+    compiler = proto_compiler._Compiler()
+    job = proto_compiler.Job('syntax = "proto3"; message A {}', b"")
+    first = compiler.compile([job])
+    process, _ = compiler._child
+    process.kill()
+    process.wait()
+    assert compiler.compile([job]) == first
+    compiler.stop()

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tidings.data.sql.apart import Queries
 
 import tidings
 from tidings.data.sql import query_process
 from tidings.data.sql.child import CONFIG, RESULT_BYTES_MAX
 from tidings.data.sql.messages import Done, QueryRequest
+from tidings.data.sql.query_process import Queries
 from tidings.data.sql.session import Session
 from tidings.data.sql.source import LoopReader
 from tidings.embedded import EmbeddedLog
@@ -226,3 +226,15 @@ def test_process_whose_parent_ended_before_it_began_ends() -> None:
     with subprocess.Popen(command, stdin=subprocess.PIPE) as orphan:
         # Its input stays open, so it learns of this only by looking.
         assert orphan.wait(60) == 0
+
+
+def test_query_runs_after_the_spare_process_was_killed(monkeypatch: pytest.MonkeyPatch) -> None:
+    started = noted(monkeypatch)
+
+    async def act(queries: Queries, log: EmbeddedLog) -> None:
+        await queries.prepare()
+        started[0].kill()
+        await started[0].wait()
+        assert (await ask(queries, log, "select 1")).answer
+
+    with_queries(act)

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Sequence
+from operator import itemgetter
 from typing import Any
 
 import pyarrow as pa
@@ -12,10 +13,13 @@ from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.schemas.catalog import Catalog
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import Headers, RecordFields, encode_batch
-from tidings.services.iceberg.addresses import BROKER_ONLY, Addresses
+from tidings.services.iceberg.addresses import BROKER_ONLY, Addresses, name_in
 from tidings.services.iceberg.format import Names, StoredBatch, TopicInfo
 from tidings.services.iceberg.worker.appending import Addition
+from tidings.services.iceberg.worker.data_files import read_rows
+from tidings.services.iceberg.worker.metadata import Metadata
 from tidings.services.iceberg.worker.rebuilding import Rebuild
+from tidings.services.iceberg.worker.snapshots import data_files
 from tidings.services.iceberg.worker.table_io import Store
 from tidings.services.iceberg.worker.upkeep import Merger, files_of, without_old
 
@@ -117,6 +121,16 @@ class KeptTable:
         metadata = TableMetadataUtil.parse_raw(self.base.decode())
         return (
             Table(("topics", "orders"), metadata, "", io, None).scan().to_arrow().sort_by("offset")
+        )
+
+    def rows(self) -> list[dict[str, Any]]:
+        """Return all rows from the data files, without PyIceberg's empty lists for null ones."""
+        metadata = Metadata.decode(self.base)
+        files = data_files(metadata, self.store.open("", Names("", 0)))
+        contents = [self.files[name_in(file.file_path)] for file in files]
+        batches = [batch for file in contents for batch in read_rows(file, metadata.schema)]
+        return sorted(
+            (row for batch in batches for row in batch.to_pylist()), key=itemgetter("offset")
         )
 
     def column(self, name: str) -> list[Any]:

@@ -2,15 +2,16 @@
 
 import json
 from datetime import date
+from random import Random
 
 import pytest
 from kept_table import KeptTable, batch_of
 from msgspec.structs import replace
 
-from row_oracle import same
+from row_oracle import random_records, recoverable, same
 from tidings.protocol.batches.records import RecordFields
 from tidings.services.iceberg.format import Names
-from tidings.services.iceberg.worker import appending
+from tidings.services.iceberg.worker import appending, upkeep
 from tidings.topics.compaction_keys import KeyedBatches
 
 
@@ -205,6 +206,27 @@ def test_rows_that_were_typed_before_a_rebuild_are_not_added_after_it(table: Kep
     addition.close(Names("table/b/", 0))
     table.rebuild("value.n:double")
     assert addition.onto(table.base, Names("table/b/", 1), [2], table.now_ms) is None
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_every_record_is_recoverable_after_commits_merges_and_rebuilds(
+    seed: int, table: KeptTable, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rng = Random(seed)
+    monkeypatch.setattr(upkeep, "MERGED_FILES_MIN", 2)
+    monkeypatch.setattr(appending, "RETYPED_BYTES_MAX", rng.choice([0, 2**20]))
+    sent: list[tuple[bytes | None, dict | None]] = []
+    for _ in range(4):
+        records = [
+            (json.dumps(value).encode(), value) if isinstance(value, dict) else (value, None)
+            for value in random_records(rng, rng.randint(1, 4))
+        ]
+        sent += records
+        table.append([data for data, _ in records])
+        rng.choice([table.merge, lambda: table.rebuild(""), lambda: None])()
+        for (data, value), row in zip(sent, table.rows(), strict=True):
+            assert recoverable(data, value, row.get("value"), row["raw"]), (value, row)
+    assert len(table.read()) == len(sent)
 
 
 def test_tombstones_and_empty_objects_need_no_type(table: KeptTable) -> None:

@@ -17,7 +17,7 @@ from tidings.data.columns.inference import Profile, infer
 from tidings.data.columns.json_records import are_objects, parse_json, parse_objects
 from tidings.data.columns.registered.cursors import Cursors, Read
 from tidings.data.columns.registered.schemas import PREFIX_BYTES, Layout, Schemas
-from tidings.data.columns.types import BINARY, STRING, STRINGS, Struct, Type
+from tidings.data.columns.types import BINARY, STRING, STRINGS, TEXT, Struct, Type
 from tidings.data.schemas.decoding import header_name
 
 SINGLY_MIN, SINGLY_MAX = 32, 4096
@@ -147,7 +147,9 @@ class Column:
                 value = layout.decode(payload)
             except Exception:  # noqa: BLE001 -- see `Layout.decode`
                 value = _UNDECODABLE
-            if self._inferred == BINARY and not isinstance(value, bytes):
+            # A key that is a 64-bit integer can begin like a schema id.
+            is_integer = value is _UNDECODABLE and self.name == "key" and len(record) == 8
+            if is_integer or (self._inferred == BINARY and not isinstance(value, bytes)):
                 return Decoded(data=record)
             return Decoded(value, None if value is _UNDECODABLE else layout.declared)
         if self._inferred not in _PLAIN and record.lstrip()[:1] == b"{":
@@ -250,6 +252,8 @@ class Column:
         return [prefix for prefix in prefixes if self._schemas.find(prefix) is not None]
 
     def _reader(self, layout: Layout, count: int) -> _ReadMany | None:
+        if self._inferred in (BINARY, TEXT):
+            return None
         self._profile.merge(layout.declared, count)
         self._infer()
         if layout.is_json:

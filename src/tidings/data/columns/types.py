@@ -217,6 +217,8 @@ def walk(type_: Type, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, .
         case Map(item):
             yield (*path, "key"), STRING
             yield from walk(item, (*path, "value"))
+        case _:
+            pass
 
 
 def width(type_: Type) -> int:

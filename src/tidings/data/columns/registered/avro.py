@@ -44,7 +44,9 @@ def reader(schema: ParsedSchema, payload: bytes) -> Read | None:
     """Return a reader for many values of a schema, or None if they must be decoded singly."""
     del payload
     assert isinstance(schema, AvroSchema), "its format is Avro"
-    return partial(column, schema=schema.schema) if is_known(schema.schema) else None
+    # Serializers write a whole value of the type `bytes` without its length.
+    is_supported = schema.schema.kind != "bytes" and is_known(schema.schema)
+    return partial(column, schema=schema.schema) if is_supported else None
 
 
 def is_known(schema: AvroType) -> bool:
