@@ -14,6 +14,7 @@ from produce_requests import BATCHES, PARTITIONS, TOPICS, produce_frame
 from test_kafka_quotas import entity, set_quota
 
 from tidings.kafka.handlers import produce_codec
+from tidings.kafka.known_brokers import OneBroker
 from tidings.kafka.metrics.requests import RequestMetrics
 from tidings.kafka.server import produce_rounds
 from tidings.kafka.server.connection import Connection
@@ -180,6 +181,32 @@ async def test_request_of_a_client_that_left_is_appended_and_disturbs_no_other()
         await asyncio.sleep(1)
         assert (results(left), results(stayed)) == ([], [1])
         assert (clients.connections.count, clients.connections.held_bytes) == (1, 0)
+
+
+@on_virtual_time
+async def test_broker_that_may_be_replaced_drops_batches_whose_copies_would_go_unnoticed():
+    class Stalled(OneBroker):
+        may_count_as_dead = False
+
+    async with serving() as clients:
+        clients.broker.brokers = brokers = Stalled(0)
+        before = clients.send(one())
+        brokers.may_count_as_dead = True
+        await asyncio.sleep(1)
+        after = clients.send(one(), one(producer=(1, 0, 0)))
+        await asyncio.sleep(1)
+        assert results(before) == [ErrorCode.request_timed_out]
+        assert results(after) == [ErrorCode.not_leader_or_follower, 0]
+
+
+@on_virtual_time
+async def test_bug_in_reading_a_request_leaves_it_to_the_general_handler(monkeypatch, caplog):
+    monkeypatch.setattr(produce_codec, "read", lambda *_: 1 / 0)
+    async with serving() as clients:
+        transport = clients.send(one())
+        await asyncio.sleep(1)
+        assert results(transport) == [0]
+    assert "ZeroDivisionError" in caplog.text
 
 
 @on_virtual_time

@@ -359,15 +359,20 @@ class Connection(asyncio.Protocol):
         """Begin a Produce request as part of a round; return False if it cannot join one now."""
         broker, peer = self._broker, self._peer
         slot = PendingResponse(_PRODUCE, SIZE_BYTES + len(frame))
-        if (
-            self._connections.is_ready
-            and (not self._slots or self._may_follow(_PRODUCE))
-            and self._request_handler.allows_rounds(broker, peer)
-            and self._rounds.join(broker, peer, frame, self, slot)
-        ):
+        try:
+            has_joined = (
+                self._connections.is_ready
+                and (not self._slots or self._may_follow(_PRODUCE))
+                and self._request_handler.allows_rounds(broker, peer)
+                and self._rounds.join(broker, peer, frame, self, slot)
+            )
+        except Exception:
+            # This may run while a round is answered, and its other requests must not suffer.
+            logger.exception("a produce request could not join a round, and is handled alone")
+            return False
+        if has_joined:
             self._slots.append(slot)
-            return True
-        return False
+        return has_joined
 
     def _may_begin(self, pending: Pending) -> bool:
         if not self._connections.is_ready and pending.api.key != API_VERSIONS_KEY:

@@ -249,6 +249,9 @@ class ProduceRounds:
         except Exception as error:  # noqa: BLE001 -- a bug; it ends only these connections
             broker.deadlines.loop.call_soon(_fail, current.members, error)
         else:
+            if broker.brokers.may_count_as_dead:
+                # The process stood still during this turn, and the others may have replaced it.
+                pending.recall()
             pending.results.add_done_callback(partial(self._complete, broker, current, pending))
 
     def _complete(
