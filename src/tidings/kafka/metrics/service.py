@@ -4,7 +4,7 @@ import asyncio
 import socket
 import time
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from functools import partial
 from ipaddress import ip_address
 
@@ -24,6 +24,7 @@ from tidings.kafka.web.guard import Protection, WebAddress, protection
 from tidings.ports import BlobStore
 from tidings.web.prometheus import CONTENT_TYPE, render
 from tidings.web.serving import serving
+from tidings.web.supervision import supervised
 
 READY_PATIENCE_S = 2.0
 """How long the order store may take to answer for the broker to be ready."""
@@ -79,14 +80,10 @@ class Metrics:
         guard = protection(broker, host, broker.is_operator) if is_guarded else Protection()
         async with (
             serving(listening, partial(pages_application, pages), **guard._asdict()),
-            asyncio.TaskGroup() as tasks,
+            supervised("the append metrics", partial(_begin, broker.log, appends)),
+            nullcontext() if probe is None else supervised("the blob probe", probe.run),
         ):
-            going = [tasks.create_task(_begin(broker.log, appends), name="metrics")]
-            if probe is not None:
-                going.append(tasks.create_task(probe.run(), name="blob probe"))
             yield WebAddress(host, port, guard.tls is not None)
-            for task in going:
-                task.cancel()
 
 
 async def _begin(log: Log, appends: AppendMetrics) -> None:
