@@ -367,4 +367,4 @@ async def test_request_that_is_refused_thousands_of_names_does_not_fill_the_log(
             await asyncio.sleep(INTERVAL_S)
             await call_as(ALICE, broker, "metadata", 9, topics=[{"name": "another"}])
         assert any("'another'" in message for message in caplog.messages)
-        assert caplog.messages[-1] == "500 refusals of 'User:alice' were not named"
+        assert caplog.messages[-1] == "500 denials of 'User:alice' were not logged"

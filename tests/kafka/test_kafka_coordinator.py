@@ -428,7 +428,7 @@ def test_full_coordinator_refuses_requests(
             monkeypatch.setattr(module, bound, 0)
             for _ in range(2):
                 assert (await coordinator.join("g", join(new="a"))).error is AWAY
-            assert caplog.text.count("clients are refused") == 1
+            assert caplog.text.count("rejecting clients") == 1
             answer = await coordinator.begin_share_group("g")
             assert (answer.error, bool(answer.reason)) == (AWAY, True)
 

@@ -79,7 +79,7 @@ async def test_answer_that_is_larger_than_the_memory_of_the_broker_is_refused():
             await broker.log.create_topic(f"t{number}")
         resources = [{"resource_type": 2, "resource_name": f"t{number}"} for number in range(50)]
         wanted = {"include_synonyms": True, "include_documentation": True}
-        with pytest.raises(InvalidRequest, match="more than 100000 bytes"):
+        with pytest.raises(InvalidRequest, match="exceed 100000 bytes"):
             await call(broker, "describe_configs", 4, resources=resources, **wanted)
         assert not broker.large_answers.turn.locked()
         answer = await call(broker, "describe_configs", 4, resources=resources[:3], **wanted)

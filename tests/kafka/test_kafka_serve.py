@@ -323,4 +323,4 @@ def test_serve_cuts_off_requests_after_the_shutdown_timeout() -> None:
     told, stopping, closed = said[-3:]
     assert told["signal"] == "SIGTERM"
     assert stopping["at_work"] == closed["cut_off"] == {"fetch": 1}
-    assert closed["message"] == "all connections are closed; requests cut off: 1 fetch"
+    assert closed["message"] == "all connections are closed; cancelled requests: 1 fetch"

@@ -119,7 +119,7 @@ def test_wrong_passwords_and_unknown_users_get_the_same_error(
 
     run(scene_of(act))
     said = [each for each in caplog.messages if "turned" in each]
-    assert said == ["turned 127.0.0.1 away: wrong name or password for 'alice'"]
+    assert said == ["rejected 127.0.0.1: wrong name or password for 'alice'"]
 
 
 def test_mechanism_that_is_not_offered_is_refused_and_another_can_be_chosen(run: Run) -> None:
@@ -279,7 +279,7 @@ def test_listener_with_unencrypted_plain_logins_is_named_in_the_log(
     (listening,) = listen_as_told(settings)
     with listening.socket:
         warn_of_weakness(settings, listening)
-    assert ("on the way to wide can read the passwords" in caplog.text) is is_named
+    assert ("listener wide exposes the passwords" in caplog.text) is is_named
 
 
 def test_first_user_who_was_deleted_stays_away_after_a_restart(run: Run) -> None:
@@ -340,4 +340,4 @@ def test_guest_of_another_protocol_is_named_in_the_log(
         assert await client.is_cut_off()
 
     run(scene_of(act))
-    assert f"turned 127.0.0.1 away: {reason}" in caplog.text
+    assert f"rejected 127.0.0.1: {reason}" in caplog.text

@@ -148,7 +148,7 @@ def test_client_without_a_certificate_is_anonymous_or_refused(
             assert not broker.asked
 
     run(scene())
-    assert "turned 127.0.0.1 away: it showed no certificate" in caplog.text
+    assert "rejected 127.0.0.1: it sent no certificate" in caplog.text
 
 
 def test_certificate_whose_name_no_rule_matches_is_refused(
@@ -201,7 +201,7 @@ def test_client_that_takes_too_long_for_its_handshake_is_cut_off(
             assert await (await broker.connect("SSL")).is_cut_off()
 
     run(scene())
-    assert "it has not shown who it is within" in caplog.text
+    assert "it did not authenticate within" in caplog.text
 
 
 def test_client_is_named_once_for_each_trouble(
@@ -222,8 +222,8 @@ def test_client_is_named_once_for_each_trouble(
     run(scene())
     said = [each for each in caplog.messages if "turned" in each]
     assert said == [
-        "turned 127.0.0.1 away: it speaks without TLS on a listener with TLS",
-        "turned 127.0.0.1 away: its certificate is refused: unable to get local issuer certificate",
+        "rejected 127.0.0.1: it sent plaintext to a TLS listener",
+        "rejected 127.0.0.1: its certificate failed verification: unable to get local issuer certificate",
     ]
 
 

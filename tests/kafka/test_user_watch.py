@@ -60,5 +60,5 @@ def test_deleted_user_is_disconnected_and_the_log_names_changes(
     assert list(dict.fromkeys(told))[-3:] == [
         "the user 'ann' was added",
         "the user 'ann' has a new password",
-        "the user 'ann' was deleted, and 1 connections ended",
+        "the user 'ann' was deleted; closed 1 connections",
     ]

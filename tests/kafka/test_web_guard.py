@@ -80,7 +80,7 @@ def test_wrong_password_for_a_page_is_logged_with_the_address(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     assert not lets_in(protected("127.0.0.1", "SASL_PLAINTEXT://127.0.0.1"), "ann", "guess")
-    assert "turned 10.0.0.7 away: wrong name or password for 'ann'" in caplog.text
+    assert "rejected 10.0.0.7: wrong name or password for 'ann'" in caplog.text
 
 
 @pytest.mark.parametrize(

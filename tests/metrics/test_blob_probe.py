@@ -104,7 +104,7 @@ async def test_store_that_hangs_is_in_trouble_and_is_asked_again_soon() -> None:
     async with at_work() as found:
         found.blobs.hangs = True
         await asyncio.sleep(2 * PATIENCE_S + 2 * RETRY_S + 1)
-        assert found.probe.trouble == "no answer in 5 s"
+        assert found.probe.trouble == "no response within 5 s"
         assert [at_s for _, at_s in found.blobs.calls] == [
             0,
             PATIENCE_S + RETRY_S,

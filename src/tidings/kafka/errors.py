@@ -1,6 +1,7 @@
-"""Kafka's error codes for the errors of Tidings.
+"""Maps Tidings exceptions to Kafka error codes.
 
-Handlers with other codes choose them themselves: a fenced group has another one than a producer.
+Handlers override this mapping where Kafka differs: a fenced group member, for example, gets a
+different code than a fenced producer.
 """
 
 from kio.schema.errors import ErrorCode
@@ -22,31 +23,31 @@ from tidings.errors import (
 )
 
 CODE_OF_ERROR: dict[type[TidingsError], ErrorCode] = {
-    # Not to be repeated.
+    # Not retriable.
     InvalidRequest: ErrorCode.invalid_request,
-    # Clients refresh their metadata and try again.
+    # Clients refresh their metadata and retry.
     UnknownTopicOrPartition: ErrorCode.unknown_topic_or_partition,
-    # Consumers go where their reset policy says.
+    # Consumers apply their offset reset policy.
     OffsetOutOfRange: ErrorCode.offset_out_of_range,
-    # Only producers are fenced by the fold of the journal.
+    # The journal's fold fences only producers.
     Fenced: ErrorCode.invalid_producer_epoch,
     OutOfOrderSequence: ErrorCode.out_of_order_sequence_number,
-    # To a request of a transaction. Older versions, and Produce, have other codes for the last two.
+    # For transaction requests. Older versions, and Produce, use other codes for the last two.
     UnknownProducer: ErrorCode.invalid_producer_id_mapping,
     ProducerFenced: ErrorCode.producer_fenced,
     NoTransaction: ErrorCode.invalid_txn_state,
-    # Two clients changed the same thing at once. Definitely not done: clients try again.
+    # A concurrent change won. Definitely not applied, so clients retry.
     Conflict: ErrorCode.concurrent_transactions,
-    # Definitely not done: clients try again.
+    # Definitely not applied, so clients retry.
     Unavailable: ErrorCode.kafka_storage_error,
-    # May be done: clients try again where that is safe.
+    # Possibly applied, so clients retry only where that is safe.
     Indeterminate: ErrorCode.request_timed_out,
-    # What is stored fails its check.
+    # Stored data failed its checksum.
     Corrupt: ErrorCode.corrupt_message,
 }
 
 
 def code_of(error: TidingsError) -> ErrorCode:
     """Return Kafka's code for an error."""
-    # A store's own kind of error is one of these as well.
+    # Walk the MRO, because stores raise subclasses of these errors.
     return next(CODE_OF_ERROR[kind] for kind in type(error).__mro__ if kind in CODE_OF_ERROR)

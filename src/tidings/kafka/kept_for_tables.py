@@ -1,7 +1,7 @@
-"""Keeps records from retention and compaction until the tables of their topics have them.
+"""Protects records from retention and compaction until they are in their topic's table.
 
-Every broker keeps them, also one that writes no tables: any broker may delete records of any topic.
-It does so from its start on, because the first round of retention comes at once.
+Every broker does this, even one that writes no tables, because any broker may delete records of any
+topic. It applies from startup, because the first round of retention runs immediately.
 """
 
 from collections.abc import Callable
@@ -12,25 +12,25 @@ from tidings.topics.configs import TABLE_ENABLE
 from tidings.types import Offset, TopicPartition
 
 KEPT_S_MAX = 24 * 60 * 60.0
-"""How long records are kept for a table that does not get them."""
+"""How long records are protected while their table makes no progress."""
 
 PARTITIONS_MAX = 100_000
-"""The most partitions of which it is known how long their table has waited for a record."""
+"""The maximum number of partitions for which a table's waiting time is tracked."""
 
 
 class KeptForTables:
-    """Which records of a partition its table lacks."""
+    """Tracks the records that tables do not contain yet."""
 
     def __init__(self, log: Log, now_s: Callable[[], float]) -> None:
         self._log = log
         self._now_s = now_s
-        # The first record that a table lacks, by its topic, and since when that is so.
+        # By partition: the topic id, the first offset missing from the table, and since when.
         self._lacking: dict[TopicPartition, tuple[bytes, Offset, float]] = {}
 
     def first(self, name: TopicPartition) -> Offset | None:
-        """Return the first offset that has to stay; None if any record may be deleted.
+        """Return the first offset to protect, or None if any record may be deleted.
 
-        On a nearly full disk that is so: the table cannot grow there, nor can the topic.
+        Nothing is protected on a nearly full disk, where neither the table nor the topic can grow.
         """
         state = self._log.state
         topic = state.topics.get(name.topic)

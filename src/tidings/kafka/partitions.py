@@ -18,18 +18,18 @@ NO_TOPIC_ID = bytes(16)
 
 
 class NamedTopic(NamedTuple):
-    """A topic as a request names it: by name, or, in newer versions, by id."""
+    """A topic reference in a request: a name or, in newer versions, an id."""
 
     name: str
-    """Empty if there is no topic of that id."""
+    """Empty if no topic has that id."""
     topic_id: bytes
-    """16 bytes; zeros if the request gives a name."""
+    """16 bytes; all zeros if the request uses a name."""
     unknown: ErrorCode
     """The error code for a missing topic or partition."""
 
 
 def named_topic(state: State, topic: Entity, name_field: str) -> NamedTopic:
-    """Return the name of a topic in a request, which need not exist; `state` is the log's."""
+    """Resolve a request's topic reference against the log's state. The topic need not exist."""
     name = getattr(topic, name_field, None)
     if name is not None:
         return NamedTopic(name, NO_TOPIC_ID, ErrorCode.unknown_topic_or_partition)
@@ -37,11 +37,11 @@ def named_topic(state: State, topic: Entity, name_field: str) -> NamedTopic:
 
 
 def topic_of_id(state: State, topic_id: bytes) -> NamedTopic:
-    """Return the name of a topic that a request names by id, which need not exist."""
-    found = state.topic_ids.get(topic_id)
-    if found is None:
+    """Resolve a topic id. The topic need not exist."""
+    name = state.topic_ids.get(topic_id)
+    if name is None:
         return NamedTopic("", topic_id, ErrorCode.unknown_topic_id)
-    return NamedTopic(found, topic_id, ErrorCode.unknown_topic_or_partition)
+    return NamedTopic(name, topic_id, ErrorCode.unknown_topic_or_partition)
 
 
 def by_topic(

@@ -43,50 +43,51 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 LOOPBACK = "127.0.0.1"
-"""Where metrics are, unless somebody says otherwise, if clients have to show who they are."""
+"""The default host for metrics if clients must authenticate."""
 
 _OTHER_FILES = 1000 + GUESTS_MAX + 3 * PAGE_CONNECTIONS_MAX
-"""Open files beside those of connected clients: of the stores, of guests, and of the metrics, the
-console and the schema registry."""
+"""File descriptors in addition to client connections: for the stores, guests, the metrics, the
+console and the schema registry.
+"""
 
 WANTED_LOOK_S = 0.5
-"""How often a broker looks whether another process wants its data folder."""
+"""How often a broker checks whether another process has requested its data folder."""
 
 SayReady = Callable[[Sequence[Listening], WebAddress | None, Mapping[str, WebAddress]], None]
-"""Told where clients can connect, where metrics are, if anywhere, and where each web part is."""
+"""Called with the listeners, the metrics address (if any) and the address of each service."""
 
 SWITCH_INTERVAL_S = 0.0001
 """How long a busy event loop may keep the store's threads waiting (Python's default: 0.005).
 
-In each turn the loop frees the interpreter for a moment and takes it again, and a waiting thread
-counts from then on anew. So this is less than most turns take.
+The loop briefly releases the GIL in each iteration, which restarts a waiting thread's interval. The
+value must therefore be shorter than most iterations.
 """
 
 
 class Between(Protocol):
-    """Stands between the clients and a broker."""
+    """Intercepts the traffic between clients and a broker."""
 
     def surround(self, handler: RequestHandler) -> RequestHandler:
-        """Return what answers requests instead; it may leave them to `handler`."""
+        """Return a replacement request handler, which may delegate to `handler`."""
 
     def begin(
         self, broker: Broker, connections: Connections, listening: Sequence[Listening]
     ) -> Sequence[Listening]:
-        """Prepare a broker before clients can connect; return where it listens."""
+        """Prepare a broker before clients can connect, and return its listeners."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ready:
-    """How to reach a broker, for whoever started it."""
+    """The addresses and storage of a broker that has started."""
 
     version: str
     listening: Sequence[Listening]
-    """The listeners, with the addresses that clients get."""
+    """The listeners, with their advertised addresses."""
     metrics: WebAddress | None
     parts: Mapping[str, WebAddress]
-    """Where each web part is, by its name."""
+    """The address of each service, by name."""
     place: "Path | ClusterPlace | None"
-    """The folder that keeps everything, or the stores that do; None: memory."""
+    """The data folder, the shared stores, or None for memory."""
 
 
 def run(
@@ -97,18 +98,17 @@ def run(
     parts: Sequence[WebPart] = (),
     between: Between | None = None,
 ) -> None:
-    """Be a broker until SIGTERM or SIGINT; on uvloop where that is installed.
+    """Run a broker until SIGTERM or SIGINT, on uvloop if it is installed.
 
-    A signal that comes while the stores are being opened, or waited for, ends the process as well.
+    The signal also ends the process while it is still opening, or waiting for, the stores.
 
-    `place` is the data folder, which is made if it is not there, or the stores that this broker
-    shares with others; None: keep everything in memory.
+    `place` is the data folder (created if missing), the stores shared with other brokers, or None
+    to keep everything in memory.
 
     Raises:
-        InvalidRequest: The address cannot be listened on, or the folder is of something else.
+        InvalidRequest: An address cannot be bound, or the folder holds unrelated data.
         Unavailable: The folder cannot be used; another process may have it open.
-        Corrupt: A store holds something else than what was put there. While the broker runs, this
-            comes in an exception group.
+        Corrupt: Stored data is damaged. Once the broker runs, this is raised in an exception group.
     """
 
     def say(
@@ -133,9 +133,9 @@ async def _open_and_serve(
     between: Between | None,
 ) -> None:
     stop = StopSignal()
-    going = partial(serve, say_ready=say_ready, stop=stop, parts=parts, between=between)
+    serve_storage = partial(serve, say_ready=say_ready, stop=stop, parts=parts, between=between)
     try:
-        await _serve_place(settings, place, going, stop)
+        await _serve_place(settings, place, serve_storage, stop)
     except asyncio.CancelledError:
         if not stop.received.is_set():
             raise
@@ -147,9 +147,9 @@ async def _serve_place(
     going: Callable[..., Coroutine[Any, Any, None]],
     stop: "StopSignal",
 ) -> None:
-    """Open the stores, and have `going` serve them."""
+    """Open the stores, and pass them to `going`."""
     if settings.is_secure:
-        # Imported late: a broker without security starts faster without it.
+        # Imported lazily, so that a broker without security starts faster.
         from tidings.kafka.server.secure_listeners import check_security  # noqa: PLC0415
 
         check_security(settings)
@@ -163,7 +163,7 @@ async def _serve_place(
             await going(folder, settings)
             watching.cancel()
         return
-    # These imports take a while, and a broker that serves alone does not need them.
+    # These imports are slow, and a single broker does not need them.
     from tidings.kafka.cluster.joining import check_advertised, join  # noqa: PLC0415
     from tidings.storage.shared import open_shared  # noqa: PLC0415
 
@@ -175,18 +175,18 @@ async def _serve_place(
 async def _stop_when_wanted(folder: Path, stop: "StopSignal") -> None:
     """Stop the broker once `tidings copy` has copied nearly all of its data folder."""
     loop = asyncio.get_running_loop()
-    is_asked = False
-    while not is_asked:
+    is_requested = False
+    while not is_requested:
         await asyncio.sleep(WANTED_LOOK_S)
-        is_asked = await loop.run_in_executor(None, is_wanted, folder)
+        is_requested = await loop.run_in_executor(None, is_wanted, folder)
     logger.info("`tidings copy` moves the data to other stores: stopping")
     stop.received.set()
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """Return what makes event loops here; None for asyncio's own."""
+    """Return uvloop's loop factory, or None to use asyncio's default."""
     try:
-        import uvloop  # noqa: PLC0415 -- not everywhere
+        import uvloop  # noqa: PLC0415 -- not available on every platform
     except ImportError:
         return None
     return uvloop.new_event_loop
@@ -202,20 +202,20 @@ async def serve(
     parts: Sequence[WebPart] = (),
     between: Between | None = None,
 ) -> None:
-    """Serve until the signal to stop; the broker then answers what is in flight, if that is quick.
+    """Serve until the stop signal, then give in-flight requests a short time to finish.
 
     Raises:
-        InvalidRequest: The address cannot be listened on.
-        Corrupt: A store holds something else than what was put there (in an exception group).
+        InvalidRequest: An address cannot be bound.
+        Corrupt: Stored data is damaged (raised in an exception group).
     """
     listening, opened = listen_as_told(settings), listen_for(parts)
     make_serving = serving if settings.metrics_port is None else _serving_counted
     async with (
-        make_serving(storage, settings, listening, surround=surround, between=between) as at_work,
-        serving_parts(opened, at_work.broker, at_work.listening) as addresses,
+        make_serving(storage, settings, listening, surround=surround, between=between) as running,
+        serving_parts(opened, running.broker, running.listening) as addresses,
     ):
-        say_ready(at_work.listening, at_work.metrics, addresses)
-        warn_of_open_listeners(settings, at_work.listening)
+        say_ready(running.listening, running.metrics, addresses)
+        warn_of_open_listeners(settings, running.listening)
         await stop.wait()
 
 
@@ -227,8 +227,8 @@ async def _serving_counted(
     surround: Surround,
     between: Between | None,
 ) -> AsyncIterator["Serving"]:
-    """Serve as `serving` does, and count what is done for the metrics."""
-    assert settings.metrics_port is not None, "else nothing is counted"
+    """Like `serving`, but with metrics."""
+    assert settings.metrics_port is not None, "metrics require a port"
     host = settings.metrics_host or (LOOPBACK if settings.is_secure else settings.host)
     metrics_listening = listen_or_advise(host, settings.metrics_port, "--metrics-port")
     metrics = Metrics()
@@ -242,16 +242,16 @@ async def _serving_counted(
             metrics.requests.request_handler,
             surround,
             between=between,
-        ) as at_work,
+        ) as running,
         metrics.serve(
             metrics_listening,
-            at_work.broker,
-            at_work.connections,
-            at_work.around,
+            running.broker,
+            running.connections,
+            running.around,
             storage.blobs,
         ) as address,
     ):
-        yield at_work._replace(metrics=address)
+        yield running._replace(metrics=address)
 
 
 class Serving(NamedTuple):
@@ -275,37 +275,37 @@ async def serving(
     runtime: Runtime | None = None,
     between: Between | None = None,
 ) -> AsyncIterator[Serving]:
-    """Serve until the block ends, and close what listens.
+    """Serve until the block ends, then close the listeners.
 
-    What is in flight in the end is answered, if it takes no longer than `shutdown_patience_s`.
-    `surround` is what takes the broker up where it is one of several.
+    In-flight requests get `shutdown_patience_s` to finish. `surround` joins the cluster, if there
+    is one.
 
     Raises:
-        InvalidRequest, Unavailable: It was not taken up.
-        Corrupt: A store holds something else than what was put there (in an exception group).
+        InvalidRequest, Unavailable: The broker could not join the cluster.
+        Corrupt: Stored data is damaged (raised in an exception group).
     """
     runtime = runtime or Runtime()
     settings = replace(
         settings, listeners=tuple(each.settings for each in listening if each.settings.name)
     )
-    around = await surround(settings, [each.told for each in listening])
-    async with working(storage, around, runtime) as broker, asyncio.TaskGroup() as requests:
+    membership = await surround(settings, [each.told for each in listening])
+    async with working(storage, membership, runtime) as broker, asyncio.TaskGroup() as requests:
         if between is not None:
             request_handler = between.surround(request_handler)
         listening = [listener._replace(request_handler=request_handler) for listener in listening]
         server = Server(broker, requests, request_handler)
-        everywhere: Sequence[Listening] = listening
+        all_listeners: Sequence[Listening] = listening
         if between is not None:
-            everywhere = between.begin(broker, server.connections, listening)
-        await around.introduce()
-        await server.start(everywhere)
+            all_listeners = between.begin(broker, server.connections, listening)
+        await membership.introduce()
+        await server.start(all_listeners)
         try:
-            yield Serving(broker, listening, server.connections, around)
+            yield Serving(broker, listening, server.connections, membership)
         except BaseException:
-            # uvloop waits for what still listens when it is closed.
+            # When uvloop closes, it waits for open listeners.
             server.stop_listening()
             raise
-        await around.leave()
+        await membership.leave()
         await server.stop()
 
 
@@ -313,10 +313,10 @@ async def serving(
 async def working(
     storage: Storage, around: ClusterMembership, runtime: Runtime
 ) -> AsyncIterator[Broker]:
-    """Run a broker until the block ends. It answers requests, and does not listen for them.
+    """Run a broker without listeners until the block ends.
 
     Raises:
-        Corrupt: A store holds something else than what was put there (in an exception group).
+        Corrupt: Stored data is damaged (raised in an exception group).
     """
     log = Log(
         storage.order,
@@ -343,18 +343,18 @@ async def working(
         blobs=storage.blobs,
     )
     async with asyncio.TaskGroup() as tasks:
-        at_work = [
+        running = [
             tasks.create_task(log.run(), name="log"),
             tasks.create_task(broker.run(), name="broker"),
             tasks.create_task(_tell_when_recovered(log), name="recovery"),
         ]
-        at_work += [tasks.create_task(going) for going in around.running(log, broker)]
+        running += [tasks.create_task(coroutine) for coroutine in around.running(log, broker)]
         await broker.configs.load()
         try:
             yield broker
         finally:
             broker.workers.close()
-        for task in at_work:
+        for task in running:
             task.cancel()
 
 
@@ -366,7 +366,7 @@ async def _tell_when_recovered(log: Log) -> None:
 
 
 def engine_settings(settings: BrokerSettings, engine: Settings = ENGINE) -> Settings:
-    """Return the settings of the engine."""
+    """Derive the engine's settings from the broker's."""
     page_cache_bytes = settings.cache_bytes_max // 9
     return replace(
         engine,
@@ -382,9 +382,9 @@ def engine_settings(settings: BrokerSettings, engine: Settings = ENGINE) -> Sett
 
 
 class StopSignal:
-    """SIGTERM or SIGINT: cancels the task that starts a broker, and ends the wait of one that runs.
+    """SIGTERM or SIGINT: cancels a broker's startup, or wakes up a running broker to stop it.
 
-    Made by the task that starts the broker.
+    Must be created in the task that starts the broker.
     """
 
     def __init__(self) -> None:
@@ -393,7 +393,7 @@ class StopSignal:
         on_stop_signals(self._receive)
 
     async def wait(self) -> None:
-        """Wait for the signal, which no longer cancels anything."""
+        """Wait for the signal. From now on it no longer cancels the task."""
         self._starting = None
         await self.received.wait()
 

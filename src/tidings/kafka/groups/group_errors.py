@@ -8,14 +8,14 @@ from tidings.kafka.errors import code_of
 
 
 def code_of_refusal(refusal: GroupError) -> ErrorCode:
-    """Return the code for a group's answer, which may be NONE."""
+    """Return the code for a group's error, which may be NONE."""
     return ErrorCode[refusal.name.lower()]
 
 
 def code_of_failure(error: TidingsError) -> ErrorCode:
-    """Return the code for a change that failed, or whose outcome is unknown.
+    """Return the code for a change that failed or has an unknown outcome.
 
-    With these codes clients look for the coordinator and try again.
+    COORDINATOR_NOT_AVAILABLE makes clients rediscover the coordinator and retry.
     """
     if isinstance(error, Unavailable | Indeterminate):
         return ErrorCode.coordinator_not_available

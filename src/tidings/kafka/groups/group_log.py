@@ -20,15 +20,15 @@ class Committed(Protocol):
 
     @property
     def leader_epoch(self) -> int:
-        """The leader epoch that the client gave; -1 for none."""
+        """The leader epoch that the client sent, or -1."""
 
     @property
     def metadata(self) -> str:
-        """The client's own text."""
+        """The client's metadata string."""
 
     @property
     def committed_ms(self) -> int:
-        """Wall clock of the commit."""
+        """The wall-clock time of the commit."""
 
 
 class StoredGroup(Protocol):
@@ -36,19 +36,19 @@ class StoredGroup(Protocol):
 
     @property
     def committed(self) -> Mapping[TopicPartition, Committed]:
-        """Its committed offsets."""
+        """The committed offsets."""
 
     @property
     def pending(self) -> Mapping[int, Mapping[TopicPartition, Committed | None]]:
-        """Offsets that open transactions commit, by producer id."""
+        """The offsets of open transactions, by producer id."""
 
     @property
     def version(self) -> int:
-        """The version of the document; 0 for none."""
+        """The version of the document, or 0 if there is none."""
 
     @property
     def document(self) -> bytes:
-        """Its members; empty for none."""
+        """The encoded members; empty if there is no document."""
 
 
 class State(Protocol):
@@ -56,26 +56,26 @@ class State(Protocol):
 
     @property
     def groups(self) -> Mapping[str, StoredGroup]:
-        """Every group."""
+        """The groups by id."""
 
     @property
     def topics(self) -> Mapping[str, Topic]:
-        """Every topic."""
+        """The topics by name."""
 
     @property
     def topic_ids(self) -> Mapping[bytes, str]:
-        """The names of topics by their ids."""
+        """The topic names by id."""
 
 
 class GroupLog(Protocol):
-    """The log."""
+    """The log operations that a group coordinator needs."""
 
     @property
     def state(self) -> State:
-        """The folded state, to be read only."""
+        """The folded state. Callers must not modify it."""
 
     def ids_of(self, names: Iterable[TopicPartition]) -> dict[str, bytes]:
-        """Return the ids of the topics of partitions, by name."""
+        """Return the topic ids of these partitions, by topic name."""
 
     async def barrier(self) -> None:
         """Wait until all settled entries are folded."""
@@ -83,10 +83,10 @@ class GroupLog(Protocol):
     async def save_group(
         self, group: str, version: int, document: bytes, *, level: int = ...
     ) -> int:
-        """Replace a group's document; `version` is that of the current one, plus 1.
+        """Replace a group's document and return its new version.
 
-        All brokers must know the format `level`.
-        Return the version of the new one, which may be higher if there was none.
+        `version` must be the current version plus 1. The result may be higher if the group had no
+        document. All brokers must support the format `level`.
         """
 
     async def commit_offsets(
@@ -113,4 +113,4 @@ class GroupLog(Protocol):
         """Delete committed offsets, if the document has this version."""
 
     async def delete_group(self, group: str, *, version: int = ...) -> bool:
-        """Delete a group, if its document has this version; return whether there was one."""
+        """Delete a group if its document has this version, and return whether it existed."""

@@ -1,4 +1,4 @@
-"""A group in memory: carries out the effects of its state machine, in order.
+"""A group in memory, which executes the effects of its state machine in order.
 
 H1 and H2 are in `tidings.kafka.groups.group_coordinator`.
 """
@@ -15,20 +15,20 @@ from tidings.core.membership.share_group import ShareGroup
 from tidings.core.membership.streams_group import StreamsGroup
 
 ANSWERS_PER_TURN = 20
-"""The most members that get their answers in one turn of the event loop; each has a task then."""
+"""The maximum number of responses per event loop iteration. Each one wakes up a task."""
 
 AnyGroup: TypeAlias = Group | MixedGroup | ShareGroup | StreamsGroup
-"""The state machine of a group, by the protocol of its members."""
+"""A group's state machine, which depends on the protocol of its members."""
 
 
 class Keeper(Protocol):
     """The owner of the groups in memory."""
 
     def respond(self, ticket: Ticket, body: Body) -> None:
-        """Give a waiting request its response."""
+        """Complete a waiting request."""
 
     def save(self, live: "LiveGroup", document: AnyGroupDocument) -> None:
-        """Begin to make a document durable. Then call `note_saved`, or `give_up` if that fails."""
+        """Start saving a document. Call `note_saved` when it is durable, or `give_up` on failure."""
 
     def forget(self, live: "LiveGroup") -> None:
         """Remove a group from memory."""
@@ -38,34 +38,34 @@ class LiveGroup:
     """A group in memory."""
 
     def __init__(self, group_id: str, group: AnyGroup, version: int, keeper: Keeper) -> None:
-        """Continue from the durable document with this version; 0 if there is none."""
+        """Resume from the durable document with this version (0 if there is none)."""
         self.group_id = group_id
         self.group = group
         self.version = version
         self.encoder = GroupEncoder()
-        """Encodes its documents."""
+        """Encodes the group's documents."""
         self._keeper = keeper
-        # Effects that are still to be carried out. A save delays all after it.
+        # Pending effects. A save delays all later ones.
         self._effects: deque[Effect] = deque()
-        # Whether the next turn of the loop goes on with them.
+        # Whether the next loop iteration is scheduled to continue with them.
         self._goes_on = False
         self.is_saving = False
-        # Set while no save is in progress, and for good once the group has left memory.
+        # Set while no save is in progress, and permanently once the group has left memory.
         self.is_settled = asyncio.Event()
         self.is_settled.set()
         # Whether the group may depend on a document that was never stored.
         self.is_given_up = False
-        # Looks for the next deadline, once for all events of a turn of the loop.
+        # The scheduled deadline check, which runs once per loop iteration.
         self._look: asyncio.Handle | None = None
         # The timer for the next deadline.
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms = 0
 
     def do(self, effects: list[Effect]) -> None:
-        """Carry out effects, after earlier ones."""
+        """Queue effects, and execute them in order."""
         self._effects.extend(effects)
         if isinstance(self.group, MixedGroup) and self.group.is_classic:
-            # The last member of the new protocol has gone.
+            # The last member that used the new protocol has left.
             now_ms = loop_now_ms()
             self.group = self.group.as_classic(now_ms)
             self._effects.extend(self.group.rebalance(now_ms))
@@ -73,9 +73,9 @@ class LiveGroup:
         self._continue()
 
     def set_timer(self) -> None:
-        """Call `advance` of the group at its next deadline.
+        """Schedule the group's `advance` for its next deadline.
 
-        A timer that is too early is harmless, so it stays when deadlines move back.
+        An early timer is harmless, so it is kept when a deadline is postponed.
         """
         if self._look is None:
             self._look = asyncio.get_running_loop().call_soon(self._set_timer)
@@ -94,16 +94,15 @@ class LiveGroup:
             self._timer_ms = deadline_ms
 
     def note_saved(self, version: int) -> None:
-        """Continue after a save, which gave the document this version."""
+        """Resume after a save, which gave the document this version."""
         self.version = version
         self.is_saving = False
         self.is_settled.set()
-        # Commits that wait for the version go first; otherwise a busy group could delay them for
-        # ever.
+        # Commits that wait for this version run first. Otherwise a busy group could starve them.
         asyncio.get_running_loop().call_soon(self._continue)
 
     def drop(self) -> None:
-        """Remove the group from memory. Its document has everything that matters."""
+        """Remove the group from memory. It can be restored from its document."""
         for handle in (self._look, self._timer):
             if handle is not None:
                 handle.cancel()
@@ -111,7 +110,7 @@ class LiveGroup:
         self._keeper.forget(self)
 
     def give_up(self, error: GroupError) -> None:
-        """Remove the group from memory, and refuse the requests that wait for it (H2)."""
+        """Remove the group from memory, and fail its waiting requests (H2)."""
         self.is_given_up = True
         self.drop()
         for effect in [*self._effects, *self.group.close()]:
@@ -128,7 +127,7 @@ class LiveGroup:
         self._continue()
 
     def _continue(self) -> None:
-        """Carry out effects until one is a save (H1), or many members have got an answer."""
+        """Execute effects up to the next save (H1), or until `ANSWERS_PER_TURN` is reached."""
         answered = 0
         while self._effects and not self.is_saving:
             if answered == ANSWERS_PER_TURN:
@@ -142,8 +141,8 @@ class LiveGroup:
                 answered += 1
                 continue
             # The newest document includes the changes of the others, so saving it is enough.
-            saves = [effect, *(each for each in self._effects if isinstance(each, Save))]
-            self._effects = deque(each for each in self._effects if isinstance(each, Answer))
+            saves = [effect, *(queued for queued in self._effects if isinstance(queued, Save))]
+            self._effects = deque(queued for queued in self._effects if isinstance(queued, Answer))
             self.is_saving = True
             self.is_settled.clear()
             self._keeper.save(self, saves[-1].document)
@@ -152,5 +151,5 @@ class LiveGroup:
 
 
 def loop_now_ms() -> int:
-    """Return the event loop's time. It is rounded, so that a timer finds its deadline due."""
+    """Return the event loop's time, rounded so that a deadline is due when its timer fires."""
     return round(asyncio.get_running_loop().time() * 1000)

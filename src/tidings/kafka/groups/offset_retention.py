@@ -1,8 +1,8 @@
-"""Deletes the committed offsets of groups that have had no members for long.
+"""Deletes the committed offsets of groups that have been empty for a long time.
 
-This is Kafka's `offsets.retention.minutes`. The time begins when the last member left (KIP-211), so
-that a group on a quiet topic keeps its offsets. For groups that never had members it begins at the
-commit.
+This implements Kafka's `offsets.retention.minutes`. The period starts when the last member leaves
+(KIP-211), so a group on an idle topic keeps its offsets. For groups that never had members, it
+starts at the commit.
 """
 
 import asyncio
@@ -19,13 +19,13 @@ CHECK_INTERVAL_S = 600.0
 """How often all groups are checked (offsets.retention.check.interval.ms)."""
 
 GROUPS_AT_ONCE = 100
-"""Groups that are checked before other tasks run."""
+"""The number of groups that are checked before yielding to other tasks."""
 
 logger = logging.getLogger(__name__)
 
 
 class OffsetRetention:
-    """Checks all groups at intervals."""
+    """Periodically checks all groups for expired offsets."""
 
     def __init__(
         self, coordinator: GroupCoordinator, log: GroupLog, clock: Clock, retention_ms: int
@@ -42,7 +42,7 @@ class OffsetRetention:
             await self.expire()
 
     async def expire(self) -> None:
-        """Delete expired offsets. Failed deletions are tried again in the next round."""
+        """Delete expired offsets. Failed deletions are retried in the next round."""
         for count, group_id in enumerate(list(self._log.state.groups), start=1):
             try:
                 await self._expire_group(group_id)
@@ -61,19 +61,19 @@ class OffsetRetention:
 
 
 def find_expired(stored: StoredGroup, before_ms: int) -> Expired | None:
-    """Return what has expired of a group without members; None for nothing."""
+    """Return the expired parts of an empty group, or None."""
     if stored.document and isinstance(decode_group(stored.document), ShareGroupDocument):
         # A share group keeps its offsets.
         return None
     if stored.pending or empty_since_ms(stored) > before_ms:
-        # An open transaction will commit more.
+        # An open transaction may commit more offsets, or the group was active recently.
         return None
-    due = [name for name, found in stored.committed.items() if found.committed_ms <= before_ms]
+    due = [name for name, commit in stored.committed.items() if commit.committed_ms <= before_ms]
     if len(due) == len(stored.committed):
         return Expired(is_whole_group=True)
     return Expired(is_whole_group=False, partitions=due) if due else None
 
 
 def empty_since_ms(stored: StoredGroup) -> int:
-    """Return the time since which a group has no members; 0 if it never had any."""
+    """Return when a group became empty, or 0 if it never had members."""
     return decode_group(stored.document).saved_ms if stored.document else 0

@@ -1,24 +1,24 @@
-"""Says in the log that a limit of groups was reached, without letting clients fill it."""
+"""Rate-limited warnings about group limits that were reached."""
 
 import asyncio
 import logging
 
 INTERVAL_S = 600.0
-"""Each limit is named once in this time."""
+"""The minimum interval between two warnings about the same limit."""
 
 logger = logging.getLogger(__name__)
 
 
 class Refusals:
-    """Which limits were named, and when they may be named again."""
+    """Tracks when each limit may be logged again."""
 
     def __init__(self) -> None:
         # Bounded by the number of limits.
         self._until_s: dict[str, float] = {}
 
     def say(self, reason: str) -> None:
-        """Log why clients are refused, unless that was logged a short time ago."""
+        """Log why clients are rejected, unless the same reason was logged recently."""
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._until_s.get(reason, 0.0):
             self._until_s[reason] = now_s + INTERVAL_S
-            logger.warning("clients are refused: %s", reason)
+            logger.warning("rejecting clients: %s", reason)

@@ -1,27 +1,27 @@
-"""Lets few requests reach their groups in one turn of the event loop.
+"""Limits the number of group requests per event loop iteration.
 
-All members of a large group ask at the same time when it rebalances. If they were all served in one
-turn, each step of every other client's request would wait for that.
+When a large group rebalances, all its members send requests at once. Handling them in a single
+iteration would delay every step of every other client's request.
 """
 
 import asyncio
 from collections import deque
 
 REQUESTS_PER_TURN = 20
-"""The most requests that reach their groups in one turn; each takes some hundred microseconds."""
+"""The maximum number of group requests per iteration. Each takes a few hundred microseconds."""
 
 
 class Turnstile:
-    """Counts the requests of a turn. Those that wait are bounded by the connections."""
+    """Admits requests in FIFO order. The queue is bounded by the number of connections."""
 
     def __init__(self) -> None:
         self._left = REQUESTS_PER_TURN
         self._waiting: deque[asyncio.Future[None]] = deque()
-        # Whether the next turn of the loop lets more requests pass.
+        # Whether the next loop iteration is scheduled to admit more requests.
         self._turns = False
 
     async def enter(self) -> None:
-        """Wait for a turn that has room, behind those who wait already."""
+        """Wait until the request is admitted."""
         loop = asyncio.get_running_loop()
         if not self._turns:
             self._turns = True

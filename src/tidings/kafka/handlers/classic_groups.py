@@ -1,7 +1,7 @@
 """JoinGroup v0 to v9, SyncGroup v0 to v5, Heartbeat v0 to v4, LeaveGroup v0 to v5.
 
-The requests of classic members. `tidings.core.membership` has the rules; this module has fields and
-versions.
+The requests of classic members. `tidings.core.membership` has the rules; this module handles
+fields and versions.
 
 JoinGroup
     v1  a rebalance timeout; before, the session timeout applies
@@ -49,7 +49,7 @@ _MILLISECOND = timedelta(milliseconds=1)
 
 
 async def join_group(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Wait for a place in the next generation."""
+    """Wait until the member has joined the next generation."""
     if not context.allows(READ_GROUP, request.group_id):
         return _joined(context, READ_GROUP.refusal, JoinAnswer())
     if not request.group_id:
@@ -67,7 +67,9 @@ async def join_group(broker: Broker, context: Context, request: Entity) -> dict[
         session_timeout_ms=session_timeout_ms,
         rebalance_timeout_ms=max(0, rebalance_timeout // _MILLISECOND),
         protocol_type=request.protocol_type,
-        protocols=tuple(MemberProtocol(each.name, each.metadata) for each in request.protocols),
+        protocols=tuple(
+            MemberProtocol(protocol.name, protocol.metadata) for protocol in request.protocols
+        ),
         must_know_id=context.api_version >= 4,
         can_skip_assignment=context.api_version >= 9,
     )
@@ -114,7 +116,9 @@ async def sync_group(broker: Broker, context: Context, request: Entity) -> dict[
         generation=request.generation_id,
         protocol_type=protocol_type,
         protocol=protocol,
-        assignments=tuple((each.member_id, each.assignment) for each in request.assignments),
+        assignments=tuple(
+            (assigned.member_id, assigned.assignment) for assigned in request.assignments
+        ),
     )
     try:
         answer = await broker.coordinator.sync(request.group_id, sync)
@@ -156,8 +160,8 @@ async def leave_group(broker: Broker, context: Context, request: Entity) -> dict
     is_single = context.api_version < 3
     members: list[tuple[Claim, GroupError]] = []
     refusal = GroupError.NONE
-    async for some in slices([request] if is_single else request.members):
-        claims = [claim_of(each) for each in some]
+    async for chunk in slices([request] if is_single else request.members):
+        claims = [claim_of(member) for member in chunk]
         try:
             answer: LeaveAnswer = await broker.coordinator.leave(request.group_id, claims)
         except TidingsError as error:

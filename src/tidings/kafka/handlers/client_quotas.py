@@ -1,4 +1,4 @@
-"""DescribeClientQuotas and AlterClientQuotas, v0 to v1: the limits of clients (KIP-546).
+"""DescribeClientQuotas and AlterClientQuotas, v0 to v1 (KIP-546).
 
 v1 is the first flexible version; nothing else has changed.
 """
@@ -31,7 +31,7 @@ from tidings.kafka.security.rights import ALTER_CLUSTER_CONFIGS, DESCRIBE_CLUSTE
 from tidings.protocol.wire.schema import Entity as Message
 
 ATTEMPTS_MAX = 10
-"""How often a change is tried if other clients change the same quota."""
+"""The maximum number of attempts when other clients change the same quota concurrently."""
 
 Values = dict[str, Any]
 
@@ -39,7 +39,7 @@ _DONE: Values = {"error_code": ErrorCode.none, "error_message": None}
 
 
 class _Match(IntEnum):
-    """How a filter names an entity, by Kafka's numbers."""
+    """How a filter matches an entity name. The values are Kafka's."""
 
     EXACT = 0
     DEFAULT = 1
@@ -50,7 +50,7 @@ class _Match(IntEnum):
 
 
 async def describe_client_quotas(broker: Broker, context: Context, request: Message) -> Values:
-    """Return the limits of the entities that a filter matches."""
+    """Return the quotas of the entities that match a filter."""
     try:
         check_right(context, DESCRIBE_CLUSTER_CONFIGS)
         _check_filter(request.components)
@@ -73,18 +73,18 @@ async def describe_client_quotas(broker: Broker, context: Context, request: Mess
 def _check_filter(components: Sequence[Message]) -> None:
     types = [component.entity_type for component in components]
     if len(set(types)) < len(types):
-        raise InvalidRequest("a filter names each type of entity once")
+        raise InvalidRequest("the filter has a duplicate entity type")
     for component in components:
         if component.entity_type not in (USER, CLIENT_ID, IP):
             raise Refused(
-                ErrorCode.unsupported_version, f"{component.entity_type!r} has no quotas here"
+                ErrorCode.unsupported_version, f"unsupported entity type {component.entity_type!r}"
             )
         if component.match_type not in list(_Match):
-            raise InvalidRequest(f"there is no match type {component.match_type}")
+            raise InvalidRequest(f"unknown match type {component.match_type}")
         if (component.match is None) == (component.match_type == _Match.EXACT):
-            raise InvalidRequest("a filter has a name if it looks for that name, and only then")
+            raise InvalidRequest("an exact match requires a name, and other match types forbid one")
     if IP in types and len(types) > 1:
-        raise InvalidRequest("quotas of IP addresses are for nothing else together with them")
+        raise InvalidRequest("the ip entity type cannot be combined with user or client-id")
 
 
 def _matches(request: Message, names: dict[str, str | None]) -> bool:
@@ -101,8 +101,10 @@ def _matches(request: Message, names: dict[str, str | None]) -> bool:
 
 
 async def alter_client_quotas(broker: Broker, context: Context, request: Message) -> Values:
-    """Set and remove limits, or only check them."""
-    return {"entries": (await _altered(broker, context, request, each) for each in request.entries)}
+    """Set and remove quotas, or only validate the changes."""
+    return {
+        "entries": (await _altered(broker, context, request, entry) for entry in request.entries)
+    }
 
 
 async def _altered(broker: Broker, context: Context, request: Message, entry: Message) -> Values:
@@ -121,7 +123,8 @@ async def _alter(
     broker: Broker, entity: Entity, operations: Sequence[Message], *, validate_only: bool
 ) -> None:
     changes = {
-        limit_of(entity, each.key, None if each.remove else each.value): each for each in operations
+        limit_of(entity, operation.key, None if operation.remove else operation.value): operation
+        for operation in operations
     }
     name = document_name(entity)
     for _ in range(ATTEMPTS_MAX):
@@ -132,18 +135,22 @@ async def _alter(
             for limit, value in broker.quotas.limits.of(entity).items()
             if limit not in changes
         }
-        values |= {limit: each.value for limit, each in changes.items() if not each.remove}
+        values |= {
+            limit: operation.value for limit, operation in changes.items() if not operation.remove
+        }
         if validate_only or values == broker.quotas.limits.of(entity):
             return
-        known = {name: document.version if document else 0}
+        versions = {name: document.version if document else 0}
         try:
             await broker.log.save_documents(
-                {name: document_content(entity, values)}, versions=known
+                {name: document_content(entity, values)}, versions=versions
             )
         except Conflict:
             continue
         return
-    raise Refused(ErrorCode.request_timed_out, "this quota keeps changing; try again")
+    raise Refused(
+        ErrorCode.request_timed_out, "this quota is being changed concurrently; try again"
+    )
 
 
 def _entity_parts(entity: Entity) -> list[Values]:

@@ -1,18 +1,18 @@
-"""Requests of tools to the controllers of a cluster.
+"""Administrative requests that Kafka's controllers handle.
 
-Clients see the brokers as a quorum that replicates the journal, in which all live brokers are up to
-date. In fact the order store keeps it.
+Clients see the brokers as a quorum that replicates the journal, in which all live brokers are
+caught up. In reality the order store holds the journal.
 
 DescribeQuorum v0 to v2
-    v1  when each broker was last seen and up to date (KIP-836)
-    v2  the listeners of the brokers, and a text for each error (KIP-853)
+    v1  the last fetch and caught-up times of each broker (KIP-836)
+    v2  the brokers' listeners, and error messages (KIP-853)
 
-UpdateFeatures v0 to v2 (KIP-584): brokers raise features on their own once all of them can, so only
-the current levels are accepted.
+UpdateFeatures v0 to v2 (KIP-584): brokers upgrade features automatically once all of them support a
+level, so only the current levels are accepted.
     v2  one error for the whole request
 
-UnregisterBroker v0: a broker that has left no longer counts for the cluster. One that is alive is
-refused; it would register again at once.
+UnregisterBroker v0 removes a stopped broker from the cluster. A live broker cannot be removed,
+because it would register again immediately.
 """
 
 from typing import Any
@@ -27,7 +27,7 @@ from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER
 from tidings.protocol.wire.schema import Entity
 
 METADATA_TOPIC = "__cluster_metadata"
-"""The topic of Kafka's controllers."""
+"""The name of Kafka's metadata log."""
 
 _EPOCH = 0
 """Constant, because there are no elections."""
@@ -46,7 +46,7 @@ async def describe_quorum(broker: Broker, context: Context, request: Entity) -> 
         await broker.log.barrier()
     except REFUSALS as refusal:
         return {**error_fields(refusal), "topics": [], "nodes": []}
-    # Java's client needs a name, in capitals.
+    # The Java client requires an uppercase listener name.
     listener = context.listener.name.upper() or "PLAINTEXT"
     return {
         **_DONE,
@@ -64,10 +64,10 @@ async def describe_quorum(broker: Broker, context: Context, request: Entity) -> 
         ),
         "nodes": (
             {
-                "node_id": each.node_id,
-                "listeners": [{"name": listener, "host": each.host, "port": each.port}],
+                "node_id": node.node_id,
+                "listeners": [{"name": listener, "host": node.host, "port": node.port}],
             }
-            for each in broker.brokers.live(context.listener)
+            for node in broker.brokers.live(context.listener)
         ),
     }
 
@@ -97,7 +97,7 @@ def _quorum(broker: Broker) -> Values:
 
 
 def _no_quorum(topic: str, partition: int) -> Values:
-    text = f"partition {partition} of {topic} has no quorum; partition 0 of {METADATA_TOPIC} has"
+    text = f"partition {partition} of {topic} has no quorum; only {METADATA_TOPIC}-0 has one"
     return {
         "partition_index": partition,
         "error_code": ErrorCode.unknown_topic_or_partition,
@@ -111,7 +111,7 @@ def _no_quorum(topic: str, partition: int) -> Values:
 
 
 async def update_features(broker: Broker, context: Context, request: Entity) -> Values:
-    """Accept the current levels of features, and refuse others."""
+    """Accept the current feature levels, and reject all others."""
     del broker
     try:
         check_right(context, ALTER_CLUSTER)
@@ -124,7 +124,7 @@ async def update_features(broker: Broker, context: Context, request: Entity) -> 
 
 
 async def unregister_broker(broker: Broker, context: Context, request: Entity) -> Values:
-    """Forget a broker that will not come back."""
+    """Remove the registration of a broker that is permanently gone."""
     node_id = request.broker_id
     try:
         check_right(context, ALTER_CLUSTER)
@@ -141,8 +141,8 @@ async def unregister_broker(broker: Broker, context: Context, request: Entity) -
 def _check_feature(name: str, level: int) -> None:
     present = dict(FEATURES).get(name)
     if level != present:
-        told = "there is no such feature" if present is None else f"it is {present}"
+        reason = "there is no such feature" if present is None else f"its level is {present}"
         raise Refused(
             ErrorCode.invalid_update_version,
-            f"{name} cannot be {level}: {told}, and brokers raise features themselves",
+            f"cannot set {name} to {level}: {reason}, and brokers upgrade features automatically",
         )

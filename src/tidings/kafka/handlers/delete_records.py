@@ -20,12 +20,12 @@ from tidings.protocol.wire.schema import Entity
 from tidings.types import Offset, TopicPartition
 
 TO_HIGH_WATERMARK = -1
-"""Stands for the high watermark: delete all records."""
+"""The offset that stands for the high watermark, and so deletes all records."""
 
 TIMEOUT_S_MIN = 5.0
-"""The least timeout of a deletion.
+"""The minimum timeout of a deletion.
 
-In Kafka the client's timeout applies only to waiting for followers, so clients may well send 0.
+Kafka applies the client's timeout only to the wait for followers, so clients may send 0.
 """
 
 _NO_OFFSET = -1
@@ -38,11 +38,13 @@ async def delete_records(broker: Broker, context: Context, request: Entity) -> d
     deadline = loop.time() + max(request.timeout.total_seconds(), TIMEOUT_S_MIN)
     outage = await _barrier_error(broker.log, deadline)
     delete = partial(_answer, broker, context, deadline, outage)
-    wanted = ((topic.name, each) for topic in request.topics for each in topic.partitions)
-    left = iter(await together(delete, wanted))
+    requested = (
+        (topic.name, partition) for topic in request.topics for partition in topic.partitions
+    )
+    results = iter(await together(delete, requested))
     return {
         "topics": (
-            {"name": topic.name, "partitions": islice(left, len(topic.partitions))}
+            {"name": topic.name, "partitions": islice(results, len(topic.partitions))}
             for topic in request.topics
         )
     }
@@ -110,5 +112,5 @@ async def _delete(log: Log, name: TopicPartition, offset: int) -> Offset:
     end = log.state.end_offset(name)
     before = end if offset == TO_HIGH_WATERMARK else Offset(offset)
     if before > end:
-        raise OffsetOutOfRange(f"offset {before} lies beyond the end, which is {end}")
+        raise OffsetOutOfRange(f"offset {before} is beyond the log end offset {end}")
     return await log.delete_records(name, before, topic_id=log.state.topics[name.topic].topic_id)

@@ -1,7 +1,7 @@
-"""FindCoordinator v0 to v6: the broker that is preferred for a group or a transactional id.
+"""FindCoordinator v0 to v6: the preferred broker for a group or a transactional id.
 
-v1: transactional ids. v4: many keys at once. v6: coordinators of share groups' state, which only
-Kafka's own brokers need.
+v1 adds transactional ids, and v4 batches of keys. v6 adds share coordinators, which only Kafka's
+own brokers need.
 """
 
 from typing import Any
@@ -27,7 +27,7 @@ _NOBODY: dict[str, Any] = {"node_id": -1, "host": "", "port": -1}
 
 
 async def find_coordinator(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Answer for one key, or for each of many."""
+    """Return the coordinator of each requested key."""
     key_type = field(request, "key_type", default=_GROUP)
     if context.api_version < _MANY_KEYS_FROM:
         return _coordinator(broker, context, key_type, request.key)
@@ -40,7 +40,7 @@ async def find_coordinator(broker: Broker, context: Context, request: Entity) ->
 
 
 def _has_transactions(broker: Broker) -> bool:
-    """Whether all brokers know transactions."""
+    """Whether all brokers support transactions."""
     level = max(broker.log.state.level, broker.brokers.lowest_level)
     return level >= TRANSACTIONS_LEVEL
 
@@ -51,27 +51,27 @@ def _coordinator(broker: Broker, context: Context, key_type: int, key: str) -> d
         if not context.allows(right, key):
             return {**error_fields(lacking(right, key)), **_NOBODY}
         if key_type == _TRANSACTION and not _has_transactions(broker):
-            # An older broker would refuse it with an error that ends the producer.
+            # An older broker would respond with an error that is fatal for the producer.
             return {
                 "error_code": ErrorCode.coordinator_not_available,
-                "error_message": "a broker runs an older version, which has no transactions",
+                "error_message": "a broker runs an older version without transactions",
                 **_NOBODY,
             }
-        found = preferred_broker(broker.brokers, context.listener, _KEY_OF[key_type](key))
-        if found is None:
+        coordinator = preferred_broker(broker.brokers, context.listener, _KEY_OF[key_type](key))
+        if coordinator is None:
             return {
                 "error_code": ErrorCode.coordinator_not_available,
-                "error_message": "the coordinator has no listener of the name on which you ask",
+                "error_message": "the coordinator lacks the listener that this request used",
                 **_NOBODY,
             }
         return {
             "error_code": ErrorCode.none,
-            "node_id": found.node_id,
-            "host": found.host,
-            "port": found.port,
+            "node_id": coordinator.node_id,
+            "host": coordinator.host,
+            "port": coordinator.port,
         }
     return {
         "error_code": ErrorCode.invalid_request,
-        "error_message": f"there are no coordinators for keys of type {key_type}",
+        "error_message": f"unsupported coordinator key type {key_type}",
         **_NOBODY,
     }

@@ -1,9 +1,9 @@
 """OffsetForLeaderEpoch, v2 to v4: the end offset of a leader epoch (KIP-320).
 
-There is one epoch and it never ends, so the answer is the end of the log, and clients find no
-truncation.
+There is only one epoch and it never ends, so the response is the log end offset, and clients never
+detect a truncation.
 
-    v3  the replica id of a follower; there are none
+    v3  the replica id of a follower (Tidings has no followers)
 """
 
 from typing import Any
@@ -28,7 +28,7 @@ async def offset_for_leader_epoch(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
     """Return the end offset of an epoch for each partition of the request."""
-    # Like Kafka's brokers, which send each other this request.
+    # As in Kafka, where brokers send each other this request.
     is_broker = context.shows(CLUSTER_ACTION)
     failure = await _barrier(broker.log)
     return {

@@ -1,13 +1,13 @@
 """ElectLeaders, AlterPartitionReassignments and ListPartitionReassignments.
 
-Any broker serves any partition, so a reassignment copies nothing and is never in progress: once it
-is stored, clients are sent to the first live broker in it.
+Any broker can serve any partition, so a reassignment copies no data and is never in progress. Once
+it is stored, clients are directed to its first live broker.
 
 ElectLeaders v0 to v2
     v1  unclean elections (KIP-460)
 
 AlterPartitionReassignments v0 to v1
-    v1  the client may forbid a change of the number of replicas (KIP-860)
+    v1  the client may forbid a change of the replication factor (KIP-860)
 
 ListPartitionReassignments v0 (KIP-455)
 """
@@ -33,7 +33,7 @@ _DONE: Values = {"error_code": ErrorCode.none, "error_message": None}
 
 
 async def elect_leaders(broker: Broker, context: Context, request: Entity) -> Values:
-    """Report that each partition has its preferred leader already: the first live broker."""
+    """Report that no election is needed: a partition's first live broker always leads it."""
     try:
         check_right(context, ALTER_CLUSTER)
         await broker.log.barrier()
@@ -66,9 +66,9 @@ def _election(broker: Broker, context: Context, name: str, partition: int) -> Re
     if row["leader_id"] != row["replica_nodes"][0]:
         return Refused(
             ErrorCode.preferred_leader_not_available,
-            f"broker {row['replica_nodes'][0]} is not there; it will lead when it is back",
+            f"broker {row['replica_nodes'][0]} is offline; it will lead when it is back",
         )
-    return Refused(ErrorCode.election_not_needed, "the preferred broker leads already")
+    return Refused(ErrorCode.election_not_needed, "the preferred broker is already the leader")
 
 
 def _unknown(name: str, partition: int) -> Refused:
@@ -80,7 +80,7 @@ def _unknown(name: str, partition: int) -> Refused:
 async def alter_partition_reassignments(
     broker: Broker, context: Context, request: Entity
 ) -> Values:
-    """Store the brokers to which clients of partitions are sent."""
+    """Store new replica assignments, which decide where clients are directed."""
     try:
         check_right(context, ALTER_CLUSTER)
         await broker.log.barrier()
@@ -103,10 +103,10 @@ async def alter_partition_reassignments(
 async def _reassign(
     broker: Broker, context: Context, wanted: Entity, *, may_resize: bool
 ) -> list[Values]:
-    """Assign the partitions of a topic together; return the error of each."""
+    """Reassign a topic's partitions in one write, and return the result of each."""
     topic = broker.log.state.topics.get(wanted.name)
     outcomes: dict[int, Values] = {}
-    good: dict[int, Sequence[int]] = {}
+    valid: dict[int, Sequence[int]] = {}
     async for partition in Pace().over(wanted.partitions):
         index = partition.partition_index
         try:
@@ -114,45 +114,46 @@ async def _reassign(
                 raise _unknown(wanted.name, index)
             row = partition_row(broker, context, wanted.name, topic, index)
             _check(broker, partition.replicas, row["replica_nodes"], may_resize=may_resize)
-            good[index] = partition.replicas
+            valid[index] = partition.replicas
         except Refused as refusal:
             outcomes[index] = error_fields(refusal)
-    outcomes |= await _assign(broker, topic, good)
+    outcomes |= await _assign(broker, topic, valid)
     return [{"partition_index": index, **outcome} for index, outcome in outcomes.items()]
 
 
 def _check(
     broker: Broker, wanted: Sequence[int] | None, present: Sequence[int], *, may_resize: bool
 ) -> None:
-    """Check the assignment of a partition.
+    """Validate the assignment of a partition.
 
     Raises:
-        Refused: It cannot.
+        Refused: The assignment is invalid, or the request cancels a reassignment.
     """
     if wanted is None:
         raise Refused(
-            ErrorCode.no_reassignment_in_progress, "a reassignment is over as soon as it is made"
+            ErrorCode.no_reassignment_in_progress,
+            "nothing to cancel: reassignments complete immediately",
         )
     check_brokers(broker, wanted)
     if not may_resize and len(wanted) != len(present):
         raise Refused(
             ErrorCode.invalid_replication_factor,
-            f"the partition has {len(present)} replicas, and the request forbids to change that",
+            f"the partition has {len(present)} replicas, and the request forbids changing that",
         )
 
 
 def check_brokers(broker: Broker, node_ids: Sequence[int]) -> None:
-    """Check that these brokers exist and that none occurs twice.
+    """Validate the brokers of an assignment.
 
     Raises:
-        Refused: They are not.
+        Refused: The list is empty, or has an unknown or duplicate broker.
     """
-    known = sorted([*broker.brokers.node_ids, *broker.brokers.absent_ids])
+    registered = sorted([*broker.brokers.node_ids, *broker.brokers.absent_ids])
     distinct = set(node_ids)
-    if not distinct or len(distinct) != len(node_ids) or not distinct.issubset(known):
+    if not distinct or len(distinct) != len(node_ids) or not distinct.issubset(registered):
         raise Refused(
             ErrorCode.invalid_replica_assignment,
-            f"a partition is assigned to different brokers of {known}, not to {list(node_ids)}",
+            f"invalid assignment {list(node_ids)}: choose distinct brokers from {registered}",
         )
 
 
@@ -169,7 +170,7 @@ async def _assign(
 
 
 async def list_partition_reassignments(broker: Broker, context: Context, request: Entity) -> Values:
-    """Return that no reassignment is in progress."""
+    """Return an empty list, because no reassignment is ever in progress."""
     del broker, request
     try:
         check_right(context, DESCRIBE_CLUSTER)

@@ -1,4 +1,4 @@
-"""Errors of one item in a request with several."""
+"""Per-item errors of requests with several items."""
 
 from collections.abc import Hashable, Iterable
 from typing import TypeVar
@@ -17,7 +17,7 @@ _T = TypeVar("_T", bound=Hashable)
 
 
 class Refused(Exception):
-    """An item is refused with this error code. The text says what to change."""
+    """An item is rejected with this error code. The message says what to change."""
 
     def __init__(self, code: ErrorCode, text: str) -> None:
         super().__init__(text)
@@ -25,28 +25,28 @@ class Refused(Exception):
 
 
 def check_right(context: Context, right: Right, name: str = CLUSTER_NAME) -> None:
-    """Check that a client has a right to the resource with this name.
+    """Check that the client has a permission on the named resource.
 
     Raises:
-        Refused: It has not.
+        Refused: The client is not authorized.
     """
     if not context.allows(right, name):
         raise lacking(right, name)
 
 
 def lacking(right: Right, name: str = CLUSTER_NAME) -> Refused:
-    """Return the refusal of a client that lacks a right."""
-    return Refused(right.refusal, f"you need {right} {name}, which ACLs do not give you")
+    """Return the authorization error for a missing permission."""
+    return Refused(right.refusal, f"you need {right} {name}, which no ACL grants you")
 
 
 Refusal = Refused | InvalidConfig | TidingsError
-"""The errors that become a code and a text in the response."""
+"""The exceptions that become an error code and message in a response."""
 
 REFUSALS = (Refused, InvalidConfig, TidingsError)
 
 
 def error_fields(refusal: Refusal) -> dict[str, object]:
-    """Return the two fields for an error in administrative responses."""
+    """Return `error_code` and `error_message` for an admin response."""
     return {"error_code": _code(refusal), "error_message": str(refusal)}
 
 
@@ -61,12 +61,12 @@ def _code(refusal: Refusal) -> ErrorCode:
 
 
 async def repeated(items: Iterable[_T]) -> dict[_T, None]:
-    """Return the items that occur more than once, each once, as keys."""
+    """Return the duplicate items, as the keys of a dict."""
     seen: set[_T] = set()
-    twice: dict[_T, None] = {}
-    async for some in slices(items):
-        for item in some:
+    duplicates: dict[_T, None] = {}
+    async for chunk in slices(items):
+        for item in chunk:
             if item in seen:
-                twice[item] = None
+                duplicates[item] = None
             seen.add(item)
-    return twice
+    return duplicates

@@ -1,8 +1,8 @@
-"""SaslHandshake, v0 to v1, and SaslAuthenticate, v0 to v2, when no login is due.
+"""SaslHandshake, v0 to v1, and SaslAuthenticate, v0 to v2, outside of authentication.
 
-`tidings.kafka.server.logging_in` handles logins and their renewals before any other request. These
-handlers refuse a login on a listener without logins, or after a login that need not be renewed. The
-connection stays open.
+`tidings.kafka.server.logging_in` intercepts authentication and re-authentication. These handlers
+reject SASL requests on a listener without SASL, or in a session that never expires. The connection
+stays open.
 """
 
 from typing import Any
@@ -14,15 +14,15 @@ from tidings.protocol.wire.schema import Entity
 
 
 async def sasl_handshake(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Answer a SaslHandshake."""
+    """Reject an unexpected SaslHandshake."""
     del broker, context, request
     return {"error_code": ErrorCode.illegal_sasl_state, "mechanisms": ()}
 
 
 async def sasl_authenticate(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Answer a SaslAuthenticate."""
+    """Reject an unexpected SaslAuthenticate."""
     del broker, context, request
-    text = "SaslAuthenticate comes after a SaslHandshake, on a listener with a login"
+    text = "SaslAuthenticate must follow a SaslHandshake on a SASL listener"
     return {
         "error_code": ErrorCode.illegal_sasl_state,
         "error_message": text,

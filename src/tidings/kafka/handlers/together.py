@@ -1,4 +1,4 @@
-"""Carries out many changes of one request."""
+"""Runs the changes of one request concurrently, in bounded groups."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable
@@ -9,15 +9,16 @@ T = TypeVar("T")
 R = TypeVar("R")
 
 TOGETHER_MAX = 200
-"""The most changes at the same time. They are published together, and an entry with many more would
-take long to fold."""
+"""The maximum number of concurrent changes. They are published in one entry, and a much larger
+entry would take too long to fold.
+"""
 
 
 async def together(work: Callable[[T], Coroutine[Any, Any, R]], items: Iterable[T]) -> list[R]:
-    """Return what `work` returns for each item."""
-    left, results = iter(items), list[R]()
-    while some := list(islice(left, TOGETHER_MAX)):
+    """Run `work` for each item, and return the results in order."""
+    remaining, results = iter(items), list[R]()
+    while chunk := list(islice(remaining, TOGETHER_MAX)):
         async with asyncio.TaskGroup() as tasks:
-            going = [tasks.create_task(work(item)) for item in some]
-        results += [each.result() for each in going]
+            running = [tasks.create_task(work(item)) for item in chunk]
+        results += [task.result() for task in running]
     return results

@@ -1,11 +1,10 @@
-"""DescribeUserScramCredentials and AlterUserScramCredentials: users with a password (KIP-554).
+"""DescribeUserScramCredentials and AlterUserScramCredentials, v0 (KIP-554).
 
-DescribeUserScramCredentials, v0, returns the SCRAM mechanisms of a user, and never a salt or key.
-AlterUserScramCredentials, v0, changes them. The client sends the salted password, from which the
-broker derives the keys that it stores. Changes of several users are independent.
+Descriptions contain a user's SCRAM mechanisms, but never a salt or key. To change a credential, the
+client sends the salted password, from which the broker derives the stored keys. Each user's change
+succeeds or fails independently.
 """
 
-from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from kio.schema.errors import ErrorCode
@@ -29,28 +28,29 @@ _FINE = {"error_code": ErrorCode.none, "error_message": None}
 async def describe_user_scram_credentials(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
-    """Answer a DescribeUserScramCredentials request."""
+    """Return the mechanisms of the requested users, or of all users."""
     if not context.allows(DESCRIBE_CLUSTER):
         return {**error_fields(lacking(DESCRIBE_CLUSTER)), "results": []}
     await broker.catch_up()
     users = broker.users
-    asked = [each.name for each in request.users or ()]
-    twice = await repeated(asked)
-    names = list(dict.fromkeys(asked)) or users.names()
-    return {**_FINE, "results": (_described(users, name, name in twice) for name in names)}
+    requested = [user.name for user in request.users or ()]
+    duplicates = await repeated(requested)
+    names = list(dict.fromkeys(requested)) or users.names()
+    return {**_FINE, "results": (_described(users, name, name in duplicates) for name in names)}
 
 
 def _described(users: "Users", name: str, is_repeated: bool) -> dict[str, Any]:  # noqa: FBT001
-    found = users.credentials(name)
+    credentials = users.credentials(name)
     refusal = None
     if is_repeated:
-        refusal = Refused(ErrorCode.duplicate_resource, f"the user {name!r} is asked for twice")
-    elif not found:
+        refusal = Refused(ErrorCode.duplicate_resource, f"the user {name!r} is requested twice")
+    elif not credentials:
         refusal = Refused(
             ErrorCode.resource_not_found, f"there is no user {name!r} with a password"
         )
     infos = [
-        {"mechanism": scram.number, "iterations": one.iterations} for scram, one in found.items()
+        {"mechanism": scram.number, "iterations": credential.iterations}
+        for scram, credential in credentials.items()
     ]
     return {
         "user": name,
@@ -62,17 +62,19 @@ def _described(users: "Users", name: str, is_repeated: bool) -> dict[str, Any]: 
 async def alter_user_scram_credentials(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
-    """Answer an AlterUserScramCredentials request."""
+    """Set and delete credentials."""
     if not context.allows(ALTER_CLUSTER):
-        names = dict.fromkeys(each.name for each in (*request.deletions, *request.upsertions))
+        names = dict.fromkeys(
+            alteration.name for alteration in (*request.deletions, *request.upsertions)
+        )
         fields = error_fields(lacking(ALTER_CLUSTER))
         return {"results": ({"user": name, **fields} for name in names)}
     await broker.catch_up()
     changes: dict[str, _Change | Refused] = {}
     async for wish in Pace().over((*request.deletions, *request.upsertions)):
-        former = changes.get(wish.name)
-        if not isinstance(former, Refused):
-            changes[wish.name] = _change(broker.users, wish, is_repeated=former is not None)
+        previous = changes.get(wish.name)
+        if not isinstance(previous, Refused):
+            changes[wish.name] = _change(broker.users, wish, is_repeated=previous is not None)
     return {
         "results": (
             {"user": name, **await _carry_out(broker.users, name, change)}
@@ -82,7 +84,7 @@ async def alter_user_scram_credentials(
 
 
 def _change(users: "Users", wish: Entity, *, is_repeated: bool) -> "_Change | Refused":
-    """Return what a deletion or an upsertion changes, or why it is refused."""
+    """Return the change that a deletion or upsertion requests, or its error."""
     if is_repeated:
         return Refused(
             ErrorCode.duplicate_resource, f"a request can change the user {wish.name!r} only once"
@@ -101,7 +103,7 @@ def _change(users: "Users", wish: Entity, *, is_repeated: bool) -> "_Change | Re
 
 
 async def _carry_out(users: "Users", name: str, change: "_Change | Refused") -> dict[str, Any]:
-    """Change a user; return the fields of the result."""
+    """Apply a user's change, and return the result fields."""
     try:
         if isinstance(change, Refused):
             raise change
@@ -112,21 +114,21 @@ async def _carry_out(users: "Users", name: str, change: "_Change | Refused") -> 
 
 
 def _scram(number: int) -> "Scram":
-    """Return a SCRAM mechanism by Kafka's number."""
-    # Imported late: a broker without security starts faster without it.
+    """Return the SCRAM mechanism with Kafka's number."""
+    # Imported lazily, so that a broker without security starts faster.
     from tidings.protocol.login.scram import Scram  # noqa: PLC0415
 
-    found: Iterable[Scram] = (each for each in Scram if each.number == number)
-    for scram in found:
-        return scram
-    known = ", ".join(f"{each.number} ({each})" for each in Scram)
+    for scram in Scram:
+        if scram.number == number:
+            return scram
+    supported = ", ".join(f"{scram.number} ({scram})" for scram in Scram)
     raise Refused(
-        ErrorCode.unsupported_sasl_mechanism, f"there is no mechanism {number}, only {known}"
+        ErrorCode.unsupported_sasl_mechanism, f"unknown mechanism {number}; use {supported}"
     )
 
 
 def _check_name(name: str) -> None:
-    # Imported late: see above.
+    # Imported lazily: see above.
     from tidings.kafka.security.users import check_name  # noqa: PLC0415
 
     try:
@@ -137,7 +139,7 @@ def _check_name(name: str) -> None:
 
 def _credential(scram: "Scram", wish: Entity) -> "Credential":
     """Return the stored form of a salted password, which may have any length, as in Kafka."""
-    # Imported late: see above.
+    # Imported lazily: see above.
     from tidings.protocol.login.scram import (  # noqa: PLC0415
         ITERATIONS_MAX,
         ITERATIONS_MIN,
@@ -145,15 +147,13 @@ def _credential(scram: "Scram", wish: Entity) -> "Credential":
         credential,
     )
 
-    trouble = None
+    problem = None
     if not ITERATIONS_MIN <= wish.iterations <= ITERATIONS_MAX:
-        trouble = (
-            f"{wish.iterations} iterations; there must be {ITERATIONS_MIN} to {ITERATIONS_MAX}"
-        )
+        problem = f"iterations must be {ITERATIONS_MIN} to {ITERATIONS_MAX}, not {wish.iterations}"
     elif len(wish.salt) > SALT_BYTES_MAX:
-        trouble = f"a salt of {len(wish.salt)} bytes; there can be {SALT_BYTES_MAX}"
+        problem = f"the salt has {len(wish.salt)} bytes (limit: {SALT_BYTES_MAX})"
     elif not wish.salted_password:
-        trouble = "the salted password is empty"
-    if trouble is not None:
-        raise Refused(ErrorCode.unacceptable_credential, trouble)
+        problem = "the salted password is empty"
+    if problem is not None:
+        raise Refused(ErrorCode.unacceptable_credential, problem)
     return credential(scram, wish.salted_password, wish.salt, wish.iterations)

@@ -1,9 +1,9 @@
-"""Metrics, health and readiness; docs/operations.md has their meaning.
+"""Metrics, health and readiness, as described in docs/operations.md.
 
-`service` puts counters around a broker and serves them on the pages of `http`, in the format of
+`service` instruments a broker and serves the endpoints of `http`, in the format of
 `tidings.web.prometheus`.
 
-- `requests`, `stores` and `appends` count while the broker works.
-- `state` reads gauges when the page is requested.
-- `blob_probe` checks at intervals whether the blob store can be used.
+- `requests`, `stores` and `appends` update counters while the broker runs.
+- `state` reads gauges at scrape time.
+- `blob_probe` periodically checks that the blob store is available.
 """

@@ -1,9 +1,8 @@
-"""Probes the blob store at intervals, so that its state is known at any time.
+"""Periodically probes the blob store, so that its state is always known.
 
-The cheapest probe is a get of a blob that does not exist: no data and no list. It does not show
-whether the store accepts writes. So after a failed put of the broker, a probe puts a few bytes,
-always the same under one name. The state changes after two failures or two successes in a row, so
-single failures change nothing.
+The cheapest probe reads a nonexistent blob, which transfers no data and lists nothing. It does not
+show whether the store accepts writes, so after a failed put the probe writes a few constant bytes
+under a fixed name. The state changes only after two consecutive failures or successes.
 """
 
 import asyncio
@@ -25,7 +24,7 @@ PATIENCE_S = 5.0
 """The timeout of a probe."""
 
 IN_A_ROW = 2
-"""Failures, or successes, in a row that change the state."""
+"""The number of consecutive failures or successes that change the state."""
 
 PROBE = "probe"
 _PROBE_BYTES = b"Put to see whether anything can be put."
@@ -35,27 +34,27 @@ class BlobProbe:
     """Probes one blob store."""
 
     def __init__(self, blobs: BlobStore, puts: StoreMetrics) -> None:
-        """`puts` knows the outcomes of the broker's own puts."""
+        """`puts` records the outcomes of the broker's own puts."""
         self._blobs = blobs
         self._puts = puts
-        # Probes in a row whose outcome differs from `trouble`.
+        # Consecutive probes whose outcome contradicts `trouble`.
         self._against = 0
         self.trouble: str | None = None
-        """Why the store cannot be used; None if it can."""
+        """Why the store is unavailable, or None if it is available."""
 
     async def run(self) -> None:
         """Probe until cancelled."""
         while True:
             await self.look()
-            is_well = self.trouble is None and not self._against and not self._puts.put_failure
-            await asyncio.sleep(INTERVAL_S if is_well else RETRY_S)
+            is_healthy = self.trouble is None and not self._against and not self._puts.put_failure
+            await asyncio.sleep(INTERVAL_S if is_healthy else RETRY_S)
 
     async def look(self) -> None:
         """Probe once."""
         self._note(await self._probe())
 
     async def _probe(self) -> str | None:
-        """Return why the store cannot be used now; None if it can."""
+        """Return why the store is unavailable right now, or None."""
         try:
             async with asyncio.timeout(PATIENCE_S):
                 if self._puts.put_failure is None:
@@ -64,7 +63,7 @@ class BlobProbe:
                     await self._blobs.put(PROBE, _PROBE_BYTES)
                     self._puts.put_failure = None
         except TimeoutError:
-            return f"no answer in {PATIENCE_S:g} s"
+            return f"no response within {PATIENCE_S:g} s"
         except TidingsError as error:
             return str(error)
         return None

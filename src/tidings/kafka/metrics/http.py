@@ -1,4 +1,4 @@
-"""The pages `/metrics`, `/healthz` and `/readyz`.
+"""The endpoints `/metrics`, `/healthz` and `/readyz`.
 
 Any client that can connect may read them.
 """
@@ -21,12 +21,12 @@ class Page(NamedTuple):
 
 
 Pages = Mapping[str, Callable[[], Awaitable[Page]]]
-"""The function that makes the page of each path."""
+"""The function that renders each path."""
 
 
 def pages_application(pages: Pages) -> "ASGIApp":
-    """Return the application that answers GET and HEAD with these pages."""
-    from starlette.applications import Starlette  # noqa: PLC0415 -- only when somebody asks
+    """Return an ASGI application that serves these pages for GET and HEAD."""
+    from starlette.applications import Starlette  # noqa: PLC0415 -- slow, so imported lazily
     from starlette.requests import Request  # noqa: PLC0415
     from starlette.responses import PlainTextResponse, Response  # noqa: PLC0415
     from starlette.routing import Route  # noqa: PLC0415
@@ -36,7 +36,7 @@ def pages_application(pages: Pages) -> "ASGIApp":
         return Response(page.body, page.status, {"Content-Type": page.content_type})
 
     async def nowhere(_request: Request, _error: Exception) -> Response:
-        return PlainTextResponse(f"there are {', '.join(pages)}\n", 404)
+        return PlainTextResponse(f"not found; available paths: {', '.join(pages)}\n", 404)
 
     return Starlette(
         routes=[Route(path, answer) for path in pages], exception_handlers={404: nowhere}

@@ -1,4 +1,4 @@
-"""Counts calls to the stores, with wrappers around them."""
+"""Wrappers that count and time the calls to the stores."""
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -25,10 +25,10 @@ _ENTRY_BYTES = tuple(256.0 * 4**power for power in range(8))
 
 
 class StoreMetrics:
-    """Counters of the calls to both stores, and the newest checkpoint."""
+    """Metrics about calls to both stores, and about the latest checkpoint."""
 
     def __init__(self, now_s: Callable[[], float], wall_ms: Callable[[], int]) -> None:
-        """`now_s` is a clock that does not jump, `wall_ms` the wall clock."""
+        """`now_s` is a monotonic clock, and `wall_ms` is the wall clock."""
         self._now_s = now_s
         self._wall_ms = wall_ms
         self._durations: dict[tuple[str, str], Histogram] = {}
@@ -37,13 +37,13 @@ class StoreMetrics:
         self.publishes: dict[str, int] = {}
         self.entry_bytes = Histogram(_ENTRY_BYTES)
         self.checkpoint_slot = 0
-        # None: this process has written none.
+        # None until this process writes a checkpoint.
         self._checkpoint_ms: int | None = None
         self.put_failure: str | None = None
         """Why the last put of a blob failed; None if it succeeded."""
 
     def around(self, storage: Storage) -> Storage:
-        """Return the storage with counting stores."""
+        """Return the storage with instrumented stores."""
         return Stores(
             CountedOrderStore(storage.order, self),
             CountedBlobStore(storage.blobs, self),
@@ -66,7 +66,7 @@ class StoreMetrics:
             self._durations[key].observe(self._now_s() - begun_s)
 
     def carried(self, store: str, name: str, size_bytes: int) -> None:
-        """Count bytes of a call to or from a store."""
+        """Count the bytes that a call transferred."""
         key = (store, name)
         self._bytes[key] = self._bytes.get(key, 0) + size_bytes
 
@@ -75,7 +75,7 @@ class StoreMetrics:
         self.publishes[outcome] = self.publishes.get(outcome, 0) + 1
 
     def checkpointed(self, cell: bytes) -> None:
-        """Note a checkpoint that was named."""
+        """Record that a checkpoint was committed to its cell."""
         self.checkpoint_slot = checkpoint_slot(cell)
         self._checkpoint_ms = self._wall_ms()
 
@@ -84,7 +84,7 @@ class StoreMetrics:
         yield Family(
             "tidings_store_call_duration_seconds",
             "histogram",
-            "Calls to the stores; an append to the order store is a sync of the disk.",
+            "Duration of store calls. An append to the order store includes a disk sync.",
             [
                 sample
                 for (store, call), durations in sorted(self._durations.items())
@@ -94,7 +94,7 @@ class StoreMetrics:
         yield Family(
             "tidings_store_call_failures_total",
             "counter",
-            "Calls to the stores that failed: a full disk, say.",
+            "Failed store calls, for example because of a full disk.",
             [
                 Sample(count, {"store": store, "call": call})
                 for (store, call), count in sorted(self._failures.items())
@@ -103,7 +103,7 @@ class StoreMetrics:
         yield Family(
             "tidings_store_call_bytes_total",
             "counter",
-            "Bytes that calls to the stores took there, or brought from them.",
+            "Bytes written to or read from the stores.",
             [
                 Sample(count, {"store": store, "call": call})
                 for (store, call), count in sorted(self._bytes.items())
@@ -112,7 +112,7 @@ class StoreMetrics:
         yield Family(
             "tidings_publishes_total",
             "counter",
-            "Conditional appends to the journal by outcome; all but 'appended' are tried again.",
+            "Conditional appends to the journal by outcome; all but 'appended' are retried.",
             [Sample(count, {"outcome": name}) for name, count in sorted(self.publishes.items())],
         )
         yield Family(
@@ -124,14 +124,14 @@ class StoreMetrics:
         yield Family(
             "tidings_checkpoint_slot",
             "gauge",
-            "The slot below which the newest checkpoint reaches.",
+            "The first slot that the latest checkpoint does not cover.",
             [Sample(self.checkpoint_slot)],
         )
         if self._checkpoint_ms is not None:
             yield Family(
                 "tidings_checkpoint_timestamp_seconds",
                 "gauge",
-                "When this process last named a checkpoint, in seconds since 1970.",
+                "When this process last committed a checkpoint, as a Unix timestamp.",
                 [Sample(self._checkpoint_ms / 1000)],
             )
 
@@ -154,7 +154,7 @@ class CountedOrderStore:
     async def append_after(self, slot: Slot, entry: bytes, before: bytes) -> AppendOutcome:
         """See `ChainedOrderStore`."""
         outcome = await self.append_with_blobs(slot, entry, before, ())
-        assert not isinstance(outcome, BlobsLost), "no blobs were asked for"
+        assert not isinstance(outcome, BlobsLost), "the append names no blobs"
         return outcome
 
     async def append_with_blobs(
@@ -179,10 +179,10 @@ class CountedOrderStore:
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         """See `OrderStore`."""
         with self._metrics.call("order", "read"):
-            found = await self._store.read(start, count_max)
-        if not isinstance(found, Trimmed):
-            self._metrics.carried("order", "read", sum(map(len, found)))
-        return found
+            entries = await self._store.read(start, count_max)
+        if not isinstance(entries, Trimmed):
+            self._metrics.carried("order", "read", sum(map(len, entries)))
+        return entries
 
     async def trim(self, below: Slot) -> None:
         """See `OrderStore`."""

@@ -1,4 +1,4 @@
-"""Logs which clients the broker refused, a bounded number of times."""
+"""Rate-limited warnings about rejected clients."""
 
 import asyncio
 import logging
@@ -6,39 +6,39 @@ import logging
 logger = logging.getLogger(__name__)
 
 INTERVAL_S = 60.0
-"""The log names a client once in this time for each kind of trouble, with a count."""
+"""The minimum interval between warnings about one client and kind of problem."""
 
 CLIENTS_MAX = 1000
-"""The most clients that have their own count; others share one."""
+"""The maximum number of clients that are tracked separately. The others share one entry."""
 
 _OTHERS = "other clients"
 
 
 class Complaints:
-    """The log's lines about refused clients."""
+    """Logs and counts rejected clients."""
 
     def __init__(self) -> None:
-        # By host and trouble: the time of the next line, and the refusals since the last one.
+        # By host and problem: when to log next, and the rejections since the last warning.
         self._said: dict[tuple[str, str], tuple[float, int]] = {}
         self.count = 0
-        """The number of refusals since the start."""
+        """The number of rejections since startup."""
 
     def say(self, host: str, trouble: str, reason: str) -> None:
-        """Log why a client was refused, unless a line about the same trouble is recent.
+        """Log why a client was rejected, unless the same problem was logged recently.
 
-        Clients behind one address may have different kinds of trouble.
+        Clients behind one address may have different problems.
         """
         self.count += 1
         now = asyncio.get_running_loop().time()
         if (host, trouble) not in self._said and len(self._said) >= CLIENTS_MAX:
-            self._said = {each: told for each, told in self._said.items() if told[0] > now}
+            self._said = {client: entry for client, entry in self._said.items() if entry[0] > now}
             if len(self._said) >= CLIENTS_MAX:
                 host = _OTHERS
         key = host, trouble
-        until, unsaid = self._said.get(key, (0.0, 0))
+        until, suppressed = self._said.get(key, (0.0, 0))
         if now < until:
-            self._said[key] = (until, unsaid + 1)
+            self._said[key] = (until, suppressed + 1)
             return
         self._said[key] = (now + INTERVAL_S, 0)
-        since = f"; {unsaid} times more before this" if unsaid else ""
-        logger.warning("turned %s away: %s%s", host, reason, since)
+        since = f"; {suppressed} more since the last warning" if suppressed else ""
+        logger.warning("rejected %s: %s%s", host, reason, since)

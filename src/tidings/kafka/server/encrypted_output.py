@@ -1,6 +1,7 @@
-"""Sends responses over TLS in parts, so that the event loop goes on between them.
+"""Sends TLS responses in chunks, yielding to the event loop between them.
 
-A transport encrypts at once whatever it gets, which takes 70 ms for a Fetch response of 50 MB.
+A transport synchronously encrypts everything that it is given, which takes 70 ms for a 50 MB Fetch
+response.
 """
 
 import asyncio
@@ -9,26 +10,27 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 RECORD_BYTES = 16 * 1024
-"""The most bytes in one TLS record. Smaller buffers are joined, because each becomes a record, and
-a response may have thousands: a header, and many small batches."""
+"""The maximum size of a TLS record. Smaller buffers are joined, because each would become a record,
+and a response may have thousands: a header and many small batches.
+"""
 
 PART_BYTES = 1024 * 1024
-"""The most bytes that are encrypted in one turn of the event loop."""
+"""The maximum number of bytes to encrypt per event loop iteration."""
 
 
 class EncryptedOutput(asyncio.Transport):
-    """A transport with TLS that takes its time for large responses."""
+    """A TLS transport that spreads large writes over several loop iterations."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
         super().__init__()
         self._transport = transport
-        # What `transport` has not got yet.
+        # Buffers that have not been passed to `transport` yet.
         self._waiting: deque[bytes | memoryview] = deque()
         self._waiting_bytes = 0
         self._is_closing = False
 
     def writelines(self, list_of_data: Iterable[Any]) -> None:
-        """Send buffers after all others."""
+        """Queue buffers for sending."""
         is_idle = not self._waiting
         for buffer in joined(list_of_data):
             self._waiting.append(buffer)
@@ -51,7 +53,7 @@ class EncryptedOutput(asyncio.Transport):
             self._transport.close()
 
     def get_write_buffer_size(self) -> int:
-        """Return how many bytes are not sent."""
+        """Return the number of unsent bytes."""
         return self._waiting_bytes + self._transport.get_write_buffer_size()
 
     def close(self) -> None:
@@ -61,7 +63,7 @@ class EncryptedOutput(asyncio.Transport):
             self._transport.close()
 
     def abort(self) -> None:
-        """Close the connection at once."""
+        """Close the connection immediately, discarding unsent data."""
         self._waiting.clear()
         self._waiting_bytes = 0
         self._transport.abort()
@@ -80,7 +82,7 @@ class EncryptedOutput(asyncio.Transport):
 
 
 def joined(buffers: Iterable[bytes | memoryview]) -> Iterator[bytes | memoryview]:
-    """Yield the same bytes in buffers that are neither small nor larger than a part."""
+    """Yield the same bytes, with small buffers joined and large ones split at `PART_BYTES`."""
     small: list[bytes | memoryview] = []
     size = 0
     for buffer in buffers:

@@ -1,8 +1,8 @@
-"""Receives the clients of listeners with TLS or a login.
+"""Accepts clients on listeners with TLS or SASL.
 
-Such a client is a *guest* until it has authenticated. Then a `Connection` takes over. There is room
-for `GUESTS_MAX` guests. When more come, the broker disconnects the oldest: an honest client is a
-guest for milliseconds, so that clients that only connect displace each other.
+Such a client is a *guest* until it has authenticated, and then a `Connection` takes over. Beyond
+`GUESTS_MAX` guests, the oldest is disconnected. A legitimate client is a guest only for
+milliseconds, so clients that connect without authenticating displace each other.
 """
 
 import asyncio
@@ -34,31 +34,31 @@ from tidings.protocol.wire.codec import Buffers
 logger = logging.getLogger(__name__)
 
 SHUTDOWN_PATIENCE_S = 5.0
-"""The time that a client has to confirm the end of a TLS connection."""
+"""How long a client may take to confirm a TLS shutdown."""
 
 ACCEPT_PAUSE_S = 1.0
-"""The pause of a listener after it could not accept a client."""
+"""How long a listener pauses after `accept` fails."""
 
 _REASONS = {
-    "CERTIFICATE_VERIFY_FAILED": "its certificate is refused",
-    "HTTP_REQUEST": "it speaks HTTP on a listener for Kafka's clients",
-    "NO_SHARED_CIPHER": "it knows no cipher that this broker offers",
-    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "it showed no certificate, which this listener requires",
-    "SSLV3_ALERT_BAD_CERTIFICATE": "it refuses the certificate of this broker",
-    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "it finds that the certificate of this broker has expired",
-    "SSLV3_ALERT_CERTIFICATE_UNKNOWN": "it refuses the certificate of this broker",
-    "TLSV1_ALERT_UNKNOWN_CA": "it does not know who issued the certificate of this broker",
-    "UNSUPPORTED_PROTOCOL": "it only speaks versions of TLS before 1.2",
-    "WRONG_VERSION_NUMBER": "it speaks without TLS on a listener with TLS",
+    "CERTIFICATE_VERIFY_FAILED": "its certificate failed verification",
+    "HTTP_REQUEST": "it sent an HTTP request to a Kafka listener",
+    "NO_SHARED_CIPHER": "it supports none of this broker's ciphers",
+    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "it sent no certificate, but this listener requires one",
+    "SSLV3_ALERT_BAD_CERTIFICATE": "it rejected this broker's certificate",
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "it reports that this broker's certificate has expired",
+    "SSLV3_ALERT_CERTIFICATE_UNKNOWN": "it rejected this broker's certificate",
+    "TLSV1_ALERT_UNKNOWN_CA": "it does not trust the issuer of this broker's certificate",
+    "UNSUPPORTED_PROTOCOL": "it supports only TLS versions older than 1.2",
+    "WRONG_VERSION_NUMBER": "it sent plaintext to a TLS listener",
 }
-"""The meaning of OpenSSL's reasons."""
+"""Explanations of OpenSSL's reason codes."""
 
 Admit = Callable[[Guest, ListenerSettings, str, Login | None], None]
-"""Admits a guest of a listener with its principal. The guest may have to renew its login."""
+"""Admits a guest with its listener and principal, and its login if that must be renewed."""
 
 
 class Entrance:
-    """The guests of all listeners."""
+    """Authenticates the guests of all listeners."""
 
     def __init__(
         self,
@@ -69,10 +69,10 @@ class Entrance:
         *,
         end_user: Callable[[str], int],
     ) -> None:
-        """Receive guests in `tasks`; `end_user` ends the connections of a principal.
+        """Handle guests in `tasks`. `end_user` closes the connections of a principal.
 
         Raises:
-            InvalidRequest: The certificate cannot be used, or there is none and there must be.
+            InvalidRequest: A required certificate is missing or unusable.
         """
         settings = broker.settings
         self._broker = broker
@@ -80,16 +80,16 @@ class Entrance:
         self._handler = handler
         self._admit = admit
         self._ways = ways_in(settings)
-        # The tasks that accept clients and renew the certificates.
+        # The tasks that accept clients and reload certificates.
         self._doors: list[asyncio.Task[None]] = []
-        # The task of each guest; the oldest comes first.
+        # The task of each guest, oldest first.
         self._guests: dict[asyncio.Task[None], None] = {}
         self.complaints = Complaints()
         self._authenticators: dict[LoginSettings, Authenticator] = {}
         self._open: list[Listening] = []
-        for way in dict.fromkeys(self._ways.values()):
-            look = way.certificates.keep_fresh(broker.clock, partial(self._warn, way))
-            self._doors.append(tasks.create_task(look))
+        for tls in dict.fromkeys(self._ways.values()):
+            reloading = tls.certificates.keep_fresh(broker.clock, partial(self._warn, tls))
+            self._doors.append(tasks.create_task(reloading))
         for listener in settings.every_listener:
             login = settings.login_of(listener)
             if listener.protocol.has_login and login not in self._authenticators:
@@ -117,34 +117,34 @@ class Entrance:
     @property
     def certificate_expires_s(self) -> float | None:
         """See `Guests`."""
-        found = [each.certificates.expires_s for each in self._ways.values()]
-        return min((each for each in found if each is not None), default=None)
+        expiry_times = [item.certificates.expires_s for item in self._ways.values()]
+        return min((item for item in expiry_times if item is not None), default=None)
 
     async def _prepare(self) -> None:
-        for each in self._authenticators.values():
-            await each.prepare()
-        for each in self._authenticators.values():
-            await each.read_keys()
+        for authenticator in self._authenticators.values():
+            await authenticator.prepare()
+        for authenticator in self._authenticators.values():
+            await authenticator.read_keys()
 
     def open(self, listening: Listening) -> None:
-        """Receive the clients of a listener from now on."""
+        """Start accepting clients on a listener."""
         warn_of_weakness(self._broker.settings, listening)
         self._open.append(listening)
-        door = self._tasks.create_task(self._receive(listening))
-        # Also if it was cancelled before it began.
-        door.add_done_callback(lambda _: listening.socket.close())
-        self._doors.append(door)
+        acceptor = self._tasks.create_task(self._receive(listening))
+        # A callback, so that the socket is closed even if the task is cancelled before it starts.
+        acceptor.add_done_callback(lambda _: listening.socket.close())
+        self._doors.append(acceptor)
 
     def _warn(self, way: Way) -> None:
         """Warn again if clients will refuse a new certificate."""
-        for each in self._open:
-            if self._ways.get(each.settings.name) is way:
-                warn_of_weakness(self._broker.settings, each)
+        for listening in self._open:
+            if self._ways.get(listening.settings.name) is way:
+                warn_of_weakness(self._broker.settings, listening)
 
     def close(self) -> None:
-        """Receive no more clients."""
-        for door in self._doors:
-            door.cancel()
+        """Stop accepting clients."""
+        for task in self._doors:
+            task.cancel()
 
     def clear(self) -> None:
         """Disconnect all guests."""
@@ -154,9 +154,9 @@ class Entrance:
             authenticator.close()
 
     def renew_certificate(self) -> None:
-        """Read changed certificates again."""
-        for each in self._ways.values():
-            each.certificates.renew()
+        """Reload certificates that have changed."""
+        for tls in self._ways.values():
+            tls.certificates.renew()
 
     async def _receive(self, listening: Listening) -> None:
         loop = asyncio.get_running_loop()
@@ -165,8 +165,8 @@ class Entrance:
             try:
                 client, address = await loop.sock_accept(listening.socket)
             except OSError as error:
-                # The client has left already, or this process has too many files open.
-                logger.info("a client could not be received: %s", error)
+                # The client has already disconnected, or the process is out of file descriptors.
+                logger.info("cannot accept a client: %s", error)
                 await asyncio.sleep(ACCEPT_PAUSE_S)
                 continue
             peer = Peer(Client(plain_address(address).host), listening.told)
@@ -175,13 +175,13 @@ class Entrance:
     def _welcome(self, client: socket.socket, coming: Coroutine[Any, Any, None]) -> None:
         if len(self._guests) >= GUESTS_MAX:
             oldest = next(iter(self._guests))
-            # At once: it takes some turns of the loop to end, in which more may come.
+            # Remove it now: cancellation takes a few loop iterations, in which more may arrive.
             del self._guests[oldest]
             oldest.cancel()
             self.complaints.say(
                 "the oldest guest",
                 "room",
-                f"{GUESTS_MAX} clients have connected and not shown who they are",
+                f"{GUESTS_MAX} clients have connected without authenticating",
             )
         arrival = self._tasks.create_task(coming)
         self._guests[arrival] = None
@@ -190,7 +190,7 @@ class Entrance:
     def _forget(self, client: socket.socket, arrival: asyncio.Task[None]) -> None:
         self._guests.pop(arrival, None)
         if arrival.cancelled():
-            # It may not even have begun.
+            # The task may not have started.
             client.close()
 
     async def _bring_in(
@@ -204,7 +204,7 @@ class Entrance:
                 await self._connect(guest, client, listener)
                 if has_login:
                     login = await self._log_in(guest, peer, listener)
-                    assert login.session is not None, "it is in"
+                    assert login.session is not None, "the login succeeded"
                     ends = login.session.ends_s is not None
                     owner = user(login.session.user)
                     self._admit(guest, listener, owner, login if ends else None)
@@ -212,26 +212,26 @@ class Entrance:
                     self._admit(guest, listener, self._owner_of(guest, listener), None)
         except LoginRefused as error:
             self.complaints.say(peer.client.host, "login", str(error))
-            # The client still has to read why.
+            # Close gracefully, so that the client can read the error.
             guest.transport.close()
         except (ssl.SSLError, InvalidRequest, TimeoutError) as error:
             self.complaints.say(peer.client.host, type(error).__name__, _reason(error))
         except (OSError, EOFError):
-            # It has left, as a check of whether somebody listens does.
+            # The client disconnected, as a port check does.
             pass
         except Exception:
-            # A bug must not end the broker.
-            logger.exception("a client of %s could not be let in", listener.name)
+            # A bug must not crash the broker.
+            logger.exception("cannot admit a client on listener %s", listener.name)
         finally:
             guest.leave()
 
     async def _connect(
         self, guest: Guest, client: socket.socket, listener: ListenerSettings
     ) -> None:
-        """Connect a guest to its client, with TLS if the protocol says so.
+        """Attach a guest to the client's socket, with TLS if the listener uses it.
 
         Raises:
-            OSError: The client does not agree, or has left; SSLError tells why.
+            OSError: The client disconnected, or the handshake failed (an SSLError with the reason).
         """
         loop = asyncio.get_running_loop()
         if listener.protocol.is_encrypted:
@@ -245,8 +245,8 @@ class Entrance:
         else:
             await loop.connect_accepted_socket(lambda: guest, client)
         if not guest.is_connected:
-            # So it is when a connection breaks in the middle of the handshake.
-            raise ConnectionResetError("it has left")
+            # This happens when the connection breaks during the handshake.
+            raise ConnectionResetError("the client disconnected")
 
     async def _log_in(self, guest: Guest, peer: Peer, listener: ListenerSettings) -> Login:
         settings = self._broker.settings
@@ -259,29 +259,31 @@ class Entrance:
         return login
 
     def _owner_of(self, guest: Guest, listener: ListenerSettings) -> str:
-        """Return the principal that a guest's certificate stands for.
+        """Return the principal of a guest's certificate.
 
         Raises:
-            InvalidRequest: The certificate has a name that no rule matches.
+            InvalidRequest: No mapping rule matches the certificate's subject.
         """
         if not guest.transport.get_extra_info("peercert"):
             return ANONYMOUS
-        # The text that Python makes of it lacks the types of values, which are part of the name.
+        # Python's decoded form lacks the value types, which are part of the name.
         certificate = guest.transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
         name = distinguished_name(certificate)
-        found = self._ways[listener.name].rules.user_of(name)
-        if found is None:
+        user_name = self._ways[listener.name].rules.user_of(name)
+        if user_name is None:
             raise InvalidRequest(f"no rule matches the name in its certificate, {name!r}")
-        return user(found)
+        return user(user_name)
 
 
 def _reason(error: Exception) -> str:
     match error:
         case TimeoutError():
-            return f"it has not shown who it is within {GUEST_PATIENCE_S:g} s"
+            return f"it did not authenticate within {GUEST_PATIENCE_S:g} s"
         case ssl.SSLCertVerificationError():
-            return f"its certificate is refused: {error.verify_message}"
+            return f"its certificate failed verification: {error.verify_message}"
         case ssl.SSLError():
-            return _REASONS.get(error.reason or "", f"no TLS handshake: {error.reason or error}")
+            return _REASONS.get(
+                error.reason or "", f"TLS handshake failed: {error.reason or error}"
+            )
         case _:
             return str(error)

@@ -1,4 +1,4 @@
-"""The protocol of a client that has connected and not authenticated yet."""
+"""The asyncio protocol for a client that has connected but not yet authenticated."""
 
 import asyncio
 from typing import cast
@@ -6,19 +6,19 @@ from typing import cast
 from tidings.protocol.wire.framing import SIZE_BYTES, read_size
 
 GUESTS_MAX = 1000
-"""The most such clients at a time."""
+"""The maximum number of unauthenticated connections."""
 
 GUEST_PATIENCE_S = 30.0
-"""The time that a client has for its TLS handshake and its login."""
+"""The timeout for the TLS handshake and authentication together."""
 
 
 class Guest(asyncio.Protocol):
-    """Keeps the bytes of a client until a login reads them, or a `Connection` takes over."""
+    """Buffers a client's bytes until the login reads them or a `Connection` takes over."""
 
     def __init__(self, unread_bytes_max: int | None) -> None:
-        """Break the connection of a client that sends more than this without being read.
+        """Abort the connection if more than `unread_bytes_max` are buffered.
 
-        None: a `Connection` takes over as soon as the client has sent something.
+        Use None if a `Connection` takes over as soon as the client sends anything.
         """
         self._bytes_max = unread_bytes_max
         self._received = bytearray()
@@ -26,12 +26,12 @@ class Guest(asyncio.Protocol):
         self._is_lost = False
         self._successor: asyncio.Protocol | None = None
         self.is_connected = False
-        """Whether the connection was ready at some time; it may be lost by now."""
+        """Whether the connection was ever established. It may have been lost since."""
         self.transport: asyncio.Transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See `asyncio.Protocol`."""
-        # Not asserted: the transports of uvloop are of no class of asyncio's.
+        # A cast, because uvloop's transports do not subclass asyncio's.
         self.transport = cast("asyncio.Transport", transport)
         self.is_connected = True
 
@@ -54,7 +54,7 @@ class Guest(asyncio.Protocol):
             self.leave()
 
     def leave(self) -> None:
-        """Break the connection, unless another protocol has taken over."""
+        """Abort the connection, unless another protocol has taken over."""
         if self.is_connected and self._successor is None and not self.transport.is_closing():
             self.transport.abort()
 
@@ -62,8 +62,8 @@ class Guest(asyncio.Protocol):
         """Return the next request or token.
 
         Raises:
-            InvalidRequest: It is too large for a client that has not logged in.
-            EOFError: The client has left.
+            InvalidRequest: The frame exceeds the limit for unauthenticated clients.
+            EOFError: The client disconnected.
         """
         assert self._bytes_max is not None, "a connection reads the requests of other guests"
         while True:
@@ -75,21 +75,21 @@ class Guest(asyncio.Protocol):
                     del received[:end]
                     return frame
             if self._is_lost:
-                raise EOFError("it has left")
+                raise EOFError("the client disconnected")
             self._news.clear()
             await self._news.wait()
 
     def write_frame(self, data: bytes) -> None:
-        """Send a token without a header, unless the client has left."""
+        """Send a token without a header, unless the client has disconnected."""
         self.write(len(data).to_bytes(SIZE_BYTES, "big") + data)
 
     def write(self, data: bytes) -> None:
-        """Send bytes, unless the client has left."""
+        """Send bytes, unless the client has disconnected."""
         if not (self._is_lost or self.transport.is_closing()):
             self.transport.write(data)
 
     def give_way(self, successor: asyncio.Protocol) -> None:
-        """Hand the client, and the bytes that it has sent, over to another protocol."""
+        """Hand the connection and its buffered bytes over to another protocol."""
         self._successor = successor
         self.transport.set_protocol(successor)
         successor.connection_made(self.transport)

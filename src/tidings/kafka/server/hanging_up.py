@@ -1,4 +1,4 @@
-"""Reads the rest from a client's socket, and ends the connection."""
+"""Drains and shuts down client sockets."""
 
 import asyncio
 import contextlib
@@ -9,18 +9,18 @@ _CHUNK_BYTES = 256 * 1024
 
 
 def unread(transport: asyncio.BaseTransport) -> Iterator[bytes]:
-    """Yield the bytes that arrived before the connection broke and that the transport left unread.
+    """Yield the bytes that the transport left unread when the connection broke.
 
     A client may send several requests and close without reading a response. The transport then
-    breaks at the second response, and drops the requests that it has not read yet. The system's
-    receive buffer bounds the rest.
+    fails on the second response and drops the requests that it has not read. The kernel's receive
+    buffer bounds their size.
     """
-    found = _descriptor(transport)
-    if found is None or transport.get_extra_info("sslcontext") is not None:
+    descriptor = _descriptor(transport)
+    if descriptor is None or transport.get_extra_info("sslcontext") is not None:
         return
-    handle = socket.socket(fileno=found)
+    handle = socket.socket(fileno=descriptor)
     try:
-        # The end of the stream, nothing more for now, or a reset by the client.
+        # Stop at the end of the stream, when no data is available, or on a reset.
         with contextlib.suppress(OSError):
             while data := handle.recv(_CHUNK_BYTES):
                 yield data
@@ -29,19 +29,19 @@ def unread(transport: asyncio.BaseTransport) -> Iterator[bytes]:
 
 
 def hang_up(transport: asyncio.BaseTransport) -> None:
-    """Tell the client that the connection has ended, even if another process has its socket open.
+    """Shut the connection down, even if another process has its socket open.
 
-    A forked process, as of `multiprocessing`, has copies of all sockets. If this process only
-    closed its own, the client would wait.
+    A forked process, such as a `multiprocessing` worker, has copies of all sockets. If this process
+    only closed its own copy, the client would keep waiting.
     """
-    found = _descriptor(transport)
-    if found is not None:
-        shut_down(found)
+    descriptor = _descriptor(transport)
+    if descriptor is not None:
+        shut_down(descriptor)
 
 
 def shut_down(descriptor: int) -> None:
-    """End a connection, or stop listening, in every process that has this socket open."""
-    # The client may have ended it already.
+    """Shut down a connected or listening socket in every process that has it open."""
+    # The client may have closed it already.
     with contextlib.suppress(OSError):
         handle = socket.socket(fileno=descriptor)
         try:
@@ -51,6 +51,6 @@ def shut_down(descriptor: int) -> None:
 
 
 def _descriptor(transport: asyncio.BaseTransport) -> int | None:
-    found = transport.get_extra_info("socket")
-    descriptor = -1 if found is None else int(found.fileno())
+    handle = transport.get_extra_info("socket")
+    descriptor = -1 if handle is None else int(handle.fileno())
     return descriptor if descriptor >= 0 else None

@@ -1,4 +1,4 @@
-"""Opens the listeners of a broker, and finds the addresses that clients get."""
+"""Opens a broker's listeners, and determines their advertised addresses."""
 
 import errno
 import socket
@@ -13,13 +13,13 @@ from tidings.kafka.server.request_handler import REQUEST_HANDLER, RequestHandler
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
 
 BACKLOG = 1024
-"""The most connections that the system accepts before the broker does."""
+"""The length of the kernel's accept queue."""
 
 _MAPPED = "::ffff:"
 """The prefix of an IPv4 address on an IPv6 socket."""
 
 NAMED = "--listen"
-"""The option that sets host and port of a listener with a name."""
+"""The option that configures named listeners."""
 
 
 class Listening(NamedTuple):
@@ -28,23 +28,23 @@ class Listening(NamedTuple):
     settings: ListenerSettings
     socket: socket.socket
     request_handler: RequestHandler = REQUEST_HANDLER
-    """Handles its requests, including those of services in the broker's own process."""
+    """Handles the listener's requests, including those of in-process services."""
 
     @property
     def address(self) -> Address:
-        """The address on which it listens."""
+        """The bound address."""
         return plain_address(self.socket.getsockname())
 
     @property
     def told(self) -> Listener:
-        """The address that other brokers give to clients."""
+        """The advertised address, which other brokers give to clients."""
         return self.settings.reached_at(self.address)
 
 
 def listen(host: str, port: int) -> socket.socket:
-    """Listen on an address; port 0 takes any that is free.
+    """Listen on an address. Port 0 selects a free port.
 
-    On `::` clients of IPv4 are answered as well, as by Kafka and by most servers.
+    On `::`, IPv4 clients are accepted too, as in Kafka and most other servers.
 
     Raises:
         OSError: The address is in use, or does not belong to this machine.
@@ -69,27 +69,27 @@ def plain_address(found: Sequence[Any]) -> Address:
 
 
 def listen_as_told(settings: BrokerSettings) -> Sequence[Listening]:
-    """Listen on the addresses of all listeners, in the order of `every_listener`.
+    """Open all listeners, in the order of `every_listener`.
 
     Raises:
-        InvalidRequest: An address cannot be used; the text says what to do.
+        InvalidRequest: An address cannot be bound. The message says what to do.
     """
     with ExitStack() as stack:
-        found = []
-        for each in settings.every_listener:
-            option = NAMED if each.name else "--port"
-            taken = stack.enter_context(listen_or_advise(each.host, each.port, option))
-            port = int(taken.getsockname()[1])
-            found.append(Listening(replace(each, port=port), taken))
+        opened = []
+        for listener in settings.every_listener:
+            option = NAMED if listener.name else "--port"
+            bound = stack.enter_context(listen_or_advise(listener.host, listener.port, option))
+            port = int(bound.getsockname()[1])
+            opened.append(Listening(replace(listener, port=port), bound))
         stack.pop_all()
-        return found
+        return opened
 
 
 def listen_or_advise(host: str, port: int, option: str) -> socket.socket:
-    """Listen on an address; `option` is the option that sets the port.
+    """Listen on an address. `option` names the option that sets the port, for error messages.
 
     Raises:
-        InvalidRequest: The address cannot be used; the text says what to do.
+        InvalidRequest: The address cannot be bound. The message says what to do.
     """
     try:
         return listen(host, port)
@@ -100,8 +100,8 @@ def listen_or_advise(host: str, port: int, option: str) -> socket.socket:
 def _advice(error: OSError, where: str, option: str) -> str:
     if error.errno == errno.EADDRINUSE:
         return (
-            f"Something listens on {where} already. Stop it, or choose another port with {option}; "
-            "0 takes one that is free."
+            f"{where} is already in use. Stop the process that listens there, or choose another "
+            f"port with {option}; 0 selects a free one."
         )
     options = option if option == NAMED else f"--host and {option}"
     return f"Cannot listen on {where}: {error.strerror}. Choose another address with {options}."

@@ -1,4 +1,4 @@
-"""The process of a broker: its limit of open files, signals to stop, and garbage collection."""
+"""Process-wide settings of a broker: the open file limit, stop signals and garbage collection."""
 
 import asyncio
 import gc
@@ -9,25 +9,26 @@ from collections.abc import Callable, Mapping
 from types import FrameType
 
 OPEN_MAX = 10_240
-"""The most open files on macOS, which reports no limit."""
+"""The maximum number of open files on macOS, which reports no limit."""
 
 GARBAGE_THRESHOLDS = (10_000, 2, 250)
-"""Python looks for cycles this seldom (its default: 700, 10, 10). A broker frees nearly all objects
-by counting references: looking took 7 % of all instructions of small Produce requests. The second
-number bounds the pauses in between to some milliseconds."""
+"""Thresholds for rarer collections (Python's default: 700, 10, 10). Reference counting frees nearly
+all of a broker's objects, and cycle detection took 7 % of the instructions of small Produce
+requests. The second number keeps the intermediate pauses to a few milliseconds.
+"""
 
 _OLDEST = 2
 """The generation of a full collection."""
 
 WHOLE_EVERY = 20
-"""Every so many full collections, the collector looks at all objects."""
+"""One in this many full collections also scans frozen objects."""
 
 
 def spare_garbage_collection() -> None:
-    """Shorten the pauses of the garbage collector, which stop all threads.
+    """Shorten garbage collection pauses, which stop all threads.
 
-    A full collection leaves out the objects that have survived another one, such as imported
-    modules and the state of the log.
+    A full collection skips the objects that survived an earlier one, such as imported modules and
+    the log's state.
     """
     count = 0
 
@@ -47,14 +48,14 @@ def spare_garbage_collection() -> None:
     gc.callbacks.append(note)
 
 
-# The first half is for the type checker, which knows no other way to name a platform.
+# The first condition is for the type checker, which recognizes only `sys.platform`.
 if sys.platform == "win32" or os.name == "nt":
 
     def allow_open_files(wanted: int) -> None:
         """Do nothing: Windows has no such limit for sockets."""
 
     def on_stop_signals(callback: Callable[[signal.Signals], None]) -> None:
-        """Call `callback` on the running loop for each signal to stop."""
+        """Call `callback` on the running loop for each stop signal."""
         loop = asyncio.get_running_loop()
 
         def receive(number: int, _frame: FrameType | None) -> None:
@@ -69,7 +70,7 @@ else:
     import resource
 
     def allow_open_files(wanted: int) -> None:
-        """Raise the limit of open files to `wanted`, or as far as the system lets us."""
+        """Raise the open file limit to `wanted`, or as far as the system allows."""
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         if soft == resource.RLIM_INFINITY:
             return
@@ -84,7 +85,7 @@ else:
             return
 
     def on_stop_signals(callback: Callable[[signal.Signals], None]) -> None:
-        """Call `callback` on the running loop for each signal to stop."""
+        """Call `callback` on the running loop for each stop signal."""
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, callback, number)

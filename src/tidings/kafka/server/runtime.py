@@ -15,15 +15,15 @@ from tidings.topics.workers import Workers, WorkerThreads
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Runtime:
-    """The parts of the machine that a broker uses."""
+    """The system resources that a broker uses."""
 
     clock: Clock = field(default_factory=SystemClock)
     rng: random.Random = field(default_factory=random.Random)
-    """For choices that need only be spread."""
+    """For choices that only need an even distribution."""
     secret_rng: random.Random = field(default_factory=random.SystemRandom)
-    """For ids and keys that must be unique and impossible to guess."""
+    """For ids and keys that must be unique and unguessable."""
     listen: Callable[[str, int], socket.socket] = listen
-    """Takes an address; see `tidings.kafka.server.listening.listen`."""
+    """Binds an address; see `tidings.kafka.server.listening.listen`."""
     now_s: Callable[[], float] = time.perf_counter
     """A monotonic clock that measures how long requests hold the event loop."""
     make_workers: Callable[[], Workers] = WorkerThreads

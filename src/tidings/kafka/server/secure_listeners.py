@@ -1,4 +1,4 @@
-"""The certificates of listeners, and their rules for the certificates of clients."""
+"""The certificates and principal mapping rules of TLS listeners."""
 
 import logging
 from ipaddress import ip_address
@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 
 
 class Way(NamedTuple):
-    """The certificates and rules of a listener with TLS."""
+    """The certificates and mapping rules of a TLS listener."""
 
     certificates: Certificates
     rules: MappingRules
@@ -26,35 +26,36 @@ class Way(NamedTuple):
 
 
 def ways_in(settings: BrokerSettings) -> dict[str, Way]:
-    """Return the certificates and rules by listener; listeners with equal settings share them.
+    """Return certificates and rules by listener name. Listeners with equal settings share them.
 
     Raises:
-        InvalidRequest: A certificate cannot be used, or there is none and there must be.
+        InvalidRequest: A required certificate is missing or unusable.
     """
-    found: dict[str, Way] = {}
-    known: dict[TlsSettings, Way] = {}
-    for each in settings.every_listener:
-        if each.protocol.is_encrypted:
-            tls = settings.tls_of(each)
+    by_listener: dict[str, Way] = {}
+    by_settings: dict[TlsSettings, Way] = {}
+    for listener in settings.every_listener:
+        if listener.protocol.is_encrypted:
+            tls = settings.tls_of(listener)
             if tls is None:
                 raise InvalidRequest(
-                    f"The listener {each.name} needs a certificate. Add --ssl-keystore-location "
-                    "with a PEM file that has the certificate and its private key."
+                    f"The listener {listener.name} needs a certificate. Add "
+                    "--ssl-keystore-location with a PEM file that has the certificate and its "
+                    "private key."
                 )
-            if tls not in known:
-                known[tls] = Way(Certificates(tls), MappingRules(tls.principal_mapping_rules))
-            found[each.name] = known[tls]
-    return found
+            if tls not in by_settings:
+                by_settings[tls] = Way(Certificates(tls), MappingRules(tls.principal_mapping_rules))
+            by_listener[listener.name] = by_settings[tls]
+    return by_listener
 
 
 def check_security(settings: BrokerSettings) -> None:
-    """Check that the listeners can be secure, before the broker opens anything.
+    """Validate the listeners' security settings before the broker opens anything.
 
     Raises:
-        InvalidRequest: A certificate cannot be used, or something is missing.
+        InvalidRequest: A certificate is unusable, or a certificate or dependency is missing.
     """
     ways_in(settings)
-    if any(settings.login_of(each).tokens is not None for each in settings.every_listener):
+    if any(settings.login_of(listener).tokens is not None for listener in settings.every_listener):
         require_joserfc()
 
 
@@ -65,8 +66,8 @@ def warn_of_weakness(settings: BrokerSettings, listening: Listening) -> None:
     if protocol is SecurityProtocol.SASL_PLAINTEXT and PLAIN in mechanisms:
         if not ip_address(listening.address.host).is_loopback:
             logger.warning(
-                "whoever listens on the way to %s can read the passwords of clients that log in by "
-                "PLAIN: use SASL_SSL, or leave PLAIN out of --sasl-enabled-mechanisms",
+                "listener %s exposes the passwords of PLAIN clients to eavesdroppers: "
+                "use SASL_SSL, or remove PLAIN from --sasl-enabled-mechanisms",
                 name,
             )
         return

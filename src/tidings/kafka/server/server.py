@@ -25,10 +25,10 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 ARRIVAL_TURNS = 20
-"""A stopping broker accepts clients until none has connected for so many turns of its event loop.
+"""A stopping broker accepts clients until none has connected for this many loop iterations.
 
-The system may hold clients and requests that arrived before the signal to stop. The loop accepts
-one client in a turn, and reads from it in a later one.
+The kernel may hold connections and requests that arrived before the stop signal. The loop accepts
+one client per iteration, and reads from it in a later one.
 """
 
 
@@ -41,7 +41,7 @@ class Server:
         tasks: asyncio.TaskGroup,
         request_handler: RequestHandler = REQUEST_HANDLER,
     ) -> None:
-        """Handle requests in `tasks`; a request that fails does not end the group."""
+        """Handle requests in `tasks`. A failing request does not cancel the group."""
         self._broker = broker
         self._request_handler = request_handler
         self._tasks = tasks
@@ -50,25 +50,25 @@ class Server:
         self._listeners: list[asyncio.Server] = []
         self._sweep: asyncio.Task[None] | None = None
         self._readiness: asyncio.Task[None] | None = None
-        # Receives the clients of listeners with TLS or a login.
+        # Accepts clients on listeners with TLS or SASL.
         self._entrance: Entrance | None = None
 
     async def start(self, listening: Iterable[Listening]) -> None:
-        """Begin to serve. Most requests wait until the log has recovered.
+        """Start serving. Most requests wait until the log has recovered.
 
         Raises:
-            InvalidRequest: A listener has no usable certificate, and needs one.
+            InvalidRequest: A TLS listener has no usable certificate.
         """
         if not self._broker.log.has_recovered:
             self.connections.is_ready = False
             self._readiness = self._tasks.create_task(self._begin_when_recovered())
-        for each in listening:
-            if each.settings.protocol is not SecurityProtocol.PLAINTEXT:
-                self._open_entrance(each)
+        for listener in listening:
+            if listener.settings.protocol is not SecurityProtocol.PLAINTEXT:
+                self._open_entrance(listener)
                 continue
-            connection = partial(self._connection, each.settings)
+            connection = partial(self._connection, listener.settings)
             server = await asyncio.get_running_loop().create_server(
-                connection, sock=each.socket, backlog=BACKLOG
+                connection, sock=listener.socket, backlog=BACKLOG
             )
             self._listeners.append(server)
         self._sweep = self._tasks.create_task(self.connections.sweep(), name="sweep")
@@ -87,7 +87,7 @@ class Server:
             seen = self.connections.arrivals
 
     def _open_entrance(self, listening: Listening) -> None:
-        # Imported late: a broker without security starts faster without it.
+        # Imported lazily, so that a broker without security starts faster.
         from tidings.kafka.server.entrance import Entrance  # noqa: PLC0415
 
         if self._entrance is None:
@@ -131,15 +131,15 @@ class Server:
         )
 
     def renew_certificate(self) -> None:
-        """Read a changed certificate now instead of at the next look."""
+        """Reload changed certificates now, without waiting for the next periodic check."""
         if self._entrance is not None:
             self._entrance.renew_certificate()
 
     def stop_accepting(self) -> None:
-        """Leave new clients in the system's queue.
+        """Leave new clients in the kernel's accept queue.
 
-        A turn of the event loop before `stop_listening`, because asyncio never closes a connection
-        that it has just accepted when its server closes.
+        Call this one loop iteration before `stop_listening`: when its server closes, asyncio leaks
+        a connection that it has just accepted.
         """
         loop = asyncio.get_running_loop()
         for listener in self._listeners:
@@ -148,16 +148,16 @@ class Server:
                     loop.remove_reader(listening.fileno())
 
     def stop_listening(self) -> None:
-        """Accept no more connections, and keep the present ones."""
+        """Close the listeners, but keep existing connections."""
         for listener in self._listeners:
             listener.close()
         if self._entrance is not None:
             self._entrance.close()
 
     async def stop(self) -> None:
-        """Accept no more clients and requests; return when the others are answered or cancelled."""
-        patience_s = self._broker.settings.shutdown_patience_s
-        await self._take_what_arrived(patience_s)
+        """Stop accepting clients and requests, and wait until in-flight requests have ended."""
+        timeout_s = self._broker.settings.shutdown_patience_s
+        await self._take_what_arrived(timeout_s)
         self.stop_listening()
         if self._readiness is not None:
             self._readiness.cancel()
@@ -165,19 +165,19 @@ class Server:
             self._sweep.cancel()
         if self._entrance is not None:
             self._entrance.clear()
-        at_work = Counter(self.connections.requests_at_work())
+        in_flight = Counter(self.connections.requests_at_work())
         logger.info(
-            "stopping: %d connections; requests at work, which have up to %g s: %s",
+            "stopping: %d connections; waiting up to %g s for in-flight requests: %s",
             self.connections.count,
-            patience_s,
-            _listed(at_work),
-            extra={"fields": {"connections": self.connections.count, "at_work": at_work}},
+            timeout_s,
+            _listed(in_flight),
+            extra={"fields": {"connections": self.connections.count, "at_work": in_flight}},
         )
-        cut = Counter(await self.connections.drain(patience_s))
+        cancelled = Counter(await self.connections.drain(timeout_s))
         logger.info(
-            "all connections are closed; requests cut off: %s",
-            _listed(cut),
-            extra={"fields": {"cut_off": cut}},
+            "all connections are closed; cancelled requests: %s",
+            _listed(cancelled),
+            extra={"fields": {"cut_off": cancelled}},
         )
 
 

@@ -11,18 +11,18 @@ from tidings.protocol.wire import fetch_response, produce_response
 from tidings.protocol.wire.codec import FETCH_KEY, PRODUCE_KEY, Buffers, Encoded, throttled
 
 _CHANGE_PARTITIONS = ("create_topics", "delete_topics", "create_partitions")
-"""Their handlers count the partitions."""
+"""The handlers of these APIs charge the partition quota themselves."""
 
 SILENCE_S_MAX = 3600.0
-"""The longest that a client waits for one request."""
+"""The maximum throttle time of one request."""
 
 _PERCENT = 100
 
 
 class Throttled(tuple[bytes | memoryview, ...]):
-    """A response after which the broker reads nothing from the client for a while.
+    """A response after which the broker mutes the connection for a while.
 
-    It is empty if the client expects none.
+    It is empty if the client expects no response.
     """
 
     silence_s: float
@@ -30,26 +30,26 @@ class Throttled(tuple[bytes | memoryview, ...]):
 
 @dataclass(slots=True)
 class Charging:
-    """Makes the response to a request of a broker with quotas, and charges the client."""
+    """Builds a response, and charges the request to the client's quotas."""
 
     broker: Broker
     context: Context
     api: Api
     request_bytes: int
     respond: Callable[[Encoded | None], Buffers]
-    """Makes the whole response of a body."""
+    """Builds the complete response from a body."""
     busy_s: float = 0.0
     """The time for which the request has kept the event loop busy."""
 
     def __call__(self, body: Encoded | None) -> Buffers:
-        """Return the response with this body; a `Throttled` if the client must wait after it."""
+        """Return the response with this body, as a `Throttled` if the client must wait after it."""
         response = self.respond(body)
         delay_s = min(self._delay_s(response), SILENCE_S_MAX)
         if not delay_s:
             return response
-        told = Throttled(self.respond(self._telling(body, round(delay_s * 1000))))
-        told.silence_s = delay_s
-        return told
+        delayed = Throttled(self.respond(self._telling(body, round(delay_s * 1000))))
+        delayed.silence_s = delay_s
+        return delayed
 
     def _delay_s(self, response: Buffers) -> float:
         busy_delay_s = self._spend(Limit.BUSY_TIME, self.busy_s * _PERCENT)
@@ -67,7 +67,7 @@ class Charging:
         return self.broker.quotas.spend(limit, context.client, context.client_id, amount)
 
     def _telling(self, body: Encoded | None, delay_ms: int) -> Encoded | None:
-        """Return a body that also says how long to wait, if its version can."""
+        """Return the body with its throttle time set, if the version has that field."""
         if body is None:
             return None
         version = self.context.api_version

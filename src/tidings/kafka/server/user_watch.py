@@ -1,6 +1,6 @@
-"""Logs added and deleted users, and ends the connections of deleted ones.
+"""Logs changes of users, and disconnects deleted users.
 
-Every broker does this for its own connections, whichever broker changed the user.
+Every broker does this for its own connections, whichever broker made the change.
 """
 
 import logging
@@ -14,10 +14,10 @@ logger = logging.getLogger(__name__)
 
 
 class UserWatch:
-    """Compares the users with the former ones whenever one has changed."""
+    """Compares the users with the previous snapshot after each change."""
 
     def __init__(self, log: Log, users: Users, end: Callable[[str], int]) -> None:
-        """`end` ends the connections of a principal, and returns their number."""
+        """`end` closes the connections of a principal, and returns their number."""
         self._log = log
         self._users = users
         self._end = end
@@ -25,7 +25,7 @@ class UserWatch:
         self._known: dict[str, Credentials] = {}
 
     async def run(self) -> None:
-        """Begin to watch when the log has recovered, so that existing users are not logged."""
+        """Start watching once the log has recovered, so that existing users are not logged."""
         await self._log.wait_until_recovered()
         self._version = self._log.state.shared.version_of(DOCUMENTS)
         self._known = self._now()
@@ -42,10 +42,13 @@ class UserWatch:
         before, self._known, self._version = self._known, self._now(), version
         for name in sorted(before.keys() - self._known.keys()):
             count = self._end(user(name))
-            logger.info("the user %r was deleted, and %d connections ended", name, count)
-        for name, now in self._known.items():
-            former = before.get(name)
-            if former is None:
+            logger.info("the user %r was deleted; closed %d connections", name, count)
+        for name, current in self._known.items():
+            previous = before.get(name)
+            if previous is None:
                 logger.info("the user %r was added", name)
-            elif any(now.get(scram, each) != each for scram, each in former.items()):
+            elif any(
+                current.get(scram, credential) != credential
+                for scram, credential in previous.items()
+            ):
                 logger.info("the user %r has a new password", name)

@@ -1,7 +1,7 @@
-"""The brokers that an operator chose for a partition.
+"""The brokers that an operator assigned to a partition.
 
-Any broker serves any partition, and the stores keep the copies. An assignment moves the clients:
-the first of the brokers that is alive is their leader. All brokers share the assignments.
+Any broker can serve any partition, and the stores provide replication. An assignment only directs
+clients: its first live broker is their leader. Assignments are shared by all brokers.
 """
 
 from collections.abc import Mapping, Sequence
@@ -14,10 +14,10 @@ from tidings.engine.log import Log
 from tidings.errors import Conflict, Unavailable
 
 DOCUMENTS = "assignment/"
-"""How the names of the documents begin that hold the assignments of a topic, by its id."""
+"""The name prefix of assignment documents. The topic id follows it."""
 
 ATTEMPTS_MAX = 10
-"""How often a change is tried while others change assignments of the same topic."""
+"""The maximum number of attempts when the topic's assignments change concurrently."""
 
 _CACHED_MAX = 10_000
 
@@ -40,36 +40,37 @@ class Assignments:
         self._log = log
 
     def of(self, topic: Topic) -> Assigned:
-        """Return the assignments of a topic; partitions that are missing have none."""
+        """Return a topic's assignments. Unassigned partitions are omitted."""
         shared = self._log.state.shared.by_name
         # Most clusters have no assignment at all.
         document = shared.get(_name(topic)) if shared else None
         return {} if document is None else _read(document.content)
 
     async def assign(self, topic: Topic, changes: Assigned) -> None:
-        """Assign some partitions of a topic, and leave the others.
+        """Assign some partitions of a topic, and leave the others unchanged.
 
         Raises:
-            TidingsError: That cannot be saved.
+            TidingsError: The change could not be saved.
         """
         name = _name(topic)
         for _ in range(ATTEMPTS_MAX):
             document = self._log.state.shared.by_name.get(name)
             content = _encode(dict(sorted({**self.of(topic), **changes}.items())))
-            known = {name: document.version if document else 0}
+            versions = {name: document.version if document else 0}
             try:
-                await self._log.save_documents({name: content}, versions=known)
+                await self._log.save_documents({name: content}, versions=versions)
             except Conflict:
                 await self._log.barrier()
                 continue
             return
-        raise Unavailable("the assignments of this topic keep changing; try again")
+        raise Unavailable("this topic's assignments are being changed concurrently; try again")
 
     async def forget(self, topic: Topic) -> None:
-        """Remove what is stored for a topic that was deleted.
+        """Remove the assignments of a deleted topic.
 
         Raises:
-            TidingsError: That cannot be saved. It does no harm, and takes a little room.
+            TidingsError: The change could not be saved. The leftover document is small and
+                harmless.
         """
         if self.of(topic):
             await self._log.save_documents({_name(topic): None})

@@ -1,26 +1,26 @@
-"""Keeps how topics are encoded in Metadata: many clients ask for all of them again and again."""
+"""Caches the encoded topics of Metadata responses, which many clients request repeatedly."""
 
 from tidings.core.topics import Topic
 
 PARTITIONS_MAX = 300_000
-"""The most partitions that are kept, for all versions and listeners. Each has 30 bytes."""
+"""The maximum number of cached partitions, across versions and listeners. Each takes 30 bytes."""
 
 VIEWS_MAX = 20
-"""The most different views of the cluster for which topics are kept."""
+"""The maximum number of cluster views in the cache."""
 
 Known = dict[str, tuple[Topic, bytes]]
-"""Each topic as it was when it was encoded, and its bytes."""
+"""By topic name: the topic at the time of encoding, and its bytes."""
 
 
 class EncodedTopics:
-    """The encoded topics of a broker."""
+    """A broker's cache of encoded topics."""
 
     def __init__(self) -> None:
         self._known: dict[object, Known] = {}
         self._partition_count = 0
 
     def seen_from(self, view: object) -> Known:
-        """Return the topics that are known for a view: all that their bytes depend on."""
+        """Return the cached topics for a view, which is everything else that the bytes depend on."""
         known = self._known.get(view)
         if known is None:
             if len(self._known) >= VIEWS_MAX:
@@ -29,7 +29,7 @@ class EncodedTopics:
         return known
 
     def keep(self, view: object, name: str, topic: Topic, data: bytes) -> None:
-        """Keep a topic that was encoded for Metadata."""
+        """Cache an encoded topic."""
         if self._partition_count + topic.partition_count > PARTITIONS_MAX:
             self._forget()
         self._partition_count += topic.partition_count

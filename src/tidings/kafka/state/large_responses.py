@@ -1,4 +1,4 @@
-"""Counts the memory of answers while the broker makes them, and makes large ones in turn."""
+"""Accounts for the memory of responses under construction, and builds large ones one at a time."""
 
 import asyncio
 import sys
@@ -8,10 +8,10 @@ from typing import Protocol
 from tidings.errors import InvalidRequest
 
 SMALL_BYTES_MAX = 1024 * 1024
-"""A larger answer waits until no other large one is being made."""
+"""A larger response waits until no other large one is being built."""
 
 ITEM_BYTES = 100
-"""About what an item of a decoded request takes beside its bytes in the frame."""
+"""The approximate memory of a decoded request item, in addition to its bytes in the frame."""
 
 
 class Memory(Protocol):
@@ -19,21 +19,21 @@ class Memory(Protocol):
 
     @property
     def is_full(self) -> bool:
-        """Whether more is held than the limit allows."""
+        """Whether usage exceeds the limit."""
 
     @property
     def answer_bytes_max(self) -> int:
-        """How large an answer should be at most."""
+        """The recommended maximum size of a response."""
 
     def hold(self, size: int) -> None:
-        """Count bytes."""
+        """Add bytes to the usage."""
 
     def release(self, size: int) -> None:
-        """Take back a `hold`."""
+        """Undo a `hold`."""
 
 
 class _NoConnections:
-    """Stands in where a broker answers without connections, as for its console."""
+    """A null `Memory`, for a broker that serves requests without connections, as for its console."""
 
     is_full = False
     answer_bytes_max = sys.maxsize
@@ -46,17 +46,17 @@ class _NoConnections:
 
 
 class LargeAnswers:
-    """The answers that a broker is making."""
+    """The responses that a broker is building."""
 
     def __init__(self, size_bytes_max: int) -> None:
-        """No answer may have more than `size_bytes_max`."""
+        """`size_bytes_max` is the maximum size of a response."""
         self.size_bytes_max = size_bytes_max
         self.memory: Memory = _NoConnections()
         self.turn = asyncio.Lock()
 
 
 class Held:
-    """The bytes that one request holds while a block runs."""
+    """A context manager that accounts for the memory of one request."""
 
     def __init__(self, memory: Memory) -> None:
         self._memory = memory
@@ -79,7 +79,7 @@ class Held:
         self.add(-self.size_bytes)
 
     def add(self, size_bytes: int) -> None:
-        """Count more bytes, or fewer if the number is negative."""
+        """Add bytes to the usage, or release them if the number is negative."""
         self.size_bytes += size_bytes
         if size_bytes > 0:
             self._memory.hold(size_bytes)
@@ -88,7 +88,7 @@ class Held:
 
 
 class AnswerSize:
-    """The size of one answer while a block makes it."""
+    """A context manager that tracks the size of a response while it is built."""
 
     def __init__(self, answers: LargeAnswers) -> None:
         self._answers = answers
@@ -109,16 +109,16 @@ class AnswerSize:
             self._answers.turn.release()
 
     async def grow(self, size_bytes: int) -> None:
-        """Count more bytes. Wait for a turn if the answer has become large, or the memory is full.
+        """Add bytes. If the response has become large or memory is full, wait for the lock.
 
         Raises:
-            InvalidRequest: The answer is larger than any may be.
+            InvalidRequest: The response exceeds the maximum size.
         """
         self._held.add(size_bytes)
         if self._held.size_bytes > self._answers.size_bytes_max:
             raise InvalidRequest(
-                f"its answer would have more than {self._answers.size_bytes_max} bytes: "
-                "ask for less at a time"
+                f"its response would exceed {self._answers.size_bytes_max} bytes: "
+                "request less at a time"
             )
         is_large = self._held.size_bytes > SMALL_BYTES_MAX
         if (is_large or self._answers.memory.is_full) and not self._has_turn:

@@ -1,4 +1,4 @@
-"""Measures how long requests hold the event loop. The broker serves no other client meanwhile."""
+"""Measures how long requests block the event loop, and with it all other clients."""
 
 import logging
 import time
@@ -8,10 +8,10 @@ from typing import Generic, TypeVar
 logger = logging.getLogger(__name__)
 
 HOLD_S_MAX = 0.02
-"""The log names a request that holds the event loop for longer without a break."""
+"""A request that blocks the event loop for longer than this is logged."""
 
 WARNING_INTERVAL_S = 60.0
-"""The shortest time between two warnings about one API."""
+"""The minimum interval between two warnings about one API."""
 
 T = TypeVar("T")
 
@@ -25,9 +25,9 @@ class Timed(Generic[T]):
         self._work = work
         self._now_s = now_s
         self.busy_s = 0.0
-        """In all."""
+        """The total time of all steps."""
         self.longest_s = 0.0
-        """Without a break."""
+        """The time of the longest step."""
 
     def __await__(self) -> Generator[object, object, T]:
         steps = self._work.__await__()
@@ -35,17 +35,17 @@ class Timed(Generic[T]):
         while True:
             begun_s = self._now_s()
             try:
-                waits_for = step()
+                awaited = step()
             except StopIteration as end:
-                found: T = end.value
-                return found
+                result: T = end.value
+                return result
             finally:
                 held_s = self._now_s() - begun_s
                 self.busy_s += held_s
                 self.longest_s = max(self.longest_s, held_s)
             try:
-                yield waits_for
-            except BaseException as error:  # noqa: BLE001 -- it is for the work to say what follows
+                yield awaited
+            except BaseException as error:  # noqa: BLE001 -- forwarded to the awaitable
                 step = _thrower(steps, error)
             else:
                 step = steps.__next__
@@ -56,13 +56,13 @@ def _thrower(steps: Generator[object, object, T], error: BaseException) -> Calla
 
 
 class Holds:
-    """How long the requests of each API held the event loop without a break."""
+    """Records how long the requests of each API block the event loop."""
 
     def __init__(self, now_s: Callable[[], float] = time.perf_counter) -> None:
-        """`now_s` is a monotonic clock; virtual time measures nothing, for it moves in awaits."""
+        """`now_s` is a monotonic clock. Virtual time measures 0, as it advances only in awaits."""
         self.now_s = now_s
         self.observe: Callable[[str, float], None] | None = None
-        """Receives every measurement, with kio's name of the API; for the metrics."""
+        """The metrics callback. Receives kio's name of the API and each measurement."""
         # By API: the time of the next warning, and the long holds since the last one.
         self._named: dict[str, tuple[float, int]] = {}
 
@@ -73,12 +73,12 @@ class Holds:
         if held_s <= HOLD_S_MAX:
             return
         now_s = self.now_s()
-        until_s, unsaid = self._named.get(module, (0.0, 0))
+        until_s, suppressed = self._named.get(module, (0.0, 0))
         if now_s < until_s:
-            self._named[module] = until_s, unsaid + 1
+            self._named[module] = until_s, suppressed + 1
             return
         self._named[module] = now_s + WARNING_INTERVAL_S, 0
-        since = f"; {unsaid} more since the last warning" if unsaid else ""
+        since = f"; {suppressed} more since the last warning" if suppressed else ""
         logger.warning(
             "request %s held the event loop for %.0f ms, and no client was served meanwhile%s",
             module,

@@ -1,4 +1,4 @@
-"""Bounds what the log says of refused requests: one request may name thousands of topics."""
+"""Rate-limits the logging of denied requests, since one request may name thousands of topics."""
 
 import asyncio
 import logging
@@ -7,26 +7,26 @@ logger = logging.getLogger(__name__)
 
 INTERVAL_S = 60.0
 NAMED_MAX = 100
-"""The most refusals of one principal in `INTERVAL_S` that the log names; others are counted."""
+"""The maximum number of denials logged per principal and `INTERVAL_S`. The rest are counted."""
 
 PRINCIPALS_MAX = 1000
-"""Refusals of so many principals are counted at a time."""
+"""The maximum number of principals that are tracked at a time."""
 
 
 class Refusals:
-    """How often each principal was refused something lately."""
+    """Counts the recent denials of each principal."""
 
     def __init__(self) -> None:
-        # By principal: when its interval ends, and its refusals in it.
+        # By principal: the end of its interval, and the number of denials in it.
         self._counts: dict[str, tuple[float, int]] = {}
 
     def may_be_named(self, principal: str) -> bool:
-        """Whether the log may name another refusal."""
+        """Whether another denial may be logged."""
         known = self._counts.get(principal)
         return known is None or known[1] < NAMED_MAX or known[0] <= _now_s()
 
     def count(self, principal: str) -> None:
-        """Count a refusal, named or not."""
+        """Count a denial, whether or not it is logged."""
         now_s = _now_s()
         until_s, count = self._counts.get(principal, (0.0, 0))
         if until_s <= now_s:
@@ -37,12 +37,14 @@ class Refusals:
         self._counts[principal] = until_s, count + 1
         if count + 1 == NAMED_MAX:
             logger.info(
-                "refused %r %d times: others in this minute are only counted", principal, NAMED_MAX
+                "denied %r %d times: further denials in this minute are only counted",
+                principal,
+                NAMED_MAX,
             )
 
     def _end(self, principal: str, count: int) -> None:
         if count > NAMED_MAX:
-            logger.info("%d refusals of %r were not named", count - NAMED_MAX, principal)
+            logger.info("%d denials of %r were not logged", count - NAMED_MAX, principal)
 
 
 def _now_s() -> float:
