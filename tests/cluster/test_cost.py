@@ -117,7 +117,7 @@ def test_page_on_clusters_has_the_computed_batches_per_append() -> None:
     told = {name: cells for name, *cells in rows}
     for place, limits in enumerate((etcd_limits(3), postgres_limits(3))):
         engine = limits.engine
-        assert told["least time between two publishes"][place] == f"{engine.linger_s * 1000:g} ms"
+        assert told["minimum interval between publishes"][place] == f"{engine.linger_s * 1000:g} ms"
         assert (
             told["largest batch that stays in the entry"][place]
             == f"{limits.inline_bytes_max // KIB} KiB"

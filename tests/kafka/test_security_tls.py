@@ -223,7 +223,10 @@ def test_client_is_named_once_for_each_trouble(
     said = [each for each in caplog.messages if "turned" in each]
     assert said == [
         "rejected 127.0.0.1: it sent plaintext to a TLS listener",
-        "rejected 127.0.0.1: its certificate failed verification: unable to get local issuer certificate",
+        (
+            "rejected 127.0.0.1: its certificate failed verification: "
+            "unable to get local issuer certificate"
+        ),
     ]
 
 

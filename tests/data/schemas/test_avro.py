@@ -131,7 +131,7 @@ def test_avro_scale_of_a_decimal_must_stay():
     old, new = ({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": scale}
                 for scale in (2, 3))  # fmt: skip
     (problem,) = parse(new).misreads(parse(old))
-    assert "2 digits after the point, and 3 are read" in problem
+    assert "scale 2 cannot be read with scale 3" in problem
 
 
 def test_avro_logical_types_are_decoded_and_unknown_ones_are_no_error():

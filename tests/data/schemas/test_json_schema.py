@@ -68,13 +68,13 @@ def test_json_schema_change_is_compatible(new, old):
     ("new", "old", "why"),
     [
         ({"maxLength": 3}, {"maxLength": 5}, "#/maxLength: the limit is stricter now"),
-        ({"type": "integer"}, {"type": "number"}, "#: only whole numbers are allowed now"),
+        ({"type": "integer"}, {"type": "number"}, "#: only integers are allowed now"),
         ({"enum": ["a"]}, {"enum": ["a", "b"]}, "#/enum: 'b' is missing now"),
         (NAME | {"properties": AGE}, NAME, "old values may have anything under this name"),
-        (CLOSED, CLOSED | {"properties": AGE}, "#/properties/age: it was removed, and other"),
+        (CLOSED, CLOSED | {"properties": AGE}, "#/properties/age: it was removed, and additional"),
         (NAME | {"required": ["name"]}, NAME, "'name' is required now, without a default"),
-        ({"if": {"type": "null"}, "then": False}, {}, "#: the type was any, and is if"),
-        (LATEST | {"unevaluatedItems": False}, LATEST, "the type was any, and is array"),
+        ({"if": {"type": "null"}, "then": False}, {}, "#: the type changed from any to if"),
+        (LATEST | {"unevaluatedItems": False}, LATEST, "the type changed from any to array"),
         ({"patternProperties": {r"\p{L}": {}}}, NAME, "#/properties/name: it was removed"),
         (json.loads(json.dumps(LIST).replace('"minimum": 1', '"minimum": 2')), LIST,
          "properties/value/minimum: the limit is stricter now"),
@@ -88,10 +88,10 @@ def test_json_schema_change_is_incompatible(new, old, why):
     ("schema", "why"),
     [
         ({"properties": {"a": {"type": "strin"}}}, r"#/properties/a/type: 'strin' is not one of"),
-        ({"items": {"minLength": 1.5}}, "#/items/minLength: 1.5 is not a whole number"),
+        ({"items": {"minLength": 1.5}}, "#/items/minLength: 1.5 is not an integer"),
         ({"required": True}, "#/required: True is not a list"),
-        ({"pattern": "(a"}, "#/pattern: a parenthesis is not closed"),
-        ({"$schema": 5}, r"#/\$schema: 5 is not a text"),
+        ({"pattern": "(a"}, "#/pattern: unclosed parenthesis"),
+        ({"$schema": 5}, r"#/\$schema: 5 is not a string"),
         (LATEST | {"allOf": {}}, "#/allOf: {} is not a list"),
     ],
 )
@@ -136,7 +136,7 @@ def test_json_schema_change_that_only_other_registries_refuse_is_told(old, new):
 )
 def test_json_reference_without_a_target_is_a_fault_of_new_schemas(schema, target):
     (fault,) = parse(schema).faults()
-    assert f"the reference {target!r} leads nowhere" in fault
+    assert f"the reference {target!r} cannot be resolved" in fault
 
 
 def test_json_schema_follows_references_by_name_and_by_address():
@@ -148,7 +148,7 @@ def test_json_schema_follows_references_by_name_and_by_address():
     by_address = parse(order, Referenced("http://shop/money.json", parse(sums, cents)))
     assert by_address.misreads(old) == []
     (problem,) = parse(order, Referenced("money.json", parse(sums, text))).misreads(old)
-    assert problem == "#/properties/price/properties/sum: the type was integer, and is string"
+    assert problem == "#/properties/price/properties/sum: the type changed from integer to string"
 
 
 def test_json_schemas_that_are_too_complex_are_refused_in_time():

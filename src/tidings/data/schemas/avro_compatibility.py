@@ -1,8 +1,8 @@
-"""Checks whether one Avro schema reads what another wrote, by the rules of Avro's specification.
+"""Avro compatibility: whether a reader schema can read a writer schema's data.
 
-As in Avro's library for Java, names count without their namespaces. One rule is stricter there than
-in that library, and is the specification's: decimals need the same scale. Otherwise 1.50 would be
-read as 15.0 without an error.
+The rules are those of the Avro specification. As in Avro's Java library, names are compared without
+namespaces. Unlike that library, this module enforces the specification's rule that decimals have
+the same scale. Otherwise 1.50 would silently be read as 15.0.
 """
 
 from typing import Final
@@ -10,7 +10,7 @@ from typing import Final
 from tidings.data.schemas.avro_types import MISSING, NAMED, AvroField, AvroType, branch_name
 
 PROBLEMS_MAX: Final = 20
-"""How many problems of a schema are told."""
+"""The maximum number of problems to report."""
 
 _READS: Final = {
     "long": ("int",),
@@ -19,27 +19,27 @@ _READS: Final = {
     "bytes": ("string",),
     "string": ("bytes",),
 }
-"""The other types that a type reads."""
+"""Type promotions: the other writer types that each reader type accepts."""
 
 
 def misreadings(reader: AvroType, writer: AvroType) -> list[str]:
-    """Return why a schema cannot read everything that another wrote, with the places."""
+    """Return the reasons, with locations, why the reader cannot read all of the writer's data."""
     try:
         return list(dict.fromkeys(_Check().problems(reader, writer, "#")))[:PROBLEMS_MAX]
     except RecursionError:
-        return ["#: the types are too deep inside each other to be compared"]
+        return ["#: the types are nested too deeply to compare"]
 
 
 class _Check:
     def __init__(self) -> None:
-        # Pairs that were compared. During its own check a pair counts as compatible.
+        # Results by pair. A pair counts as compatible while it is being checked.
         self._known: dict[tuple[int, int], list[str]] = {}
 
     def problems(self, reader: AvroType, writer: AvroType, where: str) -> list[str]:
         pair = id(reader), id(writer)
         if pair not in self._known:
             self._known[pair] = []
-            # Each once: a type may be in many places, and its problems with it.
+            # Deduplicate: a type, and so its problems, may occur in many places.
             self._known[pair] = list(dict.fromkeys(self._compare(reader, writer, where)))
         return self._known[pair]
 
@@ -53,11 +53,11 @@ class _Check:
         if reader.kind == "union":
             if any(not self.problems(member, writer, where) for member in reader.parts):
                 return []
-            return [f"{where}: the union has no type that reads {_told(writer)}"]
+            return [f"{where}: the union has no type that reads {_description(writer)}"]
         if reader.kind != writer.kind:
             if writer.kind in _READS.get(reader.kind, ()):
                 return []
-            return [f"{where}: {_told(writer)} was written, and {_told(reader)} is read"]
+            return [f"{where}: {_description(writer)} cannot be read as {_description(reader)}"]
         found = _names(reader, writer, where) if reader.kind in NAMED else []
         found += _scales(reader, writer, where)
         match reader.kind:
@@ -66,14 +66,14 @@ class _Check:
                 found += self.problems(reader.parts[0], writer.parts[0], f"{where}/{below}")
             case "fixed" if reader.size != writer.size:
                 found.append(
-                    f"{where}/size: {writer.size} bytes were written, and {reader.size} are read"
+                    f"{where}/size: the writer has {writer.size} bytes, the reader {reader.size}"
                 )
             case "enum" if reader.default is None:
                 missing = [each for each in writer.symbols if each not in set(reader.symbols)]
                 if missing:
                     found.append(
-                        f"{where}/symbols: {', '.join(missing[:PROBLEMS_MAX])} can have been "
-                        "written, and the enum that reads has neither them nor a default"
+                        f"{where}/symbols: {', '.join(missing[:PROBLEMS_MAX])} may have been "
+                        "written, but the reader's enum has neither these symbols nor a default"
                     )
             case "record":
                 found += self._fields(reader, writer, where)
@@ -82,18 +82,22 @@ class _Check:
         return found
 
     def _fields(self, reader: AvroType, writer: AvroType, where: str) -> list[str]:
-        found = []
-        for place, (field, part) in enumerate(zip(reader.fields, reader.parts, strict=True)):
-            here = f"{where}/fields/{place}"
+        problems = []
+        for index, (field, part) in enumerate(zip(reader.fields, reader.parts, strict=True)):
+            location = f"{where}/fields/{index}"
             names = [name for name in _names_of(field) if name in writer.by_name]
             if len(names) > 1:
-                found.append(f"{here}: {field.name!r} reads several fields: {', '.join(names)}")
+                problems.append(
+                    f"{location}: {field.name!r} reads several fields: {', '.join(names)}"
+                )
             elif names:
                 written = writer.parts[writer.by_name[names[0]]]
-                found += self.problems(part, written, f"{here}/type")
+                problems += self.problems(part, written, f"{location}/type")
             elif field.default is MISSING:
-                found.append(f"{here}: missing default: {field.name!r} may not have been written")
-        return found
+                problems.append(
+                    f"{location}: missing default: {field.name!r} may not have been written"
+                )
+        return problems
 
 
 def _names_of(field: AvroField) -> list[str]:
@@ -103,18 +107,18 @@ def _names_of(field: AvroField) -> list[str]:
 def _names(reader: AvroType, writer: AvroType, where: str) -> list[str]:
     if reader.short_name == writer.short_name or writer.name in reader.aliases:
         return []
-    told = f"the {writer.kind} {writer.name} was written, and {reader.name} is read"
-    return [f"{where}: {told}, which does not have that name among its aliases"]
+    mismatch = f"the {writer.kind} {writer.name} cannot be read as {reader.name}"
+    return [f"{where}: {mismatch}, which has no alias with that name"]
 
 
 def _scales(reader: AvroType, writer: AvroType, where: str) -> list[str]:
     if reader.logical != "decimal" or writer.logical != "decimal":
         return []
-    read, written = (each.attributes.get("scale", 0) for each in (reader, writer))
+    read, written = (schema.attributes.get("scale", 0) for schema in (reader, writer))
     if read == written:
         return []
-    return [f"{where}/scale: decimals had {written} digits after the point, and {read} are read"]
+    return [f"{where}/scale: decimals with scale {written} cannot be read with scale {read}"]
 
 
-def _told(kind: AvroType) -> str:
+def _description(kind: AvroType) -> str:
     return branch_name(kind) if kind.kind not in NAMED else f"the {kind.kind} {kind.name}"

@@ -1,8 +1,8 @@
 """Reads Avro values with fastavro, which is fast but strict about schemas.
 
-It gets each schema in a form that it takes: with names that Avro allows, and without defaults and
-logical types that do not fit. Our own conversions of logical types leave a value as it is if Python
-has none for it: one date must not cost a record.
+Each schema is rewritten into a form that fastavro accepts: with valid names, and without defaults
+or invalid logical types. Our own conversions of logical types keep the raw value if Python cannot
+represent it, so that one out-of-range date does not make a record unreadable.
 """
 
 from collections.abc import Callable, Mapping
@@ -24,7 +24,7 @@ _PREFIX: Final = "tidings-"
 
 
 def runtime_schema(schema: AvroType) -> Json:
-    """Return a schema for fastavro that reads what `schema` wrote."""
+    """Return a fastavro schema that reads data written with `schema`."""
     return _runtime(schema, {})
 
 
@@ -34,32 +34,32 @@ def _runtime(schema: AvroType, names: dict[int, str]) -> Json:
         return [_runtime(part, names) for part in schema.parts]
     if kind in NAMED and id(schema) in names:
         return names[id(schema)]
-    found: dict[str, Json] = {"type": kind}
+    rewritten: dict[str, Json] = {"type": kind}
     if kind in NAMED:
-        found["name"] = names.setdefault(id(schema), f"T{len(names)}")
+        rewritten["name"] = names.setdefault(id(schema), f"T{len(names)}")
     if kind == "record":
-        found["fields"] = [
+        rewritten["fields"] = [
             {"name": field.name, "type": _runtime(part, names)}
             for field, part in zip(schema.fields, schema.parts, strict=True)
         ]
     elif kind == "enum":
         # Old schemas may have symbols that Avro forbids.
-        found["symbols"] = [f"S{place}" for place in range(len(schema.symbols))]
-        found |= {"logicalType": f"{_PREFIX}symbol", "told": schema.symbols}
+        rewritten["symbols"] = [f"S{index}" for index in range(len(schema.symbols))]
+        rewritten |= {"logicalType": f"{_PREFIX}symbol", "told": schema.symbols}
     elif kind == "fixed":
-        found["size"] = schema.size
+        rewritten["size"] = schema.size
     elif kind not in PRIMITIVES:
-        found["items" if kind == "array" else "values"] = _runtime(schema.parts[0], names)
+        rewritten["items" if kind == "array" else "values"] = _runtime(schema.parts[0], names)
     if f"{kind}-{_PREFIX}{schema.logical}" in _READERS:
-        found["logicalType"] = _PREFIX + schema.logical
-        found["scale"] = schema.attributes.get("scale", 0)
-    return found
+        rewritten["logicalType"] = _PREFIX + schema.logical
+        rewritten["scale"] = schema.attributes.get("scale", 0)
+    return rewritten
 
 
 def is_endless(schema: AvroType) -> bool:
-    """Return whether a short record can claim any number of values, or any depth.
+    """Return whether a short record can encode any number of values, or any depth.
 
-    fastavro then takes all memory, or more stack than there is, which ends the process.
+    Such a record would make fastavro exhaust the memory, or overflow the stack and crash.
     """
     return _is_endless(schema, frozenset(), set())
 
@@ -75,13 +75,13 @@ def _is_endless(schema: AvroType, around: frozenset[int], seen: set[int]) -> boo
     if id(schema) in seen:
         return False
     seen.add(id(schema))
-    # The null of a union takes a byte.
+    # A union's null takes one byte.
     parts = [each for each in schema.parts if schema.kind != "union" or each.kind != "null"]
     return any(_is_endless(each, around | {id(schema)}, seen) for each in parts)
 
 
 def unscaled(data: bytes, scale: int) -> Decimal:
-    """Return the decimal that bytes hold."""
+    """Decode a decimal from its two's-complement unscaled value."""
     return Decimal(int.from_bytes(data, signed=True)).scaleb(-scale, _EXACT)
 
 
@@ -97,15 +97,15 @@ def _or_far(convert: Callable[[int], object]) -> Callable[..., object]:
 
 def _uuid(text: str, *_: object) -> object:
     try:
-        found = UUID(text)
+        parsed = UUID(text)
     except ValueError:
         return text
-    return found if str(found) == text else text
+    return parsed if str(parsed) == text else text
 
 
 def _time(microseconds: int) -> time:
     if not 0 <= microseconds < 86_400_000_000:
-        raise ValueError("a day is shorter")
+        raise ValueError("time of day out of range")
     return (_NAIVE + timedelta(microseconds=microseconds)).time()
 
 
@@ -118,7 +118,7 @@ TIMES: Final[Mapping[str, Callable[[int], date | datetime | time]]] = {
     "local-timestamp-millis": lambda count: _NAIVE + timedelta(milliseconds=count),
     "local-timestamp-micros": lambda count: _NAIVE + timedelta(microseconds=count),
 }
-"""Convert the numbers of logical types; those in nanoseconds stay numbers, as Python has none."""
+"""Converters for temporal logical types. Nanoseconds stay integers, as Python has no such type."""
 
 _READERS: Final[dict[str, Callable[..., object]]] = {
     **{

@@ -1,9 +1,9 @@
-"""All schemas of a registry, as the records of its topic define them.
+"""The state of a schema registry, built from the records of its topic.
 
 Readers of the same records have the same schemas, ids and settings.
 
-    I3  A schema id belongs to one content, and is never given to another: not even after its schema
-        was deleted for good, or after compaction. Therefore a removal also writes a record with the
+    I3  A schema id identifies one content and is never reused, even after its schema was
+        permanently deleted or compacted away. A removal therefore also writes a record with the
         highest id.
 """
 
@@ -40,7 +40,7 @@ Record = tuple[bytes, bytes | None]
 
 
 def context_of(subject: str | None) -> str:
-    """Return the context of a subject: `:.name:subject` belongs to `.name`, which has its own ids.
+    """Return a subject's context: `:.name:subject` belongs to `.name`, which has its own ids.
 
     Other subjects belong to `.`.
     """
@@ -52,86 +52,88 @@ def context_of(subject: str | None) -> str:
 
 
 def within(context: str, subject: str) -> str:
-    """Return the full name of a subject that is named within a context."""
+    """Qualify a subject name with a context, unless it already has one."""
     is_full = context == DEFAULT_CONTEXT or subject.startswith(":.")
     return subject if is_full else f":{context}:{subject}"
 
 
 class Catalog:
-    """Subjects with their versions, and settings."""
+    """Subjects, their versions, and settings."""
 
     def __init__(self) -> None:
         self.subjects: dict[str, dict[int, SchemaVersion]] = {}
-        """Every version that was not deleted for good, in the order of the numbers."""
+        """All versions that were not permanently deleted, in ascending order."""
 
         self.settings: dict[str, dict[str | None, Json]] = {CONFIG: {}, MODE: {}}
         """The settings of subjects, and the global ones."""
 
         self.removals = 0
-        """How often a version was removed or replaced: its id may have another schema now."""
+        """The number of removed or replaced versions. After each, an id may mean another schema."""
 
-        # Of each context and id the versions that have it.
+        # Versions by context and id.
         self._by_id: dict[tuple[str, int], dict[tuple[str, int], None]] = {}
-        # Of each context the versions with a text.
+        # Versions by context and schema text.
         self._by_text: dict[tuple[str, str], dict[tuple[str, int], None]] = {}
-        # Of each GUID the versions that have it, and those whose GUID nobody has computed yet.
+        # Versions by GUID, and the versions whose GUID has not been computed yet.
         self._by_guid: dict[str, dict[tuple[str, int], None]] = {}
         self._without_guid: dict[tuple[str, int], None] = {}
-        # The highest id of each context ever seen, and as the last record with them has it.
+        # The highest id of each context: ever seen, and according to the last NOOP record.
         self._highest: dict[str, int] = {}
         self._recorded: dict[str, int] = {}
-        # For each key the other forms in which it was read: each is a separate record.
+        # Other encodings of each key that were read. Compaction treats each as a separate key.
         self._foreign: dict[Key, dict[bytes, None]] = {}
 
     # Reading ------------------------------------------------------------------------------------
 
     def version(self, subject: str, version: int) -> SchemaVersion | None:
-        """Return a version of a subject, also one that was deleted softly."""
+        """Return a version of a subject, even if it is soft-deleted."""
         return self.subjects.get(subject, {}).get(version)
 
     def live(self, subject: str) -> list[SchemaVersion]:
-        """Return the versions of a subject that are not deleted, the newest last."""
-        return [each for each in self.subjects.get(subject, {}).values() if not each.deleted]
+        """Return the versions of a subject that are not deleted, oldest first."""
+        return [schema for schema in self.subjects.get(subject, {}).values() if not schema.deleted]
 
     def with_id(self, context: str, schema_id: int) -> list[SchemaVersion]:
-        """Return all versions that have an id in a context, the deleted ones as well."""
+        """Return all versions with this id in a context, including soft-deleted ones."""
         places = self._by_id.get((context, schema_id), {})
         return [self.subjects[subject][version] for subject, version in places]
 
     def with_guid(self, guid: str) -> list[SchemaVersion]:
-        """Return all versions that have a GUID, the deleted ones as well."""
+        """Return all versions with this GUID, including soft-deleted ones."""
         for place in self._without_guid:
-            found = guid_of(self.subjects[place[0]][place[1]])
-            self._by_guid.setdefault(found, {})[place] = None
+            computed = guid_of(self.subjects[place[0]][place[1]])
+            self._by_guid.setdefault(computed, {})[place] = None
         self._without_guid.clear()
         return [self.subjects[subject][version] for subject, version in self._by_guid.get(guid, {})]
 
     def same_content(self, schema: SchemaVersion) -> list[SchemaVersion]:
         """Return the versions of all subjects in the same context that have the same content."""
         places = self._by_text.get((context_of(schema.subject), schema.schema), {})
-        found = [self.subjects[subject][version] for subject, version in places]
-        return [each for each in found if same(each, schema)]
+        candidates = [self.subjects[subject][version] for subject, version in places]
+        return [other for other in candidates if same(other, schema)]
 
     def owner(self, context: str, schema_id: int) -> SchemaVersion | None:
-        """Return the schema that an id stands for; None if it is free (I3).
+        """Return the schema with this id, or None if the id is unused (I3).
 
-        Where a backup was restored beside newer schemas, an id may have two. A schema that was not
-        deleted wins, then the one that was written last.
+        If a backup was restored on top of newer schemas, an id may have two. A schema that is not
+        deleted wins, and then the one that was written last.
         """
-        found = self.with_id(context, schema_id)
-        last = found[-1] if found else None
-        return next((each for each in reversed(found) if not each.deleted), last)
+        versions = self.with_id(context, schema_id)
+        last = versions[-1] if versions else None
+        return next((schema for schema in reversed(versions) if not schema.deleted), last)
 
     def referred(self, subject: str, reference: Reference) -> SchemaVersion | None:
-        """Return the version that a schema of a subject refers to.
+        """Resolve a reference from a schema of `subject`.
 
-        A subject without a context is in that of the schema. Early releases looked for it in the
-        default context, so it can also be there.
+        An unqualified subject is looked up in the schema's context. The default context is the
+        fallback, because early releases looked there.
         """
         name = within(context_of(subject), reference.subject)
-        found = self.version(name, reference.version)
+        in_context = self.version(name, reference.version)
         return (
-            found if name in self.subjects else self.version(reference.subject, reference.version)
+            in_context
+            if name in self.subjects
+            else self.version(reference.subject, reference.version)
         )
 
     def next_id(self, context: str) -> int:
@@ -143,34 +145,34 @@ class Catalog:
         return sorted({DEFAULT_CONTEXT, *(context_of(subject) for subject in self.subjects)})
 
     def referring(self, subject: str, version: int) -> list[SchemaVersion]:
-        """Return the versions that refer to another one, the deleted ones as well."""
+        """Return the versions that refer to this one, including soft-deleted ones."""
         return [
-            each
+            schema
             for versions in self.subjects.values()
-            for each in versions.values()
-            for to in each.references
-            if to.version == version
-            and (found := self.referred(each.subject, to)) is not None
-            and found.subject == subject
+            for schema in versions.values()
+            for reference in schema.references
+            if reference.version == version
+            and (target := self.referred(schema.subject, reference)) is not None
+            and target.subject == subject
         ]
 
     # Writing ------------------------------------------------------------------------------------
 
     def records(self, changes: Mapping[Key, Json]) -> list[Record]:
-        """Return the records that make changes; None removes what a key has."""
-        found: list[Record] = []
+        """Return the records that apply these changes. A value of None deletes its key."""
+        records: list[Record] = []
         highest = dict(self._highest)
         loses_id = False
         for key, value in changes.items():
-            # Compaction keeps the newest record of each form: an old one must not come back.
-            found += [(foreign, None) for foreign in self._foreign.get(key, ())]
-            found.append((encode_key(key), None if value is None else encode_value(value)))
+            # Compaction keeps the latest record of each encoding, so delete the others.
+            records += [(foreign, None) for foreign in self._foreign.get(key, ())]
+            records.append((encode_key(key), None if value is None else encode_value(value)))
             if key.kind == SCHEMA and key.subject is not None and key.version is not None:
                 before = self.version(key.subject, key.version)
                 loses_id |= before is not None and (value is None or value.id != before.id)
         if loses_id and highest != self._recorded:
-            found.append((encode_key(Key(NOOP)), encode_value({"highestIds": highest})))
-        return found
+            records.append((encode_key(Key(NOOP)), encode_value({"highestIds": highest})))
+        return records
 
     def apply(self, data: bytes | None, value: bytes | None) -> None:
         """Apply the next record of the topic. Unknown and damaged ones are skipped."""
@@ -180,7 +182,7 @@ class Catalog:
         assert data is not None, "it has a key"
         try:
             # Tools that copy topics often turn a null value into an empty one.
-            told = _decoded(key.kind, value) if value else None
+            decoded = _decoded(key.kind, value) if value else None
         except (ValueError, RecursionError):
             return
         if data != encode_key(key):
@@ -189,13 +191,13 @@ class Catalog:
             if value is not None:
                 forms[data] = None
         if key.kind == SCHEMA:
-            self._apply_schema(key, told)
+            self._apply_schema(key, decoded)
         elif key.kind == DELETE_SUBJECT:
-            self._delete_softly(key, told)
+            self._delete_softly(key, decoded)
         elif key.kind in self.settings:
-            self._set(key, told)
+            self._set(key, decoded)
         elif key.kind == NOOP:
-            self._take_highest(told)
+            self._take_highest(decoded)
 
     def _apply_schema(self, key: Key, schema: SchemaVersion | None) -> None:
         subject, version = key.subject, key.version
@@ -261,7 +263,7 @@ def _leave(index: dict[T, dict[tuple[str, int], None]], key: T, place: tuple[str
 
 
 def same(one: SchemaVersion, other: SchemaVersion) -> bool:
-    """Return whether two versions have the same content, with their metadata and rules."""
+    """Return whether two versions have the same content, metadata and rules."""
     return (
         one.schema == other.schema
         and one.content == other.content
@@ -286,11 +288,11 @@ _KINDS: Mapping[str, type] = {
 
 
 def _decoded(kind: str, value: bytes) -> Json:
-    """Return the value of a record; raise DecodeError if it is damaged."""
+    """Decode a record's value. Raises DecodeError if it is malformed."""
     # Some registries write null for missing fields.
     fields = {
-        name: each
-        for name, each in msgspec.json.decode(value, type=dict[str, Json]).items()
-        if each is not None
+        name: item
+        for name, item in msgspec.json.decode(value, type=dict[str, Json]).items()
+        if item is not None
     }
     return msgspec.convert(fields, _KINDS[kind]) if kind in _KINDS else fields

@@ -1,4 +1,4 @@
-"""The formats of schemas by name. Each is imported for its first schema."""
+"""Parses schemas of any format. A format's module is imported on first use."""
 
 from collections import OrderedDict
 from collections.abc import Sequence
@@ -14,17 +14,17 @@ FORMATS = {"JSON": "json_schema", "PROTOBUF": "protobuf", AVRO: "avro"}
 """The module of each format."""
 
 TEXT_MAX = 8 * 1024 * 1024
-"""How many characters of schemas are kept parsed, which takes some twenty times that."""
+"""The cache limit, in characters of schema text. The parsed form is about 20 times as large."""
 
 IDENTITIES_MAX = 100_000
-"""How many schemas are known by their identity alone, so that most are not parsed again."""
+"""The maximum number of cached identities, which spare most schemas from being parsed again."""
 
 _Key = tuple[str, str, tuple[tuple[str, bytes], ...]]
-"""All that a parsed schema depends on: its format and text, and the identities of references."""
+"""Everything that a parsed schema depends on: format, text and the identities of its references."""
 
 
 _Seen = dict[tuple[str, int], ParsedSchema | InvalidSchema]
-"""Versions that a schema refers to, or why they cannot be used."""
+"""Referenced versions, each parsed or with its error."""
 
 
 class Parser:
@@ -37,41 +37,41 @@ class Parser:
         self._identities: OrderedDict[_Key, bytes] = OrderedDict()
 
     def parse(self, schema: SchemaVersion) -> ParsedSchema:
-        """Return a schema in its parsed form.
+        """Parse a schema.
 
         Raises:
             InvalidSchema: It is malformed, or refers to a missing schema.
         """
-        (found,) = self.parse_all([schema])
-        if isinstance(found, InvalidSchema):
-            raise found
-        return found
+        (parsed,) = self.parse_all([schema])
+        if isinstance(parsed, InvalidSchema):
+            raise parsed
+        return parsed
 
     def parse_all(self, schemas: Sequence[SchemaVersion]) -> list[ParsedSchema | InvalidSchema]:
-        """Parse schemas together, which is faster; return each, or its error."""
+        """Parse several schemas in one batch, which is faster. Return each schema or its error."""
         try:
             return self._parse_all(schemas, {})
         except RecursionError:
-            return [InvalidSchema("the references lead too far")] * len(schemas)
+            return [InvalidSchema("the chain of references is too long")] * len(schemas)
 
     def identities(self, schemas: Sequence[SchemaVersion]) -> list[bytes | None]:
-        """Return what is equal for equal schemas; None for one that cannot be parsed."""
-        found: dict[int, bytes | None] = {}
+        """Return each schema's identity, equal for equivalent schemas, or None if it is invalid."""
+        identities: dict[int, bytes | None] = {}
         unknown = []
-        for place, schema in enumerate(schemas):
+        for index, schema in enumerate(schemas):
             try:
                 key = _key(schema, self._referenced(schema, {}))
             except InvalidSchema:
-                found[place] = None
+                identities[index] = None
                 continue
             if key in self._identities:
-                found[place] = self._identities[key]
+                identities[index] = self._identities[key]
             else:
-                unknown.append(place)
-        parsed = self.parse_all([schemas[place] for place in unknown])
-        for place, each in zip(unknown, parsed, strict=True):
-            found[place] = None if isinstance(each, InvalidSchema) else each.identity
-        return [found[place] for place in range(len(schemas))]
+                unknown.append(index)
+        parsed = self.parse_all([schemas[index] for index in unknown])
+        for index, result in zip(unknown, parsed, strict=True):
+            identities[index] = None if isinstance(result, InvalidSchema) else result.identity
+        return [identities[index] for index in range(len(schemas))]
 
     def _parse_all(
         self, schemas: Sequence[SchemaVersion], seen: _Seen
@@ -99,7 +99,7 @@ class Parser:
                 found[place] = each
                 if not isinstance(each, InvalidSchema):
                     self._remember(key, each)
-                    # It is stored with this text, and compared with the next version.
+                    # This is the text that is stored, and later compared with the next version.
                     self._remember((key[0], each.text, key[2]), each)
         return [each for each in found if each is not None]
 
@@ -115,30 +115,32 @@ class Parser:
             self._characters -= len(text)
 
     def _referenced(self, schema: SchemaVersion, seen: _Seen) -> list[Referenced]:
-        """Return the schemas that a schema refers to; `seen` has those that were met before.
+        """Resolve a schema's references. `seen` holds the ones that were already visited.
 
         Raises:
-            InvalidSchema: One of them is missing or invalid.
+            InvalidSchema: A referenced schema is missing or invalid.
         """
         if schema.schema_type not in FORMATS:
             raise InvalidSchema(f"{schema.schema_type} is not a known schema format")
-        found = []
+        resolved = []
         for reference in schema.references:
             where = f"version {reference.version} of {reference.subject}"
             referred = self._catalog.referred(schema.subject, reference)
             if referred is None:
-                raise InvalidSchema(f"the reference {reference.name!r} leads to {where}: not found")
+                raise InvalidSchema(
+                    f"the reference {reference.name!r} points to {where}: not found"
+                )
             if referred.schema_type != schema.schema_type:
                 raise InvalidSchema(f"{where} is a schema of another format")
             place = referred.subject, referred.version
             if place not in seen:
-                seen[place] = InvalidSchema("the references lead in a circle")
+                seen[place] = InvalidSchema("the references are circular")
                 (seen[place],) = self._parse_all([referred], seen)
             parsed = seen[place]
             if isinstance(parsed, InvalidSchema):
                 raise InvalidSchema(f"{where} cannot be used: {parsed}")
-            found.append(Referenced(reference.name, parsed))
-        return found
+            resolved.append(Referenced(reference.name, parsed))
+        return resolved
 
 
 def _key(schema: SchemaVersion, referenced: Sequence[Referenced]) -> _Key:

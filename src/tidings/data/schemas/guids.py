@@ -1,6 +1,6 @@
-"""GUIDs: digests of schemas, which are the same in every registry.
+"""Schema GUIDs: digests that are the same in every registry.
 
-Records may carry one in a header, instead of an id in front of their value.
+A record may carry a GUID in a header instead of an id in front of its value.
 """
 
 import hashlib
@@ -14,9 +14,9 @@ _RULES = ("migrationRules", "domainRules", "encodingRules")
 
 
 def guid_of(schema: SchemaVersion) -> str:
-    """Return the GUID of a schema, with its references, metadata and rules.
+    """Return the GUID of a schema, which covers its references, metadata and rules.
 
-    It is "" if another registry stored metadata or rules that are none.
+    Returns "" if another registry stored malformed metadata or rules.
     """
     digest = hashlib.md5(usedforsecurity=False)
     try:

@@ -1,16 +1,16 @@
-"""Checks regular expressions of schemas, which other registries compile in Java.
+"""Syntax check for regular expressions in schemas, which other registries compile in Java.
 
-Python lacks some of Java's syntax, so it cannot tell. What no language takes is refused here.
+Python's `re` lacks some of Java's syntax, so this rejects only what is invalid in any dialect.
 """
 
 from tidings.data.schemas.parsed import InvalidSchema
 
 
 def check_pattern(pattern: str, where: str) -> None:
-    """Refuse a regular expression whose brackets are not closed, or that repeats nothing.
+    """Check a regular expression's syntax.
 
     Raises:
-        InvalidSchema: It is one of those.
+        InvalidSchema: It has unbalanced brackets, or a quantifier with nothing to repeat.
     """
     problem = _problem(pattern)
     if problem:
@@ -19,38 +19,38 @@ def check_pattern(pattern: str, where: str) -> None:
 
 def _problem(pattern: str) -> str:
     groups = classes = 0
-    place = 0
+    index = 0
     repeats_nothing = True
-    while place < len(pattern):
-        letter = pattern[place]
-        place += 1
-        if letter == "\\":
-            if place == len(pattern):
-                return "nothing follows the last backslash"
-            if pattern[place] == "Q":
-                end = pattern.find("\\E", place)
-                place = len(pattern) if end < 0 else end + 1
-            place += 1
-        elif letter == "[":
+    while index < len(pattern):
+        character = pattern[index]
+        index += 1
+        if character == "\\":
+            if index == len(pattern):
+                return "trailing backslash"
+            if pattern[index] == "Q":
+                end = pattern.find("\\E", index)
+                index = len(pattern) if end < 0 else end + 1
+            index += 1
+        elif character == "[":
             classes += 1
-            # A bracket that is the first in a class belongs to it.
-            place += pattern.startswith("^", place)
-            place += pattern.startswith("]", place)
+            # A closing bracket at the start of a class is a literal.
+            index += pattern.startswith("^", index)
+            index += pattern.startswith("]", index)
         elif classes:
-            classes -= letter == "]"
+            classes -= character == "]"
             continue
-        elif letter == "(":
+        elif character == "(":
             groups += 1
-            place += pattern.startswith("?", place)
+            index += pattern.startswith("?", index)
             repeats_nothing = True
             continue
-        elif letter == ")":
+        elif character == ")":
             groups -= 1
             if groups < 0:
-                return "a parenthesis is closed that was not opened"
-        elif letter in "*+?" and repeats_nothing:
-            return f"{letter!r} repeats nothing"
-        repeats_nothing = letter == "|"
+                return "unmatched closing parenthesis"
+        elif character in "*+?" and repeats_nothing:
+            return f"{character!r} has nothing to repeat"
+        repeats_nothing = character == "|"
     if classes:
-        return "a bracket is not closed"
-    return "a parenthesis is not closed" if groups else ""
+        return "unclosed bracket"
+    return "unclosed parenthesis" if groups else ""

@@ -1,4 +1,4 @@
-"""Reads JSON schemas of the drafts 4, 6 and 7."""
+"""Reads JSON schemas of drafts 4, 6 and 7."""
 
 from typing import Final
 
@@ -25,22 +25,22 @@ _OF_ARRAYS: Final = ("items", "additionalItems", "minItems", "maxItems", "unique
 
 
 class ClassicReader(Reader):
-    """Reads a schema of the drafts 4, 6 and 7.
+    """Reads a schema of draft 4, 6 or 7.
 
-    Each keyword is used once: a type takes those that belong to it, and what is left makes parts
-    that do not require a type.
+    Each keyword is consumed once: a type takes its own keywords, and the remaining ones become
+    parts that do not require a type.
     """
 
     def part(self) -> Part:
         """Return the part for the schema."""
-        left = dict(self.keys.schema)
-        if "$ref" in left:
-            found = self.reference()
+        remaining = dict(self.keys.schema)
+        if "$ref" in remaining:
+            result = self.reference()
         else:
-            parts = self._parts(left)
-            found = parts[0] if len(parts) == 1 else Part(ANY)
+            parts = self._parts(remaining)
+            result = parts[0] if len(parts) == 1 else Part(ANY)
             if len(parts) > 1:
-                found = Part(COMBINED, parts=parts, criterion=ALL_OF, is_made=True)
+                result = Part(COMBINED, parts=parts, criterion=ALL_OF, is_made=True)
         id_keyword = "id" if self.loader.draft == 4 else "$id"
         for name in (id_keyword, "title", "description"):
             if name in self.keys:
@@ -48,39 +48,39 @@ class ClassicReader(Reader):
         for name in ("readOnly", "writeOnly") if self.loader.draft == 7 else ():
             if name in self.keys:
                 self.keys.truth(name)
-        found.has_default = "default" in self.keys
-        return found
+        result.has_default = "default" in self.keys
+        return result
 
     def _parts(self, left: dict[str, Json]) -> list[Part]:
-        found = []
+        parts = []
         if left.pop("enum", self) is not self:
-            found.append(Part("enum", {"values": self.keys.items("enum")}))
-        found += [
+            parts.append(Part("enum", {"values": self.keys.items("enum")}))
+        parts += [
             Part(COMBINED, parts=self.listed(name), criterion=name)
             for name in (ALL_OF, ANY_OF, ONE_OF)
             if left.pop(name, self) is not self
         ]
         if left.pop("not", self) is not self:
-            found.append(Part("not", parts=[self.at("not")]))
+            parts.append(Part("not", parts=[self.at("not")]))
         if self.loader.draft > 4 and left.pop("const", self) is not self:
-            found.append(Part("const", {"value": self.keys.schema["const"]}))
+            parts.append(Part("const", {"value": self.keys.schema["const"]}))
         if "type" in left:
-            found.append(self._typed(left))
+            parts.append(self._typed(left))
         for kind, names in self._by_kind().items():
             if any(name in left for name in names):
-                found.append(self._of_kind(kind, left))
+                parts.append(self._of_kind(kind, left))
         if self.loader.draft == 7 and any(name in left for name in ("if", "then", "else")):
             conditions = [name for name in ("if", "then", "else") if name in left]
-            found.append(Part("if", parts=[self.at(name) for name in conditions]))
-        return found
+            parts.append(Part("if", parts=[self.at(name) for name in conditions]))
+        return parts
 
     def _typed(self, left: dict[str, Json]) -> Part:
         kinds = left.pop("type")
         before = dict(left)
         if isinstance(kinds, list):
-            for place, kind in enumerate(kinds):
+            for index, kind in enumerate(kinds):
                 if kind not in TYPES:
-                    wrong(f"{self.keys.where}/type/{place}", f"one of {', '.join(TYPES)}", kind)
+                    wrong(f"{self.keys.where}/type/{index}", f"one of {', '.join(TYPES)}", kind)
             parts = []
             for kind in kinds:
                 part = self._of_kind(kind, {**before}, left)
@@ -103,7 +103,7 @@ class ClassicReader(Reader):
     def _of_kind(
         self, kind: str, left: dict[str, Json], also: dict[str, Json] | None = None
     ) -> Part:
-        """Return the part for a type, and take its keywords from those that are left."""
+        """Return the part for a type, and remove its keywords from `left`."""
         base = "number" if kind == "integer" else kind
         own = {name for name in self._by_kind().get(base, ()) if name in left}
         for name in own:
@@ -133,15 +133,15 @@ class ClassicReader(Reader):
         )
 
     def _number(self, own: set[str]) -> dict[str, Json]:
-        found: dict[str, Json] = {}
+        rules: dict[str, Json] = {}
         for name in OF_NUMBERS:
             if name in own and name.startswith("exclusive") and self.loader.draft == 4:
                 self.keys.truth(name)
             elif name in own:
-                found[name] = self.keys.number(name)
-        if found.get("multipleOf") == 0:
+                rules[name] = self.keys.number(name)
+        if rules.get("multipleOf") == 0:
             wrong(f"{self.keys.where}/multipleOf", "above 0", 0)
-        return found
+        return rules
 
     def _schema_or_truth(self, name: str) -> bool | Part:
         value = self.keys.schema[name]
@@ -150,51 +150,51 @@ class ClassicReader(Reader):
         return value if isinstance(value, bool) else self.at(name)
 
     def _schema(self, name: str, value: Json, *path: str | int) -> Part:
-        """Return the part for a schema, which draft 4 does not take as a boolean in some places."""
+        """Return the part for a subschema in a position where draft 4 forbids a boolean."""
         if not isinstance(value, dict) and (self.loader.draft == 4 or not isinstance(value, bool)):
             wrong("/".join([self.keys.where, name, *map(str, path)]), "a schema", value)
         return self.child(value, name, *path)
 
     def _array(self, own: set[str]) -> dict[str, Json]:
-        found = self._limits("array", own)
+        rules = self._limits("array", own)
         if "uniqueItems" in own:
-            found["uniqueItems"] = self.keys.truth("uniqueItems")
+            rules["uniqueItems"] = self.keys.truth("uniqueItems")
         if "additionalItems" in own:
-            found["additional"] = self._schema_or_truth("additionalItems")
+            rules["additional"] = self._schema_or_truth("additionalItems")
         if "items" in own:
             items = self.keys.schema["items"]
             if isinstance(items, list):
-                found["first"] = self.listed("items")
+                rules["first"] = self.listed("items")
             else:
-                found["items"] = self._schema("items", items)
+                rules["items"] = self._schema("items", items)
         if "contains" in own:
             self.at("contains")
-        return found
+        return rules
 
     def _object(self, own: set[str]) -> dict[str, Json]:
-        found = self._limits("object", own)
+        rules = self._limits("object", own)
         if "properties" in own:
-            # A schema can have an id where others have a property of that name.
+            # Skip an id that is misplaced among the properties.
             id_keyword = "id" if self.loader.draft == 4 else "$id"
-            found["properties"] = {
-                name: self.child(each, "properties", name)
-                for name, each in self.keys.schemas("properties").items()
-                if name != id_keyword or isinstance(each, dict)
+            rules["properties"] = {
+                name: self.child(value, "properties", name)
+                for name, value in self.keys.schemas("properties").items()
+                if name != id_keyword or isinstance(value, dict)
             }
         if "additionalProperties" in own:
-            found["additional"] = self._schema_or_truth("additionalProperties")
+            rules["additional"] = self._schema_or_truth("additionalProperties")
         if "required" in own:
-            found["required"] = self.keys.names("required")
+            rules["required"] = self.keys.names("required")
         if "patternProperties" in own:
-            found["patterns"] = self.patterns("patternProperties")
+            rules["patterns"] = self.patterns("patternProperties")
         if "propertyNames" in own:
             self.at("propertyNames")
         if "dependencies" in own:
-            found["needs"], found["implies"] = {}, {}
-            for name, each in self.keys.schemas("dependencies").items():
-                if isinstance(each, list):
-                    inner = Keywords({name: each}, f"{self.keys.where}/dependencies")
-                    found["needs"][name] = inner.names(name)
+            rules["needs"], rules["implies"] = {}, {}
+            for name, value in self.keys.schemas("dependencies").items():
+                if isinstance(value, list):
+                    inner = Keywords({name: value}, f"{self.keys.where}/dependencies")
+                    rules["needs"][name] = inner.names(name)
                 else:
-                    found["implies"][name] = self._schema("dependencies", each, name)
-        return found
+                    rules["implies"][name] = self._schema("dependencies", value, name)
+        return rules

@@ -1,7 +1,7 @@
-"""Checks compatibility: whether every value that fits one JSON schema fits another.
+"""Checks whether every value that is valid under one JSON schema is valid under another.
 
-If this cannot be proved, it counts as a problem. So `oneOf` may only gain alternatives that are
-clearly distinct, and conditions must not change. There is one exception, as in other registries: a
+Anything that cannot be proved counts as a problem. So `oneOf` may only gain clearly disjoint
+alternatives, and conditions must not change. There is one exception, as in other registries: a
 property may become required if it has a default.
 """
 
@@ -29,12 +29,12 @@ from tidings.data.schemas.json_patterns import matches
 from tidings.types import Json
 
 STEPS_MAX = 20_000
-"""How many pairs of schemas one comparison checks; it takes about a second."""
+"""The maximum number of schema pairs per comparison, which takes about a second."""
 
 _NUMBERS = TYPES["number"]
 
 _WHOLE = ("$dynamicRef", "$recursiveRef", "unevaluatedItems", "unevaluatedProperties")
-"""Keywords whose meaning depends on others beside them."""
+"""Keywords whose meaning depends on their siblings."""
 
 _SAME_OR_REFUSED = ("contains", "maxContains", "minContains")
 
@@ -44,46 +44,46 @@ class _TooComplex(Exception):
 
 
 class _Old(NamedTuple):
-    """The values that were written: they fit all of these schemas."""
+    """The set of old values: those that are valid under all of these schemas."""
 
     parts: tuple[Node, ...]
     types: frozenset[str]
     split: frozenset[int] = frozenset()
-    """The alternatives of which one is among `parts`, by their identity."""
+    """The `id`s of the alternatives that were already split, with one member in `parts`."""
 
     def required(self) -> frozenset[str]:
-        """Return the properties that each object has."""
-        return frozenset(name for each in self.parts for name in each.get("required") or ())
+        """Return the properties that every object has."""
+        return frozenset(name for part in self.parts for name in part.get("required") or ())
 
     def also(self, schemas: Iterable[Node]) -> "_Old":
-        """Return the same values, which also fit these schemas."""
+        """Return the subset of values that are also valid under these schemas."""
         more = tuple(part for each in schemas for part in conjuncts(each))
         types = self.types.intersection(*(types_of(each) for each in more))
         return self._replace(parts=(*self.parts, *more), types=types)
 
     def property(self, name: str) -> list[Node]:
-        """Return the possible values of a property."""
-        return [schema for each in self.parts for schema in property_schemas(each, name)]
+        """Return the schemas that constrain a property."""
+        return [schema for part in self.parts for schema in property_schemas(part, name)]
 
 
 class Containment:
-    """One comparison."""
+    """The state of one comparison."""
 
     def __init__(self) -> None:
         self._steps = 0
-        # Pairs that are assumed to fit during their own check, for recursive schemas; and pairs
-        # that were found to fit.
+        # Pairs that were proved compatible, or are assumed to be while they are being checked (for
+        # recursive schemas).
         self._assumed: dict[object, None] = {}
         self._failed: dict[object, list[str]] = {}
 
     def problems(self, new: Node, old: Node) -> list[str]:
-        """Return why a value that fits `old` may not fit `new`; empty if all do."""
+        """Return the reasons why a value valid under `old` may be invalid under `new`."""
         try:
             return list(dict.fromkeys(self._fits(new, [old], "#")))
         except (_TooComplex, RecursionError):
             return ["#: the schemas are too complex to be compared"]
         except Unresolvable as error:
-            return [f"#: a reference leads nowhere: {error}"]
+            return [f"#: unresolvable reference: {error}"]
         except re.error as error:
             return [f"#: the pattern {error.pattern!r} cannot be compared: {error}"]
 
@@ -93,7 +93,7 @@ class Containment:
             raise _TooComplex
 
     def _fits(self, new: Node, old: Sequence[Node], path: str) -> list[str]:
-        parts = tuple(part for each in old for part in conjuncts(each))
+        parts = tuple(part for schema in old for part in conjuncts(schema))
         types = EVERY_TYPE.intersection(*(types_of(part) for part in parts))
         return self._compare(new, _Old(parts, types), path)
 
@@ -106,16 +106,16 @@ class Containment:
         if key in self._failed:
             return self._failed[key]
         self._step()
-        known = len(self._assumed)
+        assumed_count = len(self._assumed)
         self._assumed[key] = None
-        # Each once: a schema may be in many places, and its problems with it.
-        found = list(dict.fromkeys(self._judge(new, old, path)))
-        if found:
+        # Deduplicate: a schema, and so its problems, may occur in many places.
+        problems = list(dict.fromkeys(self._judge(new, old, path)))
+        if problems:
             # Results since then may depend on this assumption.
-            for each in list(self._assumed)[known:]:
+            for each in list(self._assumed)[assumed_count:]:
                 del self._assumed[each]
-            self._failed[key] = found
-        return found
+            self._failed[key] = problems
+        return problems
 
     def _judge(self, new: Node, old: _Old, path: str) -> list[str]:
         if any(same(new, each) for each in old.parts):
@@ -125,15 +125,15 @@ class Containment:
             refused = [value for value in values if not new.accepts(value)]
             return [f"{path}: {value!r} is no longer allowed" for value in refused[:3]]
         rules = conjuncts(new)
-        found = [problem for rule in rules for problem in self._rule(rule, old, path)]
-        if not found:
+        problems = [problem for rule in rules for problem in self._rule(rule, old, path)]
+        if not problems:
             return []
-        for less in _alternatives(old):
-            return [problem for each in less for problem in self._compare(new, each, path)]
+        for subsets in _alternatives(old):
+            return [problem for each in subsets for problem in self._compare(new, each, path)]
         if len(old.types) > 1 and any(rule.get("anyOf") or rule.get("oneOf") for rule in rules):
             each_type = [old._replace(types=frozenset({each})) for each in sorted(old.types)]
             return [problem for each in each_type for problem in self._compare(new, each, path)]
-        return found
+        return problems
 
     # One conjunct of the new schema -------------------------------------------------------------
 
@@ -168,21 +168,21 @@ class Containment:
         if rule.get("anyOf") is not None:
             members = [rule.part(each) for each in rule.get("anyOf")]
             if not any(self._is_within(each, old) for each in members):
-                yield f"{path}/anyOf: no member allows all that was allowed"
+                yield f"{path}/anyOf: no member accepts all old values"
         if rule.get("oneOf") is not None:
             members = [rule.part(each) for each in rule.get("oneOf")]
-            homes = [place for place, each in enumerate(members) if self._is_within(each, old)]
-            if not homes:
-                yield f"{path}/oneOf: no member allows all that was allowed"
+            containing = [index for index, each in enumerate(members) if self._is_within(each, old)]
+            if not containing:
+                yield f"{path}/oneOf: no member accepts all old values"
             else:
-                for place, each in enumerate(members):
-                    if place != homes[0] and not self._is_apart(each, old):
+                for index, each in enumerate(members):
+                    if index != containing[0] and not self._is_apart(each, old):
                         yield (
-                            f"{path}/oneOf: a value may now fit both member {homes[0]} and "
-                            f"member {place}"
+                            f"{path}/oneOf: a value may now fit both member {containing[0]} and "
+                            f"member {index}"
                         )
         if rule.get("not") is not None and not self._is_apart(rule.part(rule.get("not")), old):
-            yield f"{path}/not: this may forbid what was allowed"
+            yield f"{path}/not: this may reject old values"
         if rule.get("if") is not None:
             branches = [
                 rule.part(rule.get(each)) for each in ("then", "else") if rule.get(each) is not None
@@ -192,13 +192,13 @@ class Containment:
                 for each in old.parts
             )
             if not is_same and not all(self._is_within(each, old) for each in branches):
-                yield f"{path}/if: this may forbid what was allowed"
+                yield f"{path}/if: this may reject old values"
 
     def _is_within(self, new: Node, old: _Old) -> bool:
         return not self._compare(new, old, "")
 
     def _is_apart(self, other: Node, old: _Old) -> bool:
-        """Return whether certainly no value that fits `old` fits `other`."""
+        """Return whether `old` and `other` are provably disjoint."""
         self._step()
         parts = conjuncts(other)
         types = old.types.intersection(*(types_of(part) for part in parts))
@@ -223,11 +223,11 @@ class Containment:
                     return True
         if types != TYPES["object"]:
             return False
-        # If both require a property, and no value of it fits both, then no object fits both.
-        known = _Old(tuple(parts), types)
-        for name in sorted(old.required() | known.required()):
+        # Two object schemas are disjoint if they are disjoint in a required property.
+        others = _Old(tuple(parts), types)
+        for name in sorted(old.required() | others.required()):
             ours = [part for each in old.property(name) for part in conjuncts(each)]
-            theirs = known.property(name)
+            theirs = others.property(name)
             ours_types = EVERY_TYPE.intersection(*(types_of(part) for part in ours))
             value = _Old(tuple(ours), ours_types)
             if not ours_types or any(self._is_apart(each, value) for each in theirs):
@@ -318,7 +318,7 @@ class Containment:
                     rule.part(wanted),
                     old.also(each for each in before if not isinstance(each.schema, list)),
                 ):
-                    yield f"{path}/{keyword}/{name}: this may forbid what was allowed"
+                    yield f"{path}/{keyword}/{name}: this may reject old values"
 
     def _arrays(self, rule: Node, old: _Old, path: str) -> Iterator[str]:
         yield from limits(rule, old.parts, path, "Items")
@@ -329,40 +329,40 @@ class Containment:
                 all(same_keyword(rule, part, each) for each in _SAME_OR_REFUSED)
                 for part in old.parts
             ):
-                yield f"{path}/{keyword}: this may forbid what was allowed"
+                yield f"{path}/{keyword}: this may reject old values"
         longest = min(
             (part.get("maxItems") for part in old.parts if part.get("maxItems") is not None),
             default=None,
         )
-        places: list[int | None] = list(
+        indexes: list[int | None] = list(
             range(max(len(prefix_items(part)) for part in (rule, *old.parts)))
         )
-        for place in [*places, None]:
-            if longest is not None and (len(places) if place is None else place) >= longest:
+        for index in [*indexes, None]:
+            if longest is not None and (len(indexes) if index is None else index) >= longest:
                 break
-            before = [schema for part in old.parts for schema in item_schemas(part, place)]
-            for schema in item_schemas(rule, place):
-                where = f"{path}/items" if place is None else f"{path}/items/{place}"
+            before = [schema for part in old.parts for schema in item_schemas(part, index)]
+            for schema in item_schemas(rule, index):
+                where = f"{path}/items" if index is None else f"{path}/items/{index}"
                 yield from self._fits(schema, before, where)
 
 
 def _by_pattern(old: _Old, pattern: str | None) -> list[Node]:
-    """Return the possible values of a property that no schema names, and that matches `pattern`.
+    """Return the schemas for an undeclared property that matches `pattern`.
 
-    It may match others as well. None: it matches none that the old schema has.
+    The property may match other patterns too. None means that it matches no old pattern.
     """
-    found = []
+    schemas = []
     for part in old.parts:
         patterns = part.get("patternProperties") or {}
         if pattern in patterns:
-            found.append(part.part(patterns[pattern]))
+            schemas.append(part.part(patterns[pattern]))
         elif pattern is None or not patterns:
-            found += additional(part)
-    return found
+            schemas += additional(part)
+    return schemas
 
 
 def _finite(old: _Old) -> list[Json] | None:
-    """Return all values that fit, if they are listed, or few by their type."""
+    """Return all valid values if they are enumerated, or are only null and booleans."""
     for part in old.parts:
         values = values_of(part)
         if values is not None:
@@ -374,7 +374,7 @@ def _finite(old: _Old) -> list[Json] | None:
 
 
 def _alternatives(old: _Old) -> Iterator[list[_Old]]:
-    """Yield ways to tell values apart: by the members of an `anyOf` or `oneOf`."""
+    """Yield the ways to split the values into cases, by the members of an `anyOf` or `oneOf`."""
     for part in old.parts:
         for keyword in ("anyOf", "oneOf"):
             members = part.get(keyword)

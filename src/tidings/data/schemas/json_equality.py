@@ -1,4 +1,4 @@
-"""Compares JSON schemas, without names and descriptions."""
+"""Equality of JSON schemas, ignoring annotations."""
 
 from collections.abc import Mapping
 
@@ -10,7 +10,7 @@ _ANNOTATIONS = {
     *("$comment", "$id", "$schema", "default", "deprecated", "description", "examples"),
     *("format", "id", "readOnly", "title", "writeOnly"),
 }
-"""Keywords that forbid nothing."""
+"""Keywords that do not constrain values."""
 
 
 def same_keyword(one: Node, other: Node, keyword: str) -> bool:
@@ -19,8 +19,8 @@ def same_keyword(one: Node, other: Node, keyword: str) -> bool:
 
 
 def same(one: Node, other: Node) -> bool:
-    """Return whether two schemas are the same but for annotations."""
-    # Drafts treat keywords beside a $ref differently.
+    """Return whether two schemas are equal except for annotations."""
+    # Drafts treat the siblings of a $ref differently.
     is_alike = one.document.refs_are_alone == other.document.refs_are_alone
     return is_alike and _equal(one.schema, other.schema, one, other, {})
 
@@ -57,7 +57,7 @@ def _equal(
 
 
 def _without_annotations(schema: Mapping[str, Json]) -> dict[str, Json]:
-    """Remove annotations, but not schemas: those names may be properties."""
+    """Remove annotations, unless the value is a schema: then the key may be a property name."""
     return {
         key: value
         for key, value in schema.items()

@@ -1,4 +1,4 @@
-"""Limits of JSON Schema: compares those of a new schema with those of the old one."""
+"""Compares the numeric and length limits of a new JSON schema with those of the old one."""
 
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
@@ -7,30 +7,30 @@ from tidings.data.schemas.json_node import Node
 
 
 def number_rules(rule: Node, old: Sequence[Node], path: str, *, are_whole: bool) -> Iterator[str]:
-    """Yield the stricter limits of numbers; `are_whole` if all old ones were integers."""
+    """Yield the numeric limits that became stricter. `are_whole`: all old values are integers."""
     for sign, keyword in ((1, "minimum"), (-1, "maximum")):
         bound = _bound(rule, keyword, sign)
-        known = [each for part in old if (each := _bound(part, keyword, sign)) is not None]
-        if bound is not None and (not known or max(known) < bound):
+        old_bounds = [each for part in old if (each := _bound(part, keyword, sign)) is not None]
+        if bound is not None and (not old_bounds or max(old_bounds) < bound):
             yield f"{path}: the {keyword} is stricter now"
     factor = rule.get("multipleOf")
     if factor is not None:
         before = [part.get("multipleOf") for part in old if part.get("multipleOf")]
         before += [1] if are_whole else []
         if not any((_exact(each) / _exact(factor)).denominator == 1 for each in before):
-            yield f"{path}/multipleOf: numbers are restricted more now"
+            yield f"{path}/multipleOf: the constraint is stricter now"
 
 
 def _bound(part: Node, keyword: str, sign: int) -> tuple[float, bool] | None:
-    """Return a limit and whether it excludes itself; the higher, the stricter."""
+    """Return a bound and whether it is exclusive. A greater tuple is stricter."""
     plain = part.get(keyword)
     exclusive = part.get("exclusive" + keyword.capitalize())
-    found = []
+    bounds = []
     if plain is not None:
-        found.append((sign * plain, exclusive is True))
+        bounds.append((sign * plain, exclusive is True))
     if exclusive is not None and not isinstance(exclusive, bool):
-        found.append((sign * exclusive, True))
-    return max(found, default=None)
+        bounds.append((sign * exclusive, True))
+    return max(bounds, default=None)
 
 
 def _exact(number: float) -> Fraction:
@@ -38,11 +38,11 @@ def _exact(number: float) -> Fraction:
 
 
 def string_rules(rule: Node, old: Sequence[Node], path: str) -> Iterator[str]:
-    """Yield the stricter limits of strings."""
+    """Yield the string constraints that became stricter."""
     yield from limits(rule, old, path, "Length")
     pattern = rule.get("pattern")
     if pattern is not None and all(part.get("pattern") != pattern for part in old):
-        yield f"{path}/pattern: this may forbid what was allowed"
+        yield f"{path}/pattern: this may reject old values"
 
 
 def limits(
@@ -50,9 +50,9 @@ def limits(
 ) -> Iterator[str]:
     """Compare the limits of a length or count, which is never below `least`."""
     lower, upper = f"min{what}", f"max{what}"
-    known = [part.get(lower) for part in old if part.get(lower) is not None]
-    if (rule.get(lower) or 0) > max(known, default=least) and (rule.get(lower) or 0) > least:
+    old_limits = [part.get(lower) for part in old if part.get(lower) is not None]
+    if (rule.get(lower) or 0) > max(old_limits, default=least) and (rule.get(lower) or 0) > least:
         yield f"{path}/{lower}: the limit is stricter now"
-    known = [part.get(upper) for part in old if part.get(upper) is not None]
-    if rule.get(upper) is not None and (not known or min(known) > rule.get(upper)):
+    old_limits = [part.get(upper) for part in old if part.get(upper) is not None]
+    if rule.get(upper) is not None and (not old_limits or min(old_limits) > rule.get(upper)):
         yield f"{path}/{upper}: the limit is stricter now"

@@ -1,7 +1,8 @@
-"""Reads JSON schemas into parts, by the rules of the libraries that other registries use.
+"""Parses JSON schemas into parts, as the libraries of other registries do.
 
-Drafts 4 to 7 are read by one of them, later drafts by another. They differ in what they accept and
-in how they join keywords that are beside each other. Both refuse less than the meta-schemas do.
+Those registries use one library for drafts 4 to 7, and another for later drafts. The two differ in
+what they accept and in how they combine sibling keywords. Both are more lenient than the
+meta-schemas.
 """
 
 from collections.abc import Mapping
@@ -28,40 +29,40 @@ _DRAFTS: Final = {
 }
 
 DEFAULT_DRAFT: Final = 7
-"""The draft of schemas that name none, or a meta-schema that is not known."""
+"""The draft of schemas without `$schema`, or with an unknown one."""
 
 
 def draft_of(document: Json) -> int:
-    """Return the draft that a schema names: 4, 6, 7, 2019 or 2020."""
+    """Return a schema's draft: 4, 6, 7, 2019 or 2020."""
     named = document.get("$schema") if isinstance(document, dict) else None
     if named is not None and not isinstance(named, str):
-        wrong("#/$schema", "a text", named)
+        wrong("#/$schema", "a string", named)
     return _DRAFTS.get((named or "").removesuffix("#"), DEFAULT_DRAFT)
 
 
 def load(document: Json, references: Mapping[str, Json]) -> Part:
-    """Return a schema as parts; `references` are the schemas that it may refer to, by their names.
+    """Parse a schema into parts. `references` maps names to the schemas that it may refer to.
 
     Raises:
-        InvalidSchema: It is none, or a reference leads nowhere; the text names the place.
+        InvalidSchema: It is invalid, or a reference is unresolvable. The message has the location.
     """
     draft = draft_of(document)
-    documents = {name: _with_definitions(each) for name, each in references.items()}
+    documents = {name: _with_definitions(referenced) for name, referenced in references.items()}
     documents[""] = _with_definitions(document)
     loader = Loader(draft, documents)
-    found = loader.load(documents[""], "#", "", "")
+    root = loader.load(documents[""], "#", "", "")
     loader.finish()
-    return found
+    return root
 
 
 def _with_definitions(document: Json) -> Json:
-    """Return a document whose `definitions` are also in `$defs`, as registries read them."""
+    """Copy a document's `definitions` into `$defs`, as other registries do."""
     if not isinstance(document, dict) or not isinstance(document.get("definitions"), dict):
         return document
-    known = document.get("$defs", {})
-    if not document["definitions"] or not isinstance(known, dict):
+    defs = document.get("$defs", {})
+    if not document["definitions"] or not isinstance(defs, dict):
         return document
-    return document | {"$defs": document["definitions"] | known}
+    return document | {"$defs": document["definitions"] | defs}
 
 
 class Loader:
@@ -72,27 +73,27 @@ class Loader:
         self._is_modern = draft >= 2019
         self._id = "id" if draft == 4 else "$id"
         self._targets = Targets(documents, self._id, is_modern=self._is_modern)
-        # The targets of references, and those that were not read yet.
+        # Reference targets by name, and the ones that still have to be read.
         self._known: dict[str, Part] = {}
         self._waiting: list[tuple[Part, Json, str, str, str]] = []
 
     def finish(self) -> None:
-        """Read all that references lead to."""
+        """Read the targets of all references."""
         while self._waiting:
             holder, schema, where, base, root = self._waiting.pop()
             holder.parts.append(self.load(schema, where, base, root))
 
     def load(self, schema: Json, where: str, base: str, root: str) -> Part:
-        """Return the part for a schema at a place, within a base URL and a document."""
+        """Return the part for the schema at `where`, given its base URL and root document."""
         if isinstance(schema, bool):
             return Part(ANY if schema else NOTHING, source=schema)
         if not isinstance(schema, dict):
-            wrong(where, "a schema: neither an object nor a boolean", schema)
+            wrong(where, "a schema: expected an object or a boolean", schema)
         reader = ModernReader if self._is_modern else ClassicReader
-        found = reader(self, schema, where, self._base(schema, base), root).part()
-        found.source = found.source or compact(schema, is_sorted=True)
-        found.connect_type = schema.get("connect.type")
-        return found
+        part = reader(self, schema, where, self._base(schema, base), root).part()
+        part.source = part.source or compact(schema, is_sorted=True)
+        part.connect_type = schema.get("connect.type")
+        return part
 
     def reference(self, ref: str, base: str, root: str) -> Part:
         """Return a reference, whose target is read by `finish`."""

@@ -1,4 +1,4 @@
-"""Reads JSON schemas of the drafts 2019-09 and 2020-12."""
+"""Reads JSON schemas of drafts 2019-09 and 2020-12."""
 
 from collections.abc import Callable
 
@@ -18,27 +18,27 @@ from tidings.types import Json
 
 
 class ModernReader(Reader):
-    """Reads a schema of the drafts 2019-09 and 2020-12.
+    """Reads a schema of draft 2019-09 or 2020-12.
 
-    Each keyword makes a part, and parts for the same type become one.
+    Each keyword becomes a part, and parts for the same type are merged.
     """
 
     def part(self) -> Part:
         """Return the part for the schema."""
-        found: Part | None = None
+        result: Part | None = None
         keys = self.keys
         readers = self._readers()
         for name in keys.schema:
             if name in readers:
-                found = _joined(found, readers[name]())
-        for name, each in self.named("properties").items() if "properties" in keys else ():
-            found = _joined(found, Part("object", {"properties": {name: each}}))
+                result = _joined(result, readers[name]())
+        for name, child in self.named("properties").items() if "properties" in keys else ():
+            result = _joined(result, Part("object", {"properties": {name: child}}))
         if "patternProperties" in keys:
-            for name, each in self.patterns("patternProperties").items():
-                found = _joined(found, Part("object", {"patterns": {name: each}}))
+            for name, child in self.patterns("patternProperties").items():
+                result = _joined(result, Part("object", {"patterns": {name: child}}))
         for name, kind in ("unevaluatedItems", "array"), ("unevaluatedProperties", "object"):
             if name in keys:
-                found = _joined(found, Part(kind, {"unevaluated": self.at(name)}))
+                result = _joined(result, Part(kind, {"unevaluated": self.at(name)}))
         if "$defs" in keys:
             self.named("$defs")
         for name in ("title", "description"):
@@ -46,16 +46,16 @@ class ModernReader(Reader):
                 keys.text(name)
         if "deprecated" in keys:
             keys.truth("deprecated")
-        if found is None or (_is_made(found, ALL_OF) and not found.parts):
-            found = Part(ANY)
-        elif _is_made(found, ALL_OF) and len(found.parts) == 1:
-            (found,) = found.parts
-        found.has_default = keys.schema.get("default") is not None
-        return found
+        if result is None or (_is_made(result, ALL_OF) and not result.parts):
+            result = Part(ANY)
+        elif _is_made(result, ALL_OF) and len(result.parts) == 1:
+            (result,) = result.parts
+        result.has_default = keys.schema.get("default") is not None
+        return result
 
     def _readers(self) -> dict[str, Callable[[], Part]]:
         keys = self.keys
-        found: dict[str, Callable[[], Part]] = {
+        readers: dict[str, Callable[[], Part]] = {
             "$ref": self.reference,
             "additionalProperties": lambda: Part("object", self._rest("additionalProperties")),
             "type": self._type,
@@ -79,14 +79,14 @@ class ModernReader(Reader):
         }
         for kind, names in LIMITS.items():
             for name in names:
-                found[name] = lambda kind=kind, name=name: self._one(  # type: ignore[misc]
+                readers[name] = lambda kind=kind, name=name: self._one(  # type: ignore[misc]
                     kind, name, int(keys.number(name))
                 )
         for name in OF_NUMBERS[:4]:
-            found[name] = lambda name=name: self._one("number", name, keys.number(name))  # type: ignore[misc]
+            readers[name] = lambda name=name: self._one("number", name, keys.number(name))  # type: ignore[misc]
         for name in (ALL_OF, ANY_OF, ONE_OF):
-            found[name] = lambda name=name: self._combined(name)  # type: ignore[misc]
-        return found
+            readers[name] = lambda name=name: self._combined(name)  # type: ignore[misc]
+        return readers
 
     @staticmethod
     def _one(kind: str, name: str, value: Json) -> Part:
@@ -94,7 +94,7 @@ class ModernReader(Reader):
 
     @staticmethod
     def _nothing(_checked: Json) -> Part:
-        """Return what changes no other part."""
+        """Return a neutral part, which has no effect when it is joined with another."""
         return Part(COMBINED, criterion=ALL_OF, is_made=True)
 
     @staticmethod
@@ -104,7 +104,7 @@ class ModernReader(Reader):
     def _type(self) -> Part:
         kinds = self.keys.schema["type"]
         if isinstance(kinds, list):
-            parts = [self._of_type(each, f"/{place}") for place, each in enumerate(kinds)]
+            parts = [self._of_type(kind, f"/{index}") for index, kind in enumerate(kinds)]
             return Part(COMBINED, parts=parts, criterion=ANY_OF, is_made=True)
         return self._of_type(kinds, "")
 
@@ -114,11 +114,11 @@ class ModernReader(Reader):
         return Part("number", {"integer": True}) if kind == "integer" else Part(kind)
 
     def _rest(self, name: str) -> dict[str, Json]:
-        """Return the rule for other properties or items."""
-        found = self.at(name)
+        """Return the rule for additional properties or items."""
+        part = self.at(name)
         if self.keys.schema[name] is True:
             return {}
-        return {"additional": False if found.kind == NOTHING else found}
+        return {"additional": False if part.kind == NOTHING else part}
 
     def _items(self) -> Part:
         rules = self._rest("items")
@@ -136,9 +136,9 @@ class ModernReader(Reader):
         return Part("array", rules)
 
     def _needs(self) -> Part:
-        found = self.keys.schemas("dependentRequired")
-        inner = Keywords(found, f"{self.keys.where}/dependentRequired")
-        return Part("object", {"needs": {name: inner.names(name) for name in found}})
+        dependencies = self.keys.schemas("dependentRequired")
+        inner = Keywords(dependencies, f"{self.keys.where}/dependentRequired")
+        return Part("object", {"needs": {name: inner.names(name) for name in dependencies}})
 
     def _condition(self) -> Part:
         names = [name for name in ("if", "then", "else") if name in self.keys]
@@ -146,8 +146,8 @@ class ModernReader(Reader):
 
     def _combined(self, name: str) -> Part:
         parts = []
-        for each in self.listed(name):
-            parts += each.parts if _is_made(each, ALL_OF) else [each]
+        for member in self.listed(name):
+            parts += member.parts if _is_made(member, ALL_OF) else [member]
         return Part(COMBINED, parts=parts, criterion=name)
 
 
@@ -156,7 +156,7 @@ def _is_made(part: Part, criterion: str) -> bool:
 
 
 def _joined(one: Part | None, other: Part) -> Part:
-    """Return what stands for two keywords beside each other."""
+    """Combine the parts of two sibling keywords."""
     if one is None:
         return other
     if one.kind == other.kind and one.kind in (*LIMITS, "number"):
@@ -172,22 +172,22 @@ def _joined(one: Part | None, other: Part) -> Part:
 
 
 def _added(parts: list[Part], part: Part) -> list[Part]:
-    """Return parts with another one, which joins the first of its type."""
+    """Add a part to a list, merging it into the first part of the same type."""
     if part.kind in (*LIMITS, "number"):
-        for place, each in enumerate(parts):
-            if each.kind == part.kind:
-                return [*parts[:place], _merged(each, part), *parts[place + 1 :]]
+        for index, existing in enumerate(parts):
+            if existing.kind == part.kind:
+                return [*parts[:index], _merged(existing, part), *parts[index + 1 :]]
     return [*parts, part]
 
 
 def _merged(one: Part, other: Part) -> Part:
     rules = dict(one.rules)
     for name, value in other.rules.items():
-        known = rules.get(name)
-        if isinstance(known, dict):
-            rules[name] = known | value
-        elif isinstance(known, list):
-            rules[name] = known + value
+        existing = rules.get(name)
+        if isinstance(existing, dict):
+            rules[name] = existing | value
+        elif isinstance(existing, list):
+            rules[name] = existing + value
         else:
             rules[name] = value
     return Part(one.kind, rules)

@@ -1,7 +1,7 @@
 """A JSON schema as a tree of parts, each with rules for one kind of value.
 
-Registries compare schemas in this form. `{"type": "object", "if": …}` has two parts, one for
-objects and a condition, which `allOf` combines.
+Registries compare schemas in this form. `{"type": "object", "if": …}` has two parts combined by
+`allOf`: one for objects, and one for the condition.
 """
 
 from collections.abc import Mapping
@@ -25,39 +25,39 @@ class Part:
     kind: str
     """`any`, `nothing`, `reference`, `combined`, `enum`, `const`, `not`, `if` or a type."""
     rules: dict[str, Any] = field(default_factory=dict)
-    """Limits, and the parts for properties and items, by the names of their keywords."""
+    """Limits, and the parts for properties and items, by keyword."""
     parts: list["Part"] = field(default_factory=list)
-    """Of a combination; the target of a reference, once it was read."""
+    """The members of a combination, or the target of a reference once it has been read."""
     criterion: str = ""
     """How a combination joins its parts: `allOf`, `anyOf` or `oneOf`."""
     is_made: bool = False
-    """Whether a combination stands for keywords beside each other."""
+    """Whether a combination was synthesized from sibling keywords."""
     has_default: bool = False
     connect_type: Json = None
-    """What Kafka Connect says about the type."""
+    """The value of Kafka Connect's `connect.type`."""
     source: object = None
-    """Equal for two parts of the same text."""
+    """Equal for two parts with the same source text."""
 
     def target(self) -> "Part":
-        """Return what a reference leads to, or this part."""
-        found, seen = self, 0
-        while found.kind == REFERENCE and seen < REFERENCES_MAX:
-            found, seen = found.parts[0], seen + 1
-        return found
+        """Follow references, and return the final part."""
+        part, hops = self, 0
+        while part.kind == REFERENCE and hops < REFERENCES_MAX:
+            part, hops = part.parts[0], hops + 1
+        return part
 
 
 REFERENCES_MAX: Final = 100
-"""References that lead to references."""
+"""The maximum length of a chain of references."""
 
 
 def wrong(where: str, what: str, value: Json) -> NoReturn:
-    """Refuse a keyword's value."""
-    told = repr(value)
-    raise InvalidSchema(f"{where}: {told if len(told) < 80 else told[:80] + '…'} is not {what}")
+    """Raise InvalidSchema for a keyword's value."""
+    shown = repr(value)
+    raise InvalidSchema(f"{where}: {shown if len(shown) < 80 else shown[:80] + '…'} is not {what}")
 
 
 class Keywords:
-    """The keywords of one schema, whose values are checked when they are read."""
+    """The keywords of one schema, with type-checked accessors."""
 
     def __init__(self, schema: Mapping[str, Json], where: str) -> None:
         self.schema = schema
@@ -67,20 +67,20 @@ class Keywords:
         return name in self.schema
 
     def text(self, name: str) -> str:
-        """Return a text."""
-        return self._checked(name, str, "a text")
+        """Return a string."""
+        return self._checked(name, str, "a string")
 
     def truth(self, name: str) -> bool:
-        """Return true or false."""
+        """Return a boolean."""
         return self._checked(name, bool, "true or false")
 
     def names(self, name: str) -> list[str]:
-        """Return a list of texts."""
-        found = self.items(name)
-        for place, each in enumerate(found):
-            if not isinstance(each, str):
-                wrong(f"{self.where}/{name}/{place}", "a text", each)
-        return found
+        """Return a list of strings."""
+        names = self.items(name)
+        for index, item in enumerate(names):
+            if not isinstance(item, str):
+                wrong(f"{self.where}/{name}/{index}", "a string", item)
+        return names
 
     def items(self, name: str) -> list[Json]:
         """Return a list."""
@@ -92,41 +92,41 @@ class Keywords:
 
     def number(self, name: str) -> int | float:
         """Return a number."""
-        found = self.schema[name]
-        if type(found) not in (int, float):
-            wrong(f"{self.where}/{name}", "a number", found)
-        return found  # type: ignore[no-any-return]
+        value = self.schema[name]
+        if type(value) not in (int, float):
+            wrong(f"{self.where}/{name}", "a number", value)
+        return value  # type: ignore[no-any-return]
 
     def count(self, name: str) -> int:
-        """Return a whole number without a point."""
-        found = self.schema[name]
-        if type(found) is not int or not -(2**31) <= found < 2**31:
-            wrong(f"{self.where}/{name}", "a whole number", found)
-        return found
+        """Return a 32-bit integer. A number with a decimal point is rejected."""
+        value = self.schema[name]
+        if type(value) is not int or not -(2**31) <= value < 2**31:
+            wrong(f"{self.where}/{name}", "an integer", value)
+        return value
 
     def _checked(self, name: str, kind: type[T], what: str) -> T:
-        found = self.schema[name]
-        if type(found) is not kind:
-            wrong(f"{self.where}/{name}", what, found)
-        assert isinstance(found, kind), "its type is this one"
-        return found
+        value = self.schema[name]
+        if type(value) is not kind:
+            wrong(f"{self.where}/{name}", what, value)
+        assert isinstance(value, kind), "checked above"
+        return value
 
 
 class Targets:
-    """Finds what references lead to: a part of the same document, or of one that is registered."""
+    """Resolves references within a document, or to registered schemas."""
 
     def __init__(self, documents: Mapping[str, Json], id_keyword: str, *, is_modern: bool) -> None:
-        """Take documents by their URLs; the schema itself has the URL ""."""
+        """`documents` maps URLs to documents. The schema itself has the URL ""."""
         self._documents = documents
         self._id_keyword = id_keyword
         self._is_modern = is_modern
         self._named: dict[str, dict[str, tuple[Json, str]]] = {}
 
     def find(self, ref: str, base: str, root: str) -> tuple[str, Json, str, str]:
-        """Return a target's full name, its schema, its base and the URL of its document.
+        """Return a target's full name, schema, base URL and document URL.
 
         Raises:
-            InvalidSchema: There is none.
+            InvalidSchema: The reference cannot be resolved.
         """
         full = urljoin(base, ref)
         url, fragment = urldefrag(full)
@@ -148,7 +148,7 @@ class Targets:
 
     @staticmethod
     def joined(base: str, name: str) -> str:
-        """Return a URL that is given relative to another one."""
+        """Resolve a URL against a base."""
         return urljoin(base, name)
 
     def _within(self, document: str, fragment: str, ref: str, base: str) -> tuple[Json, str]:
@@ -156,14 +156,14 @@ class Targets:
         if named is not None:
             return named
         if not self._is_modern and not fragment.startswith("/"):
-            # Registries take a name that is nowhere for the whole document.
+            # Other registries resolve an unknown name to the whole document.
             return self._documents[document], base
         return _at(self._documents[document], fragment, ref), base
 
     def _names(self, document: str) -> dict[str, tuple[Json, str]]:
-        """Return all schemas of a document that have an id or an anchor, with their bases."""
+        """Return a document's subschemas that have an id or anchor, with their base URLs."""
         if document not in self._named:
-            found: dict[str, tuple[Json, str]] = {}
+            by_name: dict[str, tuple[Json, str]] = {}
             waiting = [(self._documents[document], document)]
             while waiting:
                 value, base = waiting.pop()
@@ -172,35 +172,35 @@ class Targets:
                     # Since 2019 an id has no fragment, and anchors have their own keyword.
                     if isinstance(named, str) and not (self._is_modern and named[:1] == "#"):
                         base = urljoin(base, named)
-                        found.setdefault(named.removesuffix("#") or named, (value, base))
-                        found.setdefault(base.removesuffix("#"), (value, base))
+                        by_name.setdefault(named.removesuffix("#") or named, (value, base))
+                        by_name.setdefault(base.removesuffix("#"), (value, base))
                     for keyword in ("$anchor", "$dynamicAnchor") if self._is_modern else ():
                         if isinstance(value.get(keyword), str):
-                            found.setdefault(f"#{value[keyword]}", (value, base))
-                            found.setdefault(urljoin(base, f"#{value[keyword]}"), (value, base))
-                    waiting += [(each, base) for each in value.values()]
+                            by_name.setdefault(f"#{value[keyword]}", (value, base))
+                            by_name.setdefault(urljoin(base, f"#{value[keyword]}"), (value, base))
+                    waiting += [(child, base) for child in value.values()]
                 elif isinstance(value, list):
-                    waiting += [(each, base) for each in value]
-            self._named[document] = found
+                    waiting += [(child, base) for child in value]
+            self._named[document] = by_name
         return self._named[document]
 
 
 def _at(document: Json, pointer: str, ref: str) -> Json:
     """Return the part of a document at a JSON pointer."""
-    found = document
+    node = document
     if pointer and not pointer.startswith("/"):
         raise _missing(ref)
     for step in pointer.split("/")[1:]:
         name = unquote(step).replace("~1", "/").replace("~0", "~")
-        if isinstance(found, dict) and name in found:
-            found = found[name]
-        elif isinstance(found, list) and name.isdecimal() and int(name) < len(found):
-            found = found[int(name)]
+        if isinstance(node, dict) and name in node:
+            node = node[name]
+        elif isinstance(node, list) and name.isdecimal() and int(name) < len(node):
+            node = node[int(name)]
         else:
             raise _missing(ref)
-    return found
+    return node
 
 
 def _missing(ref: str) -> InvalidSchema:
-    how = "register that schema, and name it under `references`"
-    return InvalidSchema(f"the reference {ref!r} leads nowhere: {how}")
+    how = "register that schema, and list it under `references`"
+    return InvalidSchema(f"the reference {ref!r} cannot be resolved: {how}")

@@ -1,8 +1,8 @@
-"""Matches texts with the regular expressions of JSON schemas, in a time that no schema can raise.
+"""Matches the regular expressions of JSON schemas in bounded time.
 
-Python's `re` tries one way to match after the other, and no other thread runs meanwhile. Some
-patterns have more ways than anybody can wait for: `^(a+)+$`. Those that may be slow are matched
-with a table of states instead, which has no lookahead, back-references and letters beyond ASCII.
+Python's `re` backtracks while holding the GIL, and patterns such as `^(a+)+$` take exponential
+time. Patterns that may be slow are matched with an automaton instead, which does not support
+lookahead, backreferences or non-ASCII characters.
 """
 
 import re
@@ -18,7 +18,7 @@ from tidings.core.name_pattern import InvalidPattern, NamePattern, compile_patte
 from tidings.types import Json
 
 WAYS_MAX: Final = 10_000_000
-"""How many ways `re` may have to match a text; that takes less than a second."""
+"""The maximum number of backtracking paths for `re`, which takes less than a second."""
 
 _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
 
@@ -26,13 +26,13 @@ _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
 class _Compiled(NamedTuple):
     pattern: re.Pattern[str]
     repeats: int
-    """Each multiplies the ways with the length of the text, …"""
+    """The number of quantifiers. Each multiplies the paths by the length of the string."""
     choices: float
-    """… and each choice doubles them."""
+    """The number of alternatives and optional items. Each doubles the paths."""
 
 
 def matches(pattern: str, text: str) -> bool:
-    """Return whether a pattern occurs in a text.
+    """Return whether a pattern matches anywhere in a string.
 
     Raises:
         re.error: The pattern is not supported.
@@ -59,14 +59,14 @@ def _table(pattern: str) -> NamePattern:
             return compile_pattern(f"(?s:.*)(?:{pattern})(?s:.*)")
     except InvalidPattern as error:
         raise re.error(f"it may be slow, and {error}", pattern) from error
-    raise re.error("it may be slow, and has letters beyond ASCII", pattern)
+    raise re.error("it may be slow, and has non-ASCII characters", pattern)
 
 
 @cache
 def with_patterns(validator: Any) -> Any:  # noqa: ANN401 -- jsonschema's classes have no type
-    """Return one of jsonschema's validators that matches by `matches`.
+    """Extend a jsonschema validator class so that it uses `matches`.
 
-    Its `unevaluatedProperties` does not.
+    `unevaluatedProperties` still uses `re`.
     """
     return extend(  # type: ignore[no-untyped-call]
         validator,
@@ -86,20 +86,20 @@ def _pattern(_: Json, pattern: str, value: Json, __: Json) -> Iterator[Validatio
 def _pattern_properties(
     validator: Json, patterns: Mapping[str, Json], value: Json, _: Json
 ) -> Iterator[ValidationError]:
-    for name, each in value.items() if isinstance(value, dict) else ():
+    for name, item in value.items() if isinstance(value, dict) else ():
         for pattern, schema in patterns.items():
             if matches(pattern, name):
-                yield from validator.descend(each, schema, path=name, schema_path=pattern)
+                yield from validator.descend(item, schema, path=name, schema_path=pattern)
 
 
 def _additional_properties(
     validator: Json, rest: Json, value: Json, schema: Mapping[str, Json]
 ) -> Iterator[ValidationError]:
     named, patterns = schema.get("properties", {}), schema.get("patternProperties", {})
-    for name, each in value.items() if isinstance(value, dict) else ():
+    for name, item in value.items() if isinstance(value, dict) else ():
         if name in named or any(matches(pattern, name) for pattern in patterns):
             continue
         if rest is False:
             yield ValidationError(f"the property {name!r} is not allowed")
         else:
-            yield from validator.descend(each, rest, path=name)
+            yield from validator.descend(item, rest, path=name)

@@ -1,4 +1,4 @@
-"""What the readers of all drafts of JSON Schema have in common."""
+"""The base class for the readers of all JSON Schema drafts."""
 
 from collections.abc import Mapping
 from typing import Final, Protocol
@@ -17,19 +17,19 @@ OF_NUMBERS: Final = ("minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum
 
 
 class Loading(Protocol):
-    """Reads schemas inside others: `json_loading.Loader`."""
+    """Reads subschemas. Implemented by `json_loading.Loader`."""
 
     draft: int
 
     def load(self, schema: Json, where: str, base: str, root: str) -> Part:
-        """Return the part for a schema at a place, within a base URL and a document."""
+        """Return the part for the schema at `where`, given its base URL and root document."""
 
     def reference(self, ref: str, base: str, root: str) -> Part:
         """Return a reference, whose target is read later."""
 
 
 class Reader:
-    """Reads one schema; its methods take the names of keywords."""
+    """Reads one schema. Its methods take keyword names."""
 
     def __init__(
         self, loader: Loading, schema: Mapping[str, Json], where: str, base: str, root: str
@@ -44,30 +44,32 @@ class Reader:
         return self.loader.load(schema, where, *self._place)
 
     def at(self, name: str) -> Part:
-        """Return the part for the schema that a keyword has."""
+        """Return the part for a keyword's schema."""
         return self.child(self.keys.schema[name], name)
 
     def listed(self, name: str) -> list[Part]:
         """Return the parts for a list of schemas."""
-        return [self.child(each, name, at) for at, each in enumerate(self.keys.items(name))]
+        return [
+            self.child(schema, name, index) for index, schema in enumerate(self.keys.items(name))
+        ]
 
     def named(self, name: str) -> dict[str, Part]:
-        """Return the parts for schemas by their names."""
-        found = self.keys.schemas(name)
-        return {key: self.child(each, name, key) for key, each in found.items()}
+        """Return the parts for a keyword that maps names to schemas."""
+        schemas = self.keys.schemas(name)
+        return {key: self.child(schema, name, key) for key, schema in schemas.items()}
 
     def reference(self) -> Part:
-        """Return what `$ref` leads to."""
+        """Return the part for `$ref`."""
         return self.loader.reference(self.keys.text("$ref"), *self._place)
 
     def patterns(self, name: str) -> dict[str, Part]:
-        """Return the parts for schemas by regular expressions."""
+        """Return the parts for a keyword that maps regular expressions to schemas."""
         for pattern in self.keys.schemas(name):
             check_pattern(pattern, f"{self.keys.where}/{name}")
         return self.named(name)
 
     def pattern(self) -> str:
-        """Return the regular expression for texts."""
+        """Return the validated value of `pattern`."""
         pattern = self.keys.text("pattern")
         check_pattern(pattern, f"{self.keys.where}/pattern")
         return pattern

@@ -1,10 +1,10 @@
 """Compares JSON schemas by the rules of other registries.
 
-They go through two schemas side by side and look at what changed. So they refuse some changes after
-which every old value still fits, and allow some after which one may not. `json_containment` asks
-whether all fit.
+Those registries diff two schemas structurally. They therefore reject some changes that keep all old
+values valid, and allow some that do not. `json_containment` checks the values themselves.
 
-An object is *open* if it can have properties that its schema does not name, and *closed* if not.
+An object is *open* if it may have properties that its schema does not declare, and *closed*
+otherwise.
 """
 
 import re
@@ -17,7 +17,7 @@ from tidings.data.schemas.json_text import compact
 from tidings.types import Json
 
 STEPS_MAX: Final = 100_000
-"""How many pairs of parts one comparison looks at; it takes about a second."""
+"""The maximum number of pairs per comparison, which takes about a second."""
 
 _HIGHER_IS_STRICTER: Final = (
     *("minimum", "exclusiveMinimum", "minLength", "minItems", "minProperties", "minContains"),
@@ -32,12 +32,12 @@ class TooComplex(Exception):
 
 
 def objections(new: Part, old: Part, *, is_lenient: bool) -> list[str]:
-    """Return what other registries object to if a schema replaces an old one, with the places.
+    """Return the incompatibilities, with locations, that other registries would report.
 
-    Leniently, objects have only the properties that their schema names.
+    In lenient mode, objects are assumed to have only their declared properties.
 
     Raises:
-        TooComplex: They take too long to compare.
+        TooComplex: The comparison exceeds `STEPS_MAX`.
     """
     return list(dict.fromkeys(_Rules(is_lenient=is_lenient).compare(new, old, "#")))
 
@@ -46,10 +46,10 @@ class _Rules:
     def __init__(self, *, is_lenient: bool) -> None:
         self._is_lenient = is_lenient
         self._steps = 0
-        # The old parts around the present one: a recursive schema is compared once.
+        # The old parts on the current path, so that a recursive schema is compared once.
         self._around: set[int] = set()
-        # Those of them that were met again since a comparison began, and the results that depend on
-        # no part around them.
+        # Those that the current comparison reached again. Only results that depend on no enclosing
+        # part are cached in `_known`.
         self._met: set[int] = set()
         self._known: dict[tuple[int, int], list[str]] = {}
 
@@ -62,13 +62,13 @@ class _Rules:
         if self._steps > STEPS_MAX:
             raise TooComplex
         before, self._met = self._met, set()
-        # Each once: a part may be in many places, and its problems with it.
-        found = list(dict.fromkeys(self._compare(new, old, where)))
+        # Deduplicate: a part, and so its problems, may occur in many places.
+        problems = list(dict.fromkeys(self._compare(new, old, where)))
         self._met.discard(id(old))
         if not self._met:
-            self._known[pair] = found
+            self._known[pair] = problems
         self._met |= before
-        return found
+        return problems
 
     def _compare(self, new: Part, old: Part, where: str) -> list[str]:
         if self._is_choice(new, old, where):
@@ -77,7 +77,7 @@ class _Rules:
             is_any = old.kind == NOTHING or new.kind == ANY
             if is_any or new.connect_type == old.connect_type == "bytes":
                 return []
-            return [f"{where}: the type was {_told(old)}, and is {_told(new)}"]
+            return [f"{where}: the type changed from {_description(old)} to {_description(new)}"]
         if id(old) in self._around:
             self._met.add(id(old))
             return []
@@ -88,16 +88,16 @@ class _Rules:
             self._around.discard(id(old))
 
     def _is_choice(self, new: Part, old: Part, where: str) -> bool:
-        """Return whether one part is a combination with a member that goes with the other."""
+        """Return whether one part is a combination with a member compatible with the other."""
         if new.kind == COMBINED and old.kind != COMBINED:
             if len(new.parts) == 1 or new.criterion in (ANY_OF, ONE_OF):
-                return any(not self.compare(each, old, where) for each in new.parts)
+                return any(not self.compare(member, old, where) for member in new.parts)
         elif (
             old.kind == COMBINED
             and new.kind != COMBINED
             and (len(old.parts) == 1 or old.criterion == ALL_OF)
         ):
-            return any(not self.compare(new, each, where) for each in old.parts)
+            return any(not self.compare(new, member, where) for member in old.parts)
         return False
 
     def _same_kind(self, new: Part, old: Part, where: str) -> Iterator[str]:
@@ -106,23 +106,23 @@ class _Rules:
             case "string":
                 pattern = new.rules.get("pattern")
                 if pattern is not None and pattern != old.rules.get("pattern"):
-                    yield f"{where}/pattern: it is another one, or was not there"
+                    yield f"{where}/pattern: the pattern was added or changed"
             case "number":
                 yield from _numbers(new.rules, old.rules, where)
             case "const":
                 if not _is_equal(new.rules["value"], old.rules["value"]):
-                    yield f"{where}/const: the value is another one"
+                    yield f"{where}/const: the value changed"
             case "enum":
                 lost = [
-                    each
-                    for each in old.rules["values"]
-                    if not any(_is_equal(each, other) for other in new.rules["values"])
+                    value
+                    for value in old.rules["values"]
+                    if not any(_is_equal(value, other) for other in new.rules["values"])
                 ]
                 if lost:
                     yield f"{where}/enum: {lost[0]!r} is missing now"
             case "not":
                 if self.compare(old.parts[0], new.parts[0], f"{where}/not"):
-                    yield f"{where}/not: it forbids more now"
+                    yield f"{where}/not: it rejects more values now"
             case "combined":
                 yield from self._combined(new, old, where)
             case "object":
@@ -152,7 +152,7 @@ class _Rules:
             for at, other in enumerate(theirs)
         ]
         if _matched(fits) < min(len(ours), len(theirs)):
-            yield f"{where}/{new.criterion}: some members read no earlier one"
+            yield f"{where}/{new.criterion}: some members are incompatible with every old member"
 
     # Objects ------------------------------------------------------------------------------------
 
@@ -186,11 +186,11 @@ class _Rules:
         if covered is not None:
             problems = self.compare(covered, part, where)
             if problems and not self._is_lenient:
-                yield f"{where}: it was removed, and other properties have another schema"
-            # What the rule forbids counts leniently as well.
+                yield f"{where}: it was removed, and additional properties have a different schema"
+            # The covering schema's problems count in lenient mode too.
             yield from problems
         elif part.kind != NOTHING and not self._is_lenient:
-            yield f"{where}: it was removed, and other properties are not allowed"
+            yield f"{where}: it was removed, and additional properties are not allowed"
 
     def _added(
         self, part: Part, old: dict[str, Any], name: str, where: str, *, is_required: bool
@@ -224,14 +224,14 @@ class _Rules:
                 yield f"{here}: it was added"
 
     def _rest(self, new: dict[str, Any], old: dict[str, Any], where: str) -> Iterator[str]:
-        """Compare the rules for properties or items that are not named."""
+        """Compare the rules for additional properties or items."""
         ours, theirs = _additional(new), _additional(old)
         if isinstance(ours, Part) and isinstance(theirs, Part):
             yield from self.compare(ours, theirs, where)
         elif self._is_lenient and where.endswith("Properties"):
             return
         elif ours is False and theirs is not False:
-            yield f"{where}: they are not allowed any more"
+            yield f"{where}: they are no longer allowed"
         elif isinstance(ours, Part) and theirs is True:
             yield f"{where}: they have a schema now"
 
@@ -241,7 +241,7 @@ class _Rules:
             return
         if theirs is None or theirs.kind == ANY or ours.kind == NOTHING:
             if not (self._is_lenient and where.endswith("Properties")):
-                yield f"{where}: they are restricted more now"
+                yield f"{where}: the constraint is stricter now"
             return
         yield from self.compare(ours, theirs, where)
 
@@ -257,14 +257,14 @@ class _Rules:
                 yield f"{where}/items: they have a schema now"
         ours: Sequence[Part] = new.get("first") or ()
         theirs: Sequence[Part] = old.get("first") or ()
-        for place in range(max(len(ours), len(theirs))):
-            here = f"{where}/items/{place}"
-            if place >= len(ours):
-                yield from self._lost_item(theirs[place], new, here)
-            elif place >= len(theirs):
-                yield from self._new_item(ours[place], old, here)
+        for index in range(max(len(ours), len(theirs))):
+            here = f"{where}/items/{index}"
+            if index >= len(ours):
+                yield from self._lost_item(theirs[index], new, here)
+            elif index >= len(theirs):
+                yield from self._new_item(ours[index], old, here)
             else:
-                yield from self.compare(ours[place], theirs[place], here)
+                yield from self.compare(ours[index], theirs[index], here)
         yield from self._rest(new, old, f"{where}/additionalItems")
         yield from self._unevaluated(new, old, f"{where}/unevaluatedItems")
 
@@ -275,7 +275,7 @@ class _Rules:
         if covered is not None:
             yield from self.compare(covered, part, where)
         elif part.kind != NOTHING:
-            yield f"{where}: it was removed, and other items are not allowed"
+            yield f"{where}: it was removed, and additional items are not allowed"
 
     def _new_item(self, part: Part, old: dict[str, Any], where: str) -> Iterator[str]:
         if _is_open(old):
@@ -305,14 +305,14 @@ def _is_lower(one: float, other: float) -> bool:
 
 def _numbers(new: Mapping[str, Json], old: Mapping[str, Json], where: str) -> Iterator[str]:
     if new.get("integer") and not old.get("integer"):
-        yield f"{where}: only whole numbers are allowed now"
+        yield f"{where}: only integers are allowed now"
     factor, before = new.get("multipleOf"), old.get("multipleOf")
     if factor is None or factor == before:
         return
-    # Other registries compare the digits before the point only, and fail if there are none.
+    # Other registries compare only the integer parts, and fail if one is zero.
     now, then = int(factor), int(before or 0)
     if not now or not then or now % then == 0 or then % now:
-        yield f"{where}/multipleOf: numbers are restricted more now"
+        yield f"{where}/multipleOf: the constraint is stricter now"
 
 
 def _goes_with(new: Part, old: Part) -> bool:
@@ -327,14 +327,14 @@ def _goes_with(new: Part, old: Part) -> bool:
 
 
 def _distinct(parts: Sequence[Part]) -> list[Part]:
-    found: dict[object, Part] = {}
+    by_source: dict[object, Part] = {}
     for part in parts:
-        found.setdefault(id(part) if part.source is None else part.source, part)
-    return list(found.values())
+        by_source.setdefault(id(part) if part.source is None else part.source, part)
+    return list(by_source.values())
 
 
 def _matched(fits: Sequence[Sequence[int]]) -> int:
-    """Return how many old members can have a new one each; `fits` has the candidates."""
+    """Return the size of a maximum matching. `fits` has the candidates of each old member."""
     taken: dict[int, int] = {}
 
     def find(old: int, tried: set[int]) -> bool:
@@ -350,9 +350,9 @@ def _matched(fits: Sequence[Sequence[int]]) -> int:
 
 
 def _additional(rules: Mapping[str, Any]) -> bool | Part:
-    """Return the rule for what is not named: allowed, forbidden or a schema."""
-    found: bool | Part = rules.get("additional", True)
-    return True if found is False and "items" in rules else found
+    """Return the rule for additional properties or items: True, False or a schema."""
+    rule: bool | Part = rules.get("additional", True)
+    return True if rule is False and "items" in rules else rule
 
 
 def _is_open(rules: Mapping[str, Any]) -> bool:
@@ -362,7 +362,7 @@ def _is_open(rules: Mapping[str, Any]) -> bool:
 
 
 def _covering(rules: Mapping[str, Any], name: str | None) -> Part | None:
-    """Return the schema for a property that is not named, or for an item; None if there is none."""
+    """Return the schema that covers an undeclared property or an extra item, or None."""
     for pattern, part in (rules.get("patterns") or {}).items():
         if name is not None and _matches(pattern, name):
             return part  # type: ignore[no-any-return]
@@ -386,7 +386,7 @@ def _is_equal(one: Json, other: Json) -> bool:
     return compact(one, is_sorted=True) == compact(other, is_sorted=True)
 
 
-def _told(part: Part) -> str:
+def _description(part: Part) -> str:
     if part.kind == COMBINED:
         return "one of several" if part.criterion != ALL_OF else "a combination"
     return "integer" if part.rules.get("integer") else part.kind

@@ -1,7 +1,7 @@
-"""JSON Schema, from draft 4 on. Schemas are never fetched from URLs.
+"""JSON Schema, draft 4 and later. Schemas are never fetched from URLs.
 
-Other registries decide by rules whether a change is compatible (`json_rules`). Where these refuse
-one, `json_containment` may still prove that every old value fits the new schema.
+Other registries decide compatibility by structural rules (`json_rules`). If those reject a change,
+`json_containment` may still prove that every old value is valid under the new schema.
 """
 
 import json
@@ -34,7 +34,7 @@ from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema, Referenced,
 from tidings.types import Json
 
 PROBLEMS_MAX: Final = 20
-"""How many problems of a schema are told."""
+"""The maximum number of problems to report."""
 
 _VALIDATORS: Final[dict[int, Any]] = {
     4: Draft4Validator,
@@ -52,7 +52,7 @@ class JsonSchema:
         """Parse a schema.
 
         Raises:
-            InvalidSchema: It is none.
+            InvalidSchema: The text is not a JSON object or boolean.
         """
         self.document, self.text = first_json(source.text)
         if not isinstance(self.document, dict | bool):
@@ -62,7 +62,7 @@ class JsonSchema:
         self.identity = identity_of(content.encode(), source.references)
 
     def faults(self) -> Sequence[str]:
-        """See `ParsedSchema`: keywords with wrong values, and references without a target."""
+        """See `ParsedSchema`: invalid keyword values and unresolvable references."""
         try:
             self._parts  # noqa: B018 -- it is read here
         except InvalidSchema as error:
@@ -70,21 +70,21 @@ class JsonSchema:
         return ()
 
     def misreads(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
-        """See `ParsedSchema`: why a value that fits the other schema may not fit this one."""
+        """See `ParsedSchema`: why a writer's value may be invalid under this schema."""
         assert isinstance(writer, JsonSchema), "schemas of one format are compared"
         try:
-            found = objections(self._parts, writer._parts, is_lenient=is_lenient)  # noqa: SLF001 -- of the same class
+            problems = objections(self._parts, writer._parts, is_lenient=is_lenient)  # noqa: SLF001 -- of the same class
         except InvalidSchema as error:
             return [f"a schema cannot be compared: {error}"]
         except (TooComplex, RecursionError):
             return ["#: the schemas are too complex to be compared"]
-        return found[:PROBLEMS_MAX] if found and not self._takes_all_of(writer) else []
+        return problems[:PROBLEMS_MAX] if problems and not self._takes_all_of(writer) else []
 
     def objections(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
         """See `ParsedSchema`: other registries compare rule by rule."""
         assert isinstance(writer, JsonSchema), "schemas of one format are compared"
-        found = objections(self._parts, writer._parts, is_lenient=is_lenient)  # noqa: SLF001 -- see above
-        return found[:PROBLEMS_MAX]
+        problems = objections(self._parts, writer._parts, is_lenient=is_lenient)  # noqa: SLF001 -- see above
+        return problems[:PROBLEMS_MAX]
 
     def rendered(self, form: str) -> str:
         """See `ParsedSchema`."""
@@ -117,23 +117,23 @@ class JsonSchema:
 
     @cached_property
     def _referred(self) -> dict[str, "JsonSchema"]:
-        """The schemas that this one refers to, directly or not, by their names."""
-        found: dict[str, JsonSchema] = {}
+        """The directly and indirectly referenced schemas, by name."""
+        by_name: dict[str, JsonSchema] = {}
         waiting = list(self.references)
         while waiting:
             name, schema = waiting.pop(0)
             assert isinstance(schema, JsonSchema), "schemas refer to those of their own format"
-            if name not in found:
-                found[name] = schema
+            if name not in by_name:
+                by_name[name] = schema
                 waiting += schema.references
-        return found
+        return by_name
 
     def _takes_all_of(self, writer: "JsonSchema") -> bool:
-        """Return whether every value that fits another schema certainly fits this one."""
+        """Return whether all of the writer's values are provably valid under this schema."""
         try:
             return not Containment().problems(self._node, writer._node)  # noqa: SLF001 -- see above
         except (AttributeError, KeyError, TypeError, ValueError, RecursionError):
-            return False  # Registries also accept keywords with values that mean nothing.
+            return False  # Registries also accept keywords with meaningless values.
 
     @cached_property
     def _node(self) -> Node:
@@ -149,36 +149,36 @@ class JsonSchema:
         return Node(plain, registry.resolver(base), document)
 
     def _check_patterns(self, draft: int) -> None:
-        """Refuse patterns where the library would match them itself, which may take for ever.
+        """Reject patterns that jsonschema would match with `re`, which may never finish.
 
         Raises:
-            ValueError: There are some.
+            ValueError: The schema has such patterns.
         """
         schemas = [self, *self._referred.values()]
-        if any('"pattern' in each.text for each in schemas) and any(
-            '"unevaluatedProperties"' in each.text
-            or each.text.count('"$schema"') > 1
-            or draft_of(each.document) != draft
-            for each in schemas
+        if any('"pattern' in schema.text for schema in schemas) and any(
+            '"unevaluatedProperties"' in schema.text
+            or schema.text.count('"$schema"') > 1
+            or draft_of(schema.document) != draft
+            for schema in schemas
         ):
             raise ValueError(
-                "patterns are not checked with several drafts or unevaluatedProperties"
+                "patterns cannot be checked with mixed drafts or unevaluatedProperties"
             )
 
 
 def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
-    """Parse schemas; return each, or its error."""
-    found: list[ParsedSchema | InvalidSchema] = []
+    """Parse schemas, and return each schema or its error."""
+    results: list[ParsedSchema | InvalidSchema] = []
     for source in sources:
         try:
-            found.append(JsonSchema(source))
+            results.append(JsonSchema(source))
         except InvalidSchema as error:
-            found.append(error)
-    return found
+            results.append(error)
+    return results
 
 
 def _without_draft(document: Json) -> Json:
-    """Return a schema that does not name its draft, for which the library has its own validator."""
+    """Remove `$schema`, which would make jsonschema switch to its own validator class."""
     if not isinstance(document, dict):
         return document
     return {key: value for key, value in document.items() if key != "$schema"}
@@ -186,8 +186,8 @@ def _without_draft(document: Json) -> Json:
 
 def _registry(base: str, references: Sequence[Referenced], draft: int) -> "Registry[Json]":
     """Return the targets of references, by their names and by their URLs relative to `base`."""
-    found: dict[str, Resource[Json]] = {}
-    waiting = [(base, each) for each in references]
+    resources: dict[str, Resource[Json]] = {}
+    waiting = [(base, reference) for reference in references]
     while waiting:
         place, (name, schema) = waiting.pop(0)
         assert isinstance(schema, JsonSchema), "schemas refer to those of their own format"
@@ -199,12 +199,14 @@ def _registry(base: str, references: Sequence[Referenced], draft: int) -> "Regis
         resource = specification.create_resource(document)
         for uri in (name, urljoin(place, name), resource.id()):
             if uri:
-                found.setdefault(uri.removesuffix("#"), resource)
-        waiting += [(resource.id() or urljoin(place, name), each) for each in schema.references]
+                resources.setdefault(uri.removesuffix("#"), resource)
+        waiting += [
+            (resource.id() or urljoin(place, name), reference) for reference in schema.references
+        ]
     empty: Registry[Json] = Registry(retrieve=_refuse)  # type: ignore[call-arg] # attrs made it
-    return empty.with_resources(found.items())
+    return empty.with_resources(resources.items())
 
 
 def _refuse(uri: str) -> NoReturn:
-    """Fetch nothing: a schema must not make the broker connect somewhere."""
+    """Refuse remote references: a schema must not make the broker open connections."""
     raise NoSuchResource(ref=uri)  # type: ignore[call-arg] # attrs made it

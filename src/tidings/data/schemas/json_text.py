@@ -1,4 +1,4 @@
-"""Reads and writes JSON within bounds, without spaces."""
+"""Parses JSON with a depth limit, and writes compact JSON."""
 
 import json
 from collections.abc import Callable, Iterable
@@ -8,29 +8,28 @@ from tidings.data.schemas.parsed import InvalidSchema
 from tidings.types import Json
 
 DEPTH_MAX = 100
-"""How deep objects and arrays may be nested.
+"""The maximum nesting depth of objects and arrays.
 
-The libraries of the formats recurse at each level, up to Python's limit.
+The format libraries recurse at each level, and would hit Python's recursion limit.
 """
 
 
 def parse_json(text: str) -> tuple[Json, str]:
-    """Return a JSON value, and its text without spaces.
+    """Parse JSON, and return the value and its compact text.
 
     Raises:
-        InvalidSchema: It is malformed, too deeply nested, or holds a value that JSON cannot
-            express.
+        InvalidSchema: It is malformed, too deeply nested, or has a value that JSON cannot express.
     """
     return _read(lambda: json.loads(text, parse_constant=_refuse))
 
 
 def first_json(text: str) -> tuple[Json, str]:
-    """Return the first JSON value of a text, and its own text without spaces.
+    """Parse the first JSON value in a string, and return it and its compact text.
 
-    Other registries do not look at what follows it.
+    Other registries ignore trailing content.
 
     Raises:
-        InvalidSchema: As `parse_json`.
+        InvalidSchema: See `parse_json`.
     """
     decoder = json.JSONDecoder(parse_constant=_refuse)
     return _read(lambda: decoder.raw_decode(text.lstrip())[0])
@@ -69,18 +68,18 @@ def _parts(value: Json) -> Iterable[Json]:
 
 
 def sorted_json(value: Json) -> Json:
-    """Return a value with the names of its objects in order."""
+    """Return a copy with all object keys sorted."""
     match value:
         case dict():
             return {key: sorted_json(value[key]) for key in sorted(value)}
         case list():
-            return [sorted_json(each) for each in value]
+            return [sorted_json(item) for item in value]
         case _:
             return value
 
 
 def compact(value: Json, *, is_sorted: bool = False) -> str:
-    """Return a value as JSON without spaces; the order of names stays unless they are sorted."""
+    """Return compact JSON. Keys keep their order unless `is_sorted` is true."""
     return json.dumps(
         value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), sort_keys=is_sorted
     )

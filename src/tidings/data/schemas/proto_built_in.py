@@ -1,4 +1,4 @@
-"""The .proto files that every registry has, so that schemas import them without a reference."""
+"""The built-in .proto files, which schemas may import without a reference."""
 
 import re
 from importlib import import_module
@@ -40,11 +40,11 @@ package confluent.type;
 message Variant { bytes metadata = 1; bytes value = 2; }
 """,
 }
-"""The files that serializers include, beside Google's."""
+"""The files that serializers import besides Google's."""
 
 
 def google_file(name: str) -> FileDescriptorProto | None:
-    """Return one of Google's files from its Python package; None if there is no such file."""
+    """Load one of Google's files from its Python package, or return None if it does not exist."""
     known = _GOOGLE.fullmatch(name)
     if known is None:
         return None

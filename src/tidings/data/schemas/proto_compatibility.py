@@ -1,7 +1,8 @@
-"""Checks whether one .proto file reads messages of another; fields match by number.
+"""Protobuf compatibility: whether one .proto file can read the messages of another.
 
-The rules are those of other registries. They are a little stricter than the wire format, as
-messages must keep their names, and a little laxer where a field changes together with its oneof.
+Fields match by number. The rules are those of other registries: slightly stricter than the wire
+format, because messages must keep their names, and slightly laxer where a field changes together
+with its oneof.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -26,7 +27,7 @@ _ALIKE: Final[Mapping[int, str]] = {
     for family, kinds in {
         "plain integers": ("int32", "int64", "uint32", "uint64", "bool", "enum"),
         "signed integers": ("sint32", "sint64"),
-        "texts": ("string", "bytes"),
+        "strings": ("string", "bytes"),
         "four bytes": ("fixed32", "sfixed32"),
         "eight bytes": ("fixed64", "sfixed64"),
         "float": ("float",),
@@ -34,7 +35,7 @@ _ALIKE: Final[Mapping[int, str]] = {
     }.items()
     for kind in kinds
 }
-"""Kinds of fields that read each other."""
+"""Groups of wire-compatible field types."""
 
 
 _Fields: TypeAlias = dict[int, FieldDescriptorProto]
@@ -46,7 +47,7 @@ class _Type(NamedTuple):
 
     package: str
     file: int
-    """The place of its file among the imports; -1 for the schema itself."""
+    """The index of its file among the imports, or -1 for the schema itself."""
     message: DescriptorProto | None
 
 
@@ -56,10 +57,10 @@ class _Types:
     def __init__(self, file: FileDescriptorProto, imports: Sequence[FileDescriptorProto]) -> None:
         self.syntax = file.syntax or "proto2"
         self._found: dict[str, _Type] = {}
-        for place, each in [*enumerate(imports), (-1, file)]:
-            start = f".{each.package}" if each.package else ""
-            self._add(start, each.message_type, each.enum_type, each.package, place)
-        self.syntaxes = [each.syntax or "proto2" for each in imports]
+        for index, source in [*enumerate(imports), (-1, file)]:
+            start = f".{source.package}" if source.package else ""
+            self._add(start, source.message_type, source.enum_type, source.package, index)
+        self.syntaxes = [source.syntax or "proto2" for source in imports]
 
     def _add(
         self,
@@ -80,7 +81,7 @@ class _Types:
         return self._found.get(name)
 
     def label(self, field: FieldDescriptorProto, file: int) -> int | None:
-        """Return the label that the text of a field has; None if it has none."""
+        """Return the label that a field has in the source text, or None."""
         syntax = self.syntax if file < 0 else self.syntaxes[file]
         is_plain = field.label == _OPTIONAL and not field.proto3_optional
         return None if is_plain and syntax != "proto2" else field.label
@@ -92,22 +93,22 @@ def incompatibilities(
     reader_imports: Sequence[FileDescriptorProto],
     writer_imports: Sequence[FileDescriptorProto],
 ) -> list[str]:
-    """Return why another file may misread messages of one; empty if it does not."""
-    found = []
+    """Return the reasons why the reader may misread the writer's messages."""
+    problems = []
     if reader.package != writer.package:
-        found.append(
-            f"the package {writer.package!r} is {reader.package!r} in the schema that reads"
+        problems.append(
+            f"the writer's package is {writer.package!r}, the reader's {reader.package!r}"
         )
     comparison = _Comparison(_Types(reader, reader_imports), _Types(writer, writer_imports))
-    found += comparison.types(reader.message_type, writer.message_type, "")
-    return list(dict.fromkeys(found))
+    problems += comparison.types(reader.message_type, writer.message_type, "")
+    return list(dict.fromkeys(problems))
 
 
 class _Comparison:
     def __init__(self, read: _Types, written: _Types) -> None:
         self._read = read
         self._written = written
-        # Pairs of messages that are or were compared.
+        # Results by pair of messages, including pairs that are being compared.
         self._known: dict[tuple[int, int], list[str]] = {}
 
     def types(
@@ -126,7 +127,7 @@ class _Comparison:
             if message.name in by_name:
                 yield from self._message(by_name[message.name], message, name, files)
             else:
-                yield f"the message {name} is missing in the schema that reads"
+                yield f"the message {name} is missing from the reader schema"
 
     def _message(
         self, reader: DescriptorProto, writer: DescriptorProto, name: str, files: tuple[int, int]
@@ -134,33 +135,33 @@ class _Comparison:
         pair = id(reader), id(writer)
         if pair not in self._known:
             self._known[pair] = []
-            found = chain(
+            problems = chain(
                 self._fields(reader, writer, name, files),
                 self.types(reader.nested_type, writer.nested_type, name, files),
             )
-            # Each once: a message may be in many places, and its problems with it.
-            self._known[pair] = list(dict.fromkeys(found))
+            # Deduplicate: a message, and so its problems, may occur in many places.
+            self._known[pair] = list(dict.fromkeys(problems))
         return self._known[pair]
 
     def _fields(
         self, reader: DescriptorProto, writer: DescriptorProto, name: str, files: tuple[int, int]
     ) -> Iterator[str]:
-        ours, our_choices = _split(reader)
-        theirs, their_choices = _split(writer)
+        ours, our_oneofs = _split(reader)
+        theirs, their_oneofs = _split(writer)
         yield from _moved(reader, writer, name)
-        in_choices = {number for fields in their_choices.values() for number in fields}
-        for choice, fields in our_choices.items():
+        in_oneofs = {number for fields in their_oneofs.values() for number in fields}
+        for oneof, fields in our_oneofs.items():
             moved = [number for number in fields if theirs.pop(number, None) is not None]
-            if len(moved) > 1 or (moved and in_choices.intersection(fields)):
+            if len(moved) > 1 or (moved and in_oneofs.intersection(fields)):
                 listed = ", ".join(map(str, sorted(fields)))
-                yield f"{name}: the fields {listed} could be set together before the oneof {choice}"
-        for choice, fields in their_choices.items():
-            for number, field in fields.items() if choice in our_choices else ():
+                yield f"{name}: the fields {listed} could be set together before the oneof {oneof}"
+        for oneof, fields in their_oneofs.items():
+            for number, field in fields.items() if oneof in our_oneofs else ():
                 where = f"{name}, field {number}"
-                if number in our_choices[choice]:
-                    yield from self._field(our_choices[choice][number], field, where, files)
+                if number in our_oneofs[oneof]:
+                    yield from self._field(our_oneofs[oneof][number], field, where, files)
                 else:
-                    yield f"{where}: it was removed from the oneof {choice}"
+                    yield f"{where}: it was removed from the oneof {oneof}"
         for number in sorted(ours.keys() | theirs.keys()):
             where = f"{name}, field {number}"
             now, before = ours.get(number), theirs.get(number)
@@ -180,15 +181,17 @@ class _Comparison:
     ) -> Iterator[str]:
         ours, theirs = self._read.find(now.type_name), self._written.find(before.type_name)
         entries = _entry(ours), _entry(theirs)
-        told = f"{where}: it was written as {_told(before)}, and is read as {_told(now)}"
+        mismatch = (
+            f"{where}: it was written as {_type_name(before)}, and is read as {_type_name(now)}"
+        )
         if entries[0] is not None and entries[1] is not None:
             for one, other in zip(entries[0].field, entries[1].field, strict=True):
                 yield from self._field(one, other, f"{where}, {one.name}", files, is_in_map=True)
         elif entries != (None, None) or (now.type in _MESSAGES) != (before.type in _MESSAGES):
-            yield told
+            yield mismatch
         elif now.type in _MESSAGES:
             if ours is None or theirs is None or _local(now, ours) != _local(before, theirs):
-                yield told
+                yield mismatch
             elif (ours.file, theirs.file) != (-1, -1):
                 assert ours.message is not None, "the field has a message"
                 assert theirs.message is not None, "the field has a message"
@@ -196,35 +199,37 @@ class _Comparison:
                 name = now.type_name
                 yield from self._message(ours.message, theirs.message, name, places)
         elif _ALIKE[now.type] != _ALIKE[before.type]:
-            yield told
-        elif _ALIKE[now.type] != "texts" and not is_in_map:
+            yield mismatch
+        elif _ALIKE[now.type] != "strings" and not is_in_map:
             labels = self._read.label(now, files[0]), self._written.label(before, files[1])
             if None not in labels and labels[0] != labels[1]:
-                yield f"{where}: it is not optional, required or repeated in both schemas alike"
+                yield f"{where}: its label (optional, required or repeated) changed"
             elif before.label == _REPEATED != now.label:
-                yield f"{where}: its numbers were written together, which a single field skips"
+                yield f"{where}: its numbers were written together (packed) for a repeated field"
 
 
 def _moved(reader: DescriptorProto, writer: DescriptorProto, name: str) -> Iterator[str]:
-    """Yield fields that changed their oneof together with their type.
+    """Yield problems with fields that changed both their oneof and their type.
 
-    Other registries do not look at these, but their values would be lost.
+    Other registries ignore these fields, but their values would be lost.
     """
     before = {field.number: field for field in writer.field}
     for field in reader.field:
         written = before.get(field.number)
         if written is None or _choice(reader, field) == _choice(writer, written):
             continue
-        is_packed = _ALIKE.get(written.type) not in (None, "texts")
+        is_packed = _ALIKE.get(written.type) not in (None, "strings")
         if _ALIKE.get(field.type) != _ALIKE.get(written.type) or (
             is_packed and written.label == _REPEATED != field.label
         ):
-            told = f"it was written as {_told(written)}, and is read as {_told(field)}"
-            yield f"{name}, field {field.number}: {told}"
+            mismatch = (
+                f"it was written as {_type_name(written)}, and is read as {_type_name(field)}"
+            )
+            yield f"{name}, field {field.number}: {mismatch}"
 
 
 def _choice(message: DescriptorProto, field: FieldDescriptorProto) -> str:
-    """Return the oneof that a field is in; that of `optional` in proto3 is none."""
+    """Return the name of a field's oneof, or "". Proto3's synthetic oneofs do not count."""
     if not field.HasField("oneof_index") or field.proto3_optional:
         return ""
     return message.oneof_decl[field.oneof_index].name
@@ -233,26 +238,26 @@ def _choice(message: DescriptorProto, field: FieldDescriptorProto) -> str:
 def _split(
     message: DescriptorProto,
 ) -> tuple[_Fields, dict[str, _Fields]]:
-    """Return the fields outside of each oneof, and those of the oneofs, by their numbers."""
+    """Return the fields outside any oneof, and the fields of each oneof, by number."""
     plain: _Fields = {}
-    choices: dict[str, _Fields] = {}
+    oneofs: dict[str, _Fields] = {}
     for field in message.field:
-        choice = _choice(message, field)
-        (choices.setdefault(choice, {}) if choice else plain)[field.number] = field
-    return plain, choices
+        oneof = _choice(message, field)
+        (oneofs.setdefault(oneof, {}) if oneof else plain)[field.number] = field
+    return plain, oneofs
 
 
 def _entry(kind: _Type | None) -> DescriptorProto | None:
-    """Return the message that stands for an entry of a map; None for other types."""
+    """Return a map's entry message, or None for other types."""
     if kind is None or kind.message is None or not kind.message.options.map_entry:
         return None
     return kind.message
 
 
 def _local(field: FieldDescriptorProto, kind: _Type) -> str:
-    """Return the name of a field's type without its package: a message may come from another."""
+    """Return a field's type name without its package, since messages may move between them."""
     return field.type_name.removeprefix(f".{kind.package}" if kind.package else "")
 
 
-def _told(field: FieldDescriptorProto) -> str:
+def _type_name(field: FieldDescriptorProto) -> str:
     return field.type_name.removeprefix(".") or _TYPES.Name(field.type)[5:].lower()

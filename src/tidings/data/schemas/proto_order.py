@@ -1,6 +1,6 @@
-"""Orders a .proto file, so that files that differ only in their order are the same.
+"""Normalizes a .proto file, so that files that differ only in declaration order are equal.
 
-Messages and enums keep theirs: records name their message by its place.
+Messages and enums keep their order, because records identify their message by index.
 """
 
 from collections.abc import Callable
@@ -11,22 +11,22 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto
 
 
 def in_order(file: FileDescriptorProto) -> FileDescriptorProto:
-    """Return a file with its imports, fields and constants in order."""
-    found = FileDescriptorProto()
-    found.CopyFrom(file)
-    public = sorted({file.dependency[place] for place in file.public_dependency})
+    """Return a copy with sorted imports, fields and enum values."""
+    ordered = FileDescriptorProto()
+    ordered.CopyFrom(file)
+    public = sorted({file.dependency[index] for index in file.public_dependency})
     plain = sorted(set(file.dependency) - set(public))
-    del found.dependency[:], found.public_dependency[:], found.weak_dependency[:]
-    found.dependency.extend([*plain, *public])
-    found.public_dependency.extend(range(len(plain), len(plain) + len(public)))
-    for enum in found.enum_type:
+    del ordered.dependency[:], ordered.public_dependency[:], ordered.weak_dependency[:]
+    ordered.dependency.extend([*plain, *public])
+    ordered.public_dependency.extend(range(len(plain), len(plain) + len(public)))
+    for enum in ordered.enum_type:
         _sort(enum.value, attrgetter("number", "name"))
-    waiting = list(found.message_type)
+    waiting = list(ordered.message_type)
     while waiting:
         message = waiting.pop()
         _order(message)
         waiting += message.nested_type
-    return found
+    return ordered
 
 
 def _order(message: DescriptorProto) -> None:
@@ -38,15 +38,15 @@ def _order(message: DescriptorProto) -> None:
     _sort(message.reserved_range, attrgetter("start"))
     _sort(message.extension_range, attrgetter("start"))
     message.reserved_name.sort()
-    # The entries of maps follow from the fields, and are no messages that a record names.
+    # Map entries are derived from fields, and records never refer to them.
     _sort(message.nested_type, lambda each: (each.options.map_entry, _map_name(each)))
     used = dict.fromkeys(each.oneof_index for each in message.field if each.HasField("oneof_index"))
-    choices = [message.oneof_decl[place] for place in used]
-    places = {old: new for new, old in enumerate(used)}
+    oneofs = [message.oneof_decl[index] for index in used]
+    new_index = {old: new for new, old in enumerate(used)}
     for field in message.field:
         if field.HasField("oneof_index"):
-            field.oneof_index = places[field.oneof_index]
-    copied = [type(each).FromString(each.SerializeToString()) for each in choices]
+            field.oneof_index = new_index[field.oneof_index]
+    copied = [type(each).FromString(each.SerializeToString()) for each in oneofs]
     del message.oneof_decl[:]
     message.oneof_decl.extend(copied)
 

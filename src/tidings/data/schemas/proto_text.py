@@ -1,4 +1,4 @@
-"""Writes .proto text from a descriptor: people read it, and other registries store it.
+"""Renders a descriptor as .proto text, which people read and other registries store.
 
 Python's serializers register descriptors. The caller compiles the text and compares the result with
 the descriptor, so that no schema changes its meaning.
@@ -35,13 +35,13 @@ _LABELS = {
     FieldDescriptorProto.LABEL_REPEATED: "repeated ",
 }
 _END = 2**29
-"""After the highest number of a field."""
+"""One past the highest field number."""
 
 _ENUM_END = 2**31 - 1
 
 
 def proto_text(file: FileDescriptorProto, pool: DescriptorPool) -> str:
-    """Return the text of a file; `pool` has all that it imports, and descriptor.proto."""
+    """Return a file's text. `pool` must contain its imports and descriptor.proto."""
     return "\n".join(_Writer(file, pool).lines()) + "\n"
 
 
@@ -62,12 +62,12 @@ class _Writer:
             yield f"package {file.package};"
         if file.dependency:
             yield ""
-        for place, name in enumerate(file.dependency):
-            kind = "public " if place in file.public_dependency else ""
-            kind = "weak " if place in file.weak_dependency else kind
+        for index, name in enumerate(file.dependency):
+            kind = "public " if index in file.public_dependency else ""
+            kind = "weak " if index in file.weak_dependency else kind
             yield f"import {kind}{_quoted(name)};"
         options = list(self._options(file))
-        yield from ["", *(f"option {each};" for each in options)] if options else []
+        yield from ["", *(f"option {option};" for option in options)] if options else []
         for message in file.message_type:
             yield from ["", *self._message(message)]
         for enum in file.enum_type:
@@ -95,7 +95,7 @@ class _Writer:
         for extensible in message.extension_range:
             limits = _range(extensible.start, extensible.end - 1, _END - 1)
             yield f"extensions {limits}{_bracketed(self._options(extensible))};"
-        # The fields of a oneof must be together; the others keep their order.
+        # The fields of a oneof must be adjacent. The others keep their order.
         groups = {each.type_name for each in message.field if each.type == _GROUP}
         for choice, fields in self._by_choice(message):
             lines = list(chain.from_iterable(self._field(each, message) for each in fields))
@@ -118,7 +118,7 @@ class _Writer:
     def _by_choice(
         message: DescriptorProto,
     ) -> Iterator[tuple[int | None, list[FieldDescriptorProto]]]:
-        """Yield the fields; those of each oneof together, at the place of its first field."""
+        """Yield the fields, with each oneof's fields grouped at the position of its first."""
         seen = set()
         for field in message.field:
             if not field.HasField("oneof_index") or field.proto3_optional:
@@ -191,9 +191,9 @@ class _Writer:
         yield f"service {service.name} {{"
         yield from _indented(f"option {each};" for each in self._options(service))
         for method in service.method:
-            asks = "stream " * method.client_streaming + method.input_type
-            answers = "stream " * method.server_streaming + method.output_type
-            yield f"{_INDENT}rpc {method.name} ({asks}) returns ({answers}) {{"
+            request = "stream " * method.client_streaming + method.input_type
+            response = "stream " * method.server_streaming + method.output_type
+            yield f"{_INDENT}rpc {method.name} ({request}) returns ({response}) {{"
             for option in self._options(method):
                 yield f"{_INDENT * 2}option {option};"
             yield f"{_INDENT}}}"
@@ -202,18 +202,18 @@ class _Writer:
     # Options ------------------------------------------------------------------------------------
 
     def _options(self, holder: Message, *, without: Sequence[str] = ()) -> Iterator[str]:
-        """Yield the options of something as `name = value`, those that imports define as well."""
-        told: Message = getattr(holder, "options")  # noqa: B009 -- every holder has them
-        if not told.ByteSize():
+        """Yield an element's options as `name = value`, including custom options from imports."""
+        options: Message = getattr(holder, "options")  # noqa: B009 -- every holder has them
+        if not options.ByteSize():
             return
-        kind = GetMessageClass(self._pool.FindMessageTypeByName(told.DESCRIPTOR.full_name))
-        for field, value in kind.FromString(told.SerializeToString()).ListFields():
+        kind = GetMessageClass(self._pool.FindMessageTypeByName(options.DESCRIPTOR.full_name))
+        for field, value in kind.FromString(options.SerializeToString()).ListFields():
             if field.name in without:
                 continue
             name = f"({field.full_name})" if field.is_extension else field.name
             several = isinstance(value, Sequence) and not isinstance(value, str | bytes)
-            for each in value if several else [value]:
-                yield f"{name} = {_constant(field, each)}"
+            for item in value if several else [value]:
+                yield f"{name} = {_constant(field, item)}"
 
 
 def _indented(lines: Iterator[str] | Sequence[str]) -> Iterator[str]:
@@ -239,16 +239,16 @@ def _reserved(
     ranges: Sequence[tuple[int, int]], names: Sequence[str], end: int, syntax: str
 ) -> Iterator[str]:
     if ranges:
-        yield f"reserved {', '.join(_range(*each, end) for each in ranges)};"
+        yield f"reserved {', '.join(_range(*item, end) for item in ranges)};"
     if names:
-        told = names if syntax == "editions" else [_quoted(each) for each in names]
-        yield f"reserved {', '.join(told)};"
+        literals = names if syntax == "editions" else [_quoted(item) for item in names]
+        yield f"reserved {', '.join(literals)};"
 
 
 def _default(field: FieldDescriptorProto) -> str:
     if field.type == FieldDescriptorProto.TYPE_STRING:
         return _quoted(field.default_value)
-    # For bytes the descriptor has the escaped form.
+    # The descriptor stores bytes in escaped form.
     is_bytes = field.type == FieldDescriptorProto.TYPE_BYTES
     return f'"{field.default_value}"' if is_bytes else field.default_value
 
@@ -270,11 +270,11 @@ def _constant(field: FieldDescriptor, value: Json) -> str:
 
 
 def _quoted(text: str) -> str:
-    """Return a string literal: .proto files know the escapes that JSON writes."""
+    """Return a string literal. JSON's escapes are valid in .proto files."""
     return json.dumps(text, ensure_ascii=False)
 
 
 def json_name(name: str) -> str:
-    """Return the name that a field has in JSON unless it says otherwise."""
+    """Return a field's default JSON name."""
     first, *rest = name.split("_")
-    return first + "".join(each[:1].upper() + each[1:] for each in rest)
+    return first + "".join(word[:1].upper() + word[1:] for word in rest)

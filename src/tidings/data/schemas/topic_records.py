@@ -2,8 +2,8 @@
 
 Keys and values are JSON. Compaction compares the bytes of keys, so their fields have a fixed order.
 
-    {"keytype":"SCHEMA","subject":S,"version":N,"magic":1}      a version; null: deleted for good
-    {"keytype":"DELETE_SUBJECT","subject":S,"magic":0}          versions up to N are deleted softly
+    {"keytype":"SCHEMA","subject":S,"version":N,"magic":1}      a version; null: hard delete
+    {"keytype":"DELETE_SUBJECT","subject":S,"magic":0}          versions up to N are soft-deleted
     {"keytype":"CONFIG","subject":S,"magic":0}                  compatibility; subject null: global
     {"keytype":"MODE","subject":S,"magic":0}                    whether schemas can be registered
     {"keytype":"NOOP","magic":0}                                no change; has the highest ids
@@ -21,13 +21,13 @@ SCHEMA, DELETE_SUBJECT, CONFIG, MODE, NOOP = "SCHEMA", "DELETE_SUBJECT", "CONFIG
 
 
 class Key(NamedTuple):
-    """What a record is about."""
+    """The key of a record."""
 
     kind: str
     subject: str | None = None
-    """None: all subjects."""
+    """None stands for all subjects."""
     version: int | None = None
-    """Of a schema."""
+    """Set only for schemas."""
 
 
 class Reference(msgspec.Struct, frozen=True):
@@ -54,9 +54,9 @@ class SchemaVersion(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
 
     @property
     def properties(self) -> dict[str, Json]:
-        """The properties of its metadata."""
-        found = (self.metadata or {}).get("properties")
-        return found if isinstance(found, dict) else {}
+        """The metadata properties."""
+        properties = (self.metadata or {}).get("properties")
+        return properties if isinstance(properties, dict) else {}
 
     @property
     def content(self) -> tuple[str, str, tuple[Reference, ...]]:
@@ -65,7 +65,7 @@ class SchemaVersion(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
 
 
 def encode_key(key: Key) -> bytes:
-    """Return a record's key."""
+    """Encode a record's key."""
     fields: dict[str, Json] = {"keytype": key.kind}
     if key.kind != NOOP:
         fields["subject"] = key.subject
@@ -82,23 +82,23 @@ class _Key(msgspec.Struct):
 
 
 def decode_key(data: bytes | None) -> Key | None:
-    """Return the key of a record; None if its type is unknown."""
+    """Decode a record's key, or return None if it is malformed."""
     try:
-        found = msgspec.json.decode(data or b"", type=_Key)
+        decoded = msgspec.json.decode(data or b"", type=_Key)
     except (ValueError, RecursionError):
         return None
-    if (found.keytype == SCHEMA) != (found.version is not None):
+    if (decoded.keytype == SCHEMA) != (decoded.version is not None):
         return None
-    key = Key(found.keytype, found.subject or None, found.version)
+    key = Key(decoded.keytype, decoded.subject or None, decoded.version)
     return None if key.kind == SCHEMA and key.subject is None else key
 
 
 def encode_value(value: Json) -> bytes:
-    """Return a record's value."""
+    """Encode a record's value."""
     if isinstance(value, SchemaVersion):
         fields = msgspec.to_builtins(value)
         if value.schema_type == "AVRO":
             fields.pop("schemaType", None)
-        # Other registries expect it, even if it is empty.
+        # Other registries expect this field even if it is false.
         return msgspec.json.encode({**fields, "deleted": value.deleted})
     return msgspec.json.encode(value)

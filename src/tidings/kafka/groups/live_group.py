@@ -28,7 +28,7 @@ class Keeper(Protocol):
         """Complete a waiting request."""
 
     def save(self, live: "LiveGroup", document: AnyGroupDocument) -> None:
-        """Start saving a document. Call `note_saved` when it is durable, or `give_up` on failure."""
+        """Start saving a document, then call `note_saved`, or `give_up` on failure."""
 
     def forget(self, live: "LiveGroup") -> None:
         """Remove a group from memory."""

@@ -33,7 +33,7 @@ class Memory(Protocol):
 
 
 class _NoConnections:
-    """A null `Memory`, for a broker that serves requests without connections, as for its console."""
+    """A null `Memory` for requests that arrive without a connection, as from the console."""
 
     is_full = False
     answer_bytes_max = sys.maxsize
