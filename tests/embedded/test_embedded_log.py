@@ -285,7 +285,7 @@ def test_read_begins_at_a_time() -> None:
             await log.offsets_at("a", datetime(2026, 1, 1))  # noqa: DTZ001 -- that is the mistake
         with pytest.raises(InvalidRequest, match="time zone"):
             await log.offsets_at("a", 2500)  # type: ignore[arg-type]  # that is the mistake
-        with pytest.raises(InvalidRequest, match="start of partition 0 is a whole number"):
+        with pytest.raises(InvalidRequest, match="start of partition 0 must be an integer"):
             await values(log.read("a", start={0: "1"}))  # type: ignore[dict-item]  # as above
 
     with_log(act)

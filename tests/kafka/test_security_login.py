@@ -118,7 +118,7 @@ def test_wrong_passwords_and_unknown_users_get_the_same_error(
         assert not broker.asked
 
     run(scene_of(act))
-    said = [each for each in caplog.messages if "turned" in each]
+    said = [each for each in caplog.messages if each.startswith("rejected ")]
     assert said == ["rejected 127.0.0.1: wrong name or password for 'alice'"]
 
 

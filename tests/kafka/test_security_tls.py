@@ -220,7 +220,7 @@ def test_client_is_named_once_for_each_trouble(
             assert await client.is_cut_off()
 
     run(scene())
-    said = [each for each in caplog.messages if "turned" in each]
+    said = [each for each in caplog.messages if each.startswith("rejected ")]
     assert said == [
         "rejected 127.0.0.1: it sent plaintext to a TLS listener",
         (

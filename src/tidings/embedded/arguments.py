@@ -1,4 +1,4 @@
-"""Checks what a program passes: a value of the wrong type is refused before anything is stored."""
+"""Argument validation, which rejects values of the wrong type before anything is stored."""
 
 import operator
 from collections.abc import Mapping
@@ -7,25 +7,25 @@ from tidings.errors import InvalidRequest
 
 
 def whole(value: object, what: str) -> int:
-    """Return a whole number as an `int`.
+    """Return an integer argument as an `int`.
 
     Raises:
-        InvalidRequest: It is not a whole number, such as 1.5 or "1".
+        InvalidRequest: It is not an integer, such as 1.5 or "1".
     """
     try:
-        return operator.index(value)  # type: ignore[arg-type]  # that is what is to be found out
+        return operator.index(value)  # type: ignore[arg-type]  # this call is the type check
     except TypeError:
-        raise InvalidRequest(f"{what} is a whole number, not {_described(value)}") from None
+        raise InvalidRequest(f"{what} must be an integer, not {_described(value)}") from None
 
 
 def text(value: object, what: str) -> str:
-    """Return a text.
+    """Return a string argument.
 
     Raises:
-        InvalidRequest: It is not a text, or has characters that cannot be stored.
+        InvalidRequest: It is not a string, or cannot be encoded as UTF-8.
     """
     if not isinstance(value, str):
-        raise InvalidRequest(f"{what} is a text, not {_described(value)}")
+        raise InvalidRequest(f"{what} must be a string, not {_described(value)}")
     try:
         return value.encode().decode()
     except UnicodeEncodeError as error:
@@ -33,10 +33,10 @@ def text(value: object, what: str) -> str:
 
 
 def texts(values: object, what: str) -> dict[str, str]:
-    """Return texts by their names.
+    """Return a mapping of strings to strings as a `dict`.
 
     Raises:
-        InvalidRequest: A name or value is not a text.
+        InvalidRequest: A key or value is not a string.
     """
     return {
         text(name, f"the name of {what}"): text(value, f"{what} {name}")
@@ -45,13 +45,13 @@ def texts(values: object, what: str) -> dict[str, str]:
 
 
 def mapping(values: object, what: str) -> Mapping[object, object]:
-    """Return a mapping.
+    """Return a mapping argument.
 
     Raises:
-        InvalidRequest: It is none.
+        InvalidRequest: It is not a mapping.
     """
     if not isinstance(values, Mapping):
-        raise InvalidRequest(f"{what} is a mapping, not {_described(values)}")
+        raise InvalidRequest(f"{what} must be a mapping, not {_described(values)}")
     return values
 
 

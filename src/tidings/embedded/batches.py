@@ -1,4 +1,4 @@
-"""Makes the stored batches from the records of one call."""
+"""Encodes the records of one call as record batches."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -14,13 +14,13 @@ from tidings.topics.append_rules import AppendRules, accept
 from tidings.types import TopicPartition
 
 _PRODUCE_VERSION = 13
-"""Batches are checked as in this version of Produce, which allows every compression."""
+"""Batches are validated as in this version of Produce, which allows every compression type."""
 
 _RECORD_OVERHEAD_BYTES = 36
-"""The most bytes of a record besides its key, value and headers; …"""
+"""The maximum size of a record apart from its key, value and headers."""
 
 _HEADER_OVERHEAD_BYTES = 10
-"""… and of a header besides its key and value."""
+"""The maximum size of a header apart from its key and value."""
 
 
 class PlacedRecord(NamedTuple):
@@ -36,7 +36,7 @@ class PlannedBatch(NamedTuple):
     new: NewBatch
     records: Sequence[PlacedRecord]
     log_append_time_ms: int
-    """The time of all of its records; -1 if each has its own."""
+    """The timestamp of all its records, or -1 if each has its own."""
 
     def appended(self, base_offset: int) -> list[tuple[int, Record]]:
         """Return the records with their offsets, each with its index in the call."""
@@ -62,28 +62,28 @@ class PlannedBatch(NamedTuple):
 
 
 def fields_of(record: NewRecord | bytes, now_ms: int) -> RecordFields:
-    """Return the fields of a record; without a time it gets `now_ms`.
+    """Validate a record and return its fields. The timestamp defaults to `now_ms`.
 
     Raises:
-        InvalidRequest: It is not a record.
+        InvalidRequest: The record or one of its fields is invalid.
     """
     if isinstance(record, bytes):
         return RecordFields(now_ms, None, record, ())
     if not isinstance(record, NewRecord):
-        raise InvalidRequest(f"a record is a NewRecord or bytes, not {type(record).__name__}")
+        raise InvalidRequest(f"a record must be a NewRecord or bytes, not {type(record).__name__}")
     for key, _ in record.headers:
         text(key, "a header's key")
     for content in (record.key, record.value, *(value for _, value in record.headers)):
         if content is not None and not isinstance(content, bytes):
             raise InvalidRequest(
-                f"keys, values and header values are bytes or None, not {type(content).__name__}: "
-                "encode them"
+                "keys, values and header values must be bytes or None, "
+                f"not {type(content).__name__}: encode them"
             )
     timestamp_ms = now_ms
     if record.timestamp_ms is not None:
         timestamp_ms = whole(record.timestamp_ms, "timestamp_ms")
     if not 0 <= timestamp_ms <= TIMESTAMP_MS_MAX:
-        raise InvalidRequest(f"a timestamp has up to 63 bits and no sign, not {timestamp_ms}")
+        raise InvalidRequest(f"timestamp_ms must be between 0 and 2**63 - 1, not {timestamp_ms}")
     return RecordFields(timestamp_ms, record.key, record.value, tuple(record.headers))
 
 
@@ -96,10 +96,10 @@ def plan_batches(
     *,
     topic_id: bytes,
 ) -> list[PlannedBatch]:
-    """Return the batches for the records of one partition: as few as the size limit allows.
+    """Pack the records of one partition into as few batches as the size limit allows.
 
     Raises:
-        InvalidRequest: The topic refuses one of them.
+        InvalidRequest: The topic's configs reject a batch.
     """
     return [
         _plan(name, cut, compression, rules, now_ms, topic_id=topic_id)
@@ -120,7 +120,7 @@ def _cut(records: Sequence[PlacedRecord], size_bytes_max: int) -> list[list[Plac
 
 
 def _size_bytes(fields: RecordFields) -> int:
-    """Return the largest possible size of a record."""
+    """Return an upper bound of a record's encoded size."""
     return (
         _RECORD_OVERHEAD_BYTES
         + len(fields.key or b"")
@@ -144,7 +144,7 @@ def _plan(
     data = encode_batch([record.fields for record in records], compression)
     accepted = accept(data, rules, produce_version=_PRODUCE_VERSION, now_ms=now_ms)
     if isinstance(accepted, Refusal):
-        raise InvalidRequest(f"{name.topic} does not take this: {accepted.text}")
+        raise InvalidRequest(f"topic {name.topic} rejected the records: {accepted.text}")
     new = NewBatch(
         name,
         accepted.data,

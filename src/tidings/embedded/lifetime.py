@@ -12,7 +12,7 @@ CLOSE_PATIENCE_S = 10.0
 
 
 class Lifetime:
-    """From the opening of a log to its end."""
+    """Tracks whether a log is open, and the calls that closing must wait for or wake up."""
 
     def __init__(self) -> None:
         self.is_open = True
@@ -23,7 +23,7 @@ class Lifetime:
         self._waiting: dict[Watch, None] = {}
 
     def check(self) -> None:
-        """Raise InvalidRequest after the end."""
+        """Raise InvalidRequest if the log is closed."""
         if not self.is_open:
             raise InvalidRequest("the log was closed: use it inside `async with tidings.open(…)`")
 
@@ -46,7 +46,7 @@ class Lifetime:
 
     @contextmanager
     def waiting(self, watch: Watch) -> Iterator[None]:
-        """Wake a watch when the log closes, too."""
+        """Register a watch, so that closing the log wakes it up."""
         self._waiting[watch] = None
         try:
             yield
@@ -54,7 +54,7 @@ class Lifetime:
             del self._waiting[watch]
 
     def end(self) -> None:
-        """Refuse further calls, and wake waiting reads."""
+        """Reject further calls, and wake up waiting reads."""
         self.is_open = False
         for watch in self._waiting:
             watch.stir()

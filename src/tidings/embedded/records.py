@@ -17,7 +17,7 @@ class NewRecord:
     key: bytes | None = None
     headers: Sequence[Header] = ()
     timestamp_ms: int | None = None
-    """Milliseconds since 1970, UTC; None: the time at which it is appended."""
+    """Milliseconds since the Unix epoch. Defaults to the time of the append."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,12 +29,12 @@ class Record:
     offset: int
     """Its offset in the partition: 0, 1, 2, …"""
     timestamp_ms: int
-    """Milliseconds since 1970, UTC."""
+    """Milliseconds since the Unix epoch."""
     key: bytes | None
     value: bytes | None
     headers: tuple[Header, ...] = ()
     topic_id: bytes = field(default=b"", compare=False, repr=False)
-    """The id of its topic. A topic that is deleted and created again has another one."""
+    """The id of its topic, which changes if the topic is deleted and recreated."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,4 +43,4 @@ class TopicInfo:
 
     partitions: int
     configs: Mapping[str, str]
-    """Those that were set; the others are Kafka's defaults."""
+    """The configs that were set explicitly. The others have Kafka's defaults."""

@@ -1,4 +1,4 @@
-"""A transaction of an embedded log: gathered in memory, carried out with one write."""
+"""A transaction of an embedded log, buffered in memory and committed with one write."""
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from types import TracebackType
@@ -11,7 +11,7 @@ from tidings.errors import InvalidRequest
 CompressionName: TypeAlias = Literal["none", "gzip", "snappy", "lz4", "zstd"]
 
 Commit: TypeAlias = tuple[str, Record | Sequence[Record]]
-"""A consumer group, and a record or several that it has processed."""
+"""A consumer group, and one or more records that it has processed."""
 
 
 class NewRecords(NamedTuple):
@@ -27,20 +27,20 @@ CarryOut = Callable[[Sequence[NewRecords], Sequence[Commit]], Awaitable[list[Rec
 
 
 class Transaction:
-    """Records and commits that happen together when the block ends; see `EmbeddedLog.transaction`.
+    """Records and offset commits that are written atomically; see `EmbeddedLog.transaction`.
 
-    The end of the block raises what `EmbeddedLog.append_many` raises. After `Indeterminate` either
-    all of it was written, or nothing.
+    Leaving the block raises the same errors as `EmbeddedLog.append_many`. After `Indeterminate`,
+    either everything was written or nothing.
     """
 
     def __init__(self, carry_out: CarryOut) -> None:
-        """Gather changes for `carry_out`."""
+        """`carry_out` writes the buffered changes."""
         self._carry_out = carry_out
         self._changes: list[NewRecords] = []
         self._commits: list[Commit] = []
         self._is_open = False
         self.records: list[Record] = []
-        """After the end of the block: the records in the order of the calls, with their offsets."""
+        """After the block: the appended records with their offsets, in call order."""
 
     def append(
         self,
@@ -71,7 +71,7 @@ class Transaction:
         self._changes.append(NewRecords(topic, list(records), partition, compression))
 
     def commit(self, group: str, *records: Record) -> None:
-        """Add a commit of these records, and all before them, as processed by a group."""
+        """Mark these records, and all earlier ones, as processed by a group."""
         self._check()
         self._commits.append((group, records))
 

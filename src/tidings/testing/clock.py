@@ -6,7 +6,7 @@ from typing import Final
 from tidings.ports import Clock
 
 EPOCH_MS: Final = 1_700_000_000_000
-"""What clocks show when a run starts."""
+"""The wall-clock time at the start of a run."""
 
 
 class SimClock:

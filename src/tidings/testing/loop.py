@@ -1,10 +1,9 @@
-"""An asyncio event loop whose time is virtual: it advances only when no callback is ready.
+"""An asyncio event loop with virtual time, which advances only when no callback is ready.
 
-`asyncio.timeout`, `sleep`, `TaskGroup`, queues, locks and events behave as in a real loop; sockets,
-threads, subprocesses and signals are refused. The same program gives the same run every time, also
-in another process: callbacks run in the order in which they became ready, timers in the order of
-their time, and tasks hash by the order of their creation, because `asyncio.TaskGroup` keeps its
-tasks in a set and cancels them in that set's order.
+`asyncio.timeout`, `sleep`, `TaskGroup`, queues, locks and events behave as in a real loop. Sockets,
+threads, subprocesses and signals are not supported. Runs are deterministic, even across processes:
+callbacks run in the order in which they became ready, timers run in time order, and tasks hash by
+creation order, because `asyncio.TaskGroup` keeps its tasks in a set and cancels them in set order.
 """
 
 import asyncio
@@ -25,11 +24,11 @@ Context = dict[str, Any]
 
 
 TASKS_KEPT_MIN: Final = 1_000
-"""How many tasks a loop keeps before it drops those that have ended."""
+"""The number of tasks that a loop keeps before it drops the finished ones."""
 
 
 STEPS_MAX: Final = 100_000
-"""Callbacks that may run at one moment; a cluster runs some thousands."""
+"""The maximum number of callbacks at one instant. A cluster runs a few thousand."""
 
 
 class LivelockError(RuntimeError):
@@ -37,7 +36,7 @@ class LivelockError(RuntimeError):
 
 
 class DeadlockError(RuntimeError):
-    """Nothing is ready, no timer is set, and the awaited result is not there."""
+    """No callback is ready and no timer is set, but the awaited future is not done."""
 
 
 class SimTask(asyncio.Task[T]):
@@ -52,7 +51,7 @@ class SimTask(asyncio.Task[T]):
         name: str,
         context: contextvars.Context | None,
     ) -> None:
-        # First, because Python before 3.12 puts a task into a set while creating it.
+        # Set first, because Python before 3.12 adds a task to a set in its constructor.
         self._number = number
         super().__init__(coro, loop=loop, name=name, context=context)
 
@@ -61,9 +60,9 @@ class SimTask(asyncio.Task[T]):
 
 
 class SimHandle(msgspec.Struct, eq=False):
-    """A callback, with the part of `asyncio.Handle` that asyncio itself uses.
+    """A callback, with the subset of `asyncio.Handle` that asyncio itself uses.
 
-    A struct, because a run makes hundreds of thousands of them.
+    It is a struct, because a run creates hundreds of thousands of them.
     """
 
     do: Callable[..., object]
@@ -84,18 +83,18 @@ class SimHandle(msgspec.Struct, eq=False):
 
 
 class SimLoop(asyncio.AbstractEventLoop):
-    """The loop. Use `run`, or `run_until_complete` for more than one run on the same clock."""
+    """The virtual-time loop. Use `run`, or `run_until_complete` for several runs on one clock."""
 
     def __init__(self) -> None:
         self._now = 0.0
         self._ready: deque[SimHandle] = deque()
-        # (time, number, handle): the number keeps timers of one time in the order they were set.
+        # (time, number, handle): the number keeps simultaneous timers in FIFO order.
         self._timers: list[tuple[float, int, SimHandle]] = []
         self._timer_count = 0
-        # Callbacks that ran since the clock moved.
+        # The callbacks that have run since the clock last advanced.
         self._steps = 0
         self._task_count = 0
-        # All tasks that have not ended, and a bounded number of those that have.
+        # All unfinished tasks, and a bounded number of finished ones.
         self._tasks: list[SimTask[Any]] = []
         self._tasks_max = TASKS_KEPT_MIN
         self._running = False
@@ -104,15 +103,14 @@ class SimLoop(asyncio.AbstractEventLoop):
         self.unhandled: list[Context] = []
 
     def time(self) -> float:
-        """Return the virtual time in seconds; 0 when the loop is made."""
+        """Return the virtual time in seconds since the loop was created."""
         return self._now
 
     def run_until_complete(self, future: Generator[Any, None, T] | Awaitable[T]) -> T:
         """Run until `future` is done and return its result.
 
         Raises:
-            DeadlockError: Nothing can happen any more; names the waiting tasks and their places in
-                the code.
+            DeadlockError: No progress is possible. The message lists where each task waits.
             LivelockError: `STEPS_MAX` callbacks ran and no time passed.
             RuntimeError: An error was reported that no task could raise.
         """
@@ -146,7 +144,7 @@ class SimLoop(asyncio.AbstractEventLoop):
                 handle.variables.run(handle.do, *handle.arguments)
             except (SystemExit, KeyboardInterrupt):
                 raise
-            except BaseException as error:  # noqa: BLE001 -- nobody else is told
+            except BaseException as error:  # noqa: BLE001 -- reported to the exception handler
                 self.call_exception_handler({"message": repr(handle), "exception": error})
 
     def _holds_back(self, handle: SimHandle) -> bool:
@@ -163,19 +161,19 @@ class SimLoop(asyncio.AbstractEventLoop):
                     self._now, self._steps = when, 0
                 return timer
         waiting = "\n  ".join(_where_it_waits(task) for task in self._unfinished())
-        raise DeadlockError(f"at {self._now} s everybody waits:\n  {waiting}")
+        raise DeadlockError(f"at {self._now} s all tasks are waiting:\n  {waiting}")
 
     def _unfinished(self) -> list[SimTask[Any]]:
         return [task for task in self._tasks if not task.done()]
 
     def cancel_all(self) -> None:
         """Cancel every task and run until all have ended."""
-        while left := self._unfinished():
-            left[0].cancel()
+        while unfinished := self._unfinished():
+            unfinished[0].cancel()
             with contextlib.suppress(asyncio.CancelledError, Exception):
-                self.run_until_complete(left[0])
+                self.run_until_complete(unfinished[0])
 
-    # What asyncio asks of a loop ---------------------------------------------------------------
+    # The event loop interface ------------------------------------------------------------------
 
     def call_soon(
         self,
@@ -183,7 +181,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         *args: *Ts,
         context: contextvars.Context | None = None,
     ) -> asyncio.Handle:
-        """Run `callback` after those that are ready."""
+        """Schedule `callback` after the callbacks that are already ready."""
         variables = contextvars.copy_context() if context is None else context
         handle = SimHandle(callback, args, variables)
         self._ready.append(handle)
@@ -199,7 +197,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         """Run `callback` in `delay` seconds."""
         variables = contextvars.copy_context() if context is None else context
         timer = SimHandle(callback, args, variables)
-        # Not by way of `call_at`: a run sets tens of thousands of timers.
+        # Duplicates `call_at` for speed: a run sets tens of thousands of timers.
         self._timer_count += 1
         heapq.heappush(self._timers, (self._now + delay, self._timer_count, timer))
         return timer  # type: ignore[return-value]  # see SimHandle
@@ -233,7 +231,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         """Return a task of this loop that runs `coro`."""
         self._task_count += 1
         number = self._task_count
-        # Tasks take no generators since Python 3.12, and nothing here passes one.
+        # Since Python 3.12 tasks reject generators, and nothing here passes one.
         coroutine = cast("Coroutine[Any, Any, T]", coro)
         task: SimTask[T] = SimTask(
             coroutine, number=number, loop=self, name=name or f"task-{number}", context=context
@@ -245,7 +243,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         return task
 
     def call_exception_handler(self, context: Context) -> None:
-        """Keep an error that nobody awaits; `run_until_complete` raises it."""
+        """Record an error that nobody awaits, for `run_until_complete` to raise."""
         self.unhandled.append(context)
 
     def get_debug(self) -> bool:
@@ -253,7 +251,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         return False
 
     def is_running(self) -> bool:
-        """Whether a run is under way."""
+        """Whether the loop is running."""
         return self._running
 
     def is_closed(self) -> bool:
@@ -268,24 +266,24 @@ class SimLoop(asyncio.AbstractEventLoop):
 
 
 def _where_it_waits(task: SimTask[Any]) -> str:
-    """Name a task and where it waits, from its outermost call to the innermost."""
-    places: list[str] = []
+    """Describe a task and its await chain, from the outermost call to the innermost."""
+    frames: list[str] = []
     awaited: Any = task.get_coro()
     while isinstance(awaited, CoroutineType) and (frame := awaited.cr_frame) is not None:
         file = frame.f_code.co_filename.rpartition("/")[2]
-        places.append(f"{frame.f_code.co_qualname} ({file}:{frame.f_lineno})")
+        frames.append(f"{frame.f_code.co_qualname} ({file}:{frame.f_lineno})")
         awaited = awaited.cr_await
-    return f"{task.get_name()}: {' > '.join(places)}"
+    return f"{task.get_name()}: {' > '.join(frames)}"
 
 
 def new_loop() -> SimLoop:
     """Return a loop at time 0."""
-    # Methods that it does not implement raise NotImplementedError, on purpose.
-    return SimLoop()  # type: ignore[abstract]  # typing calls abstract what raises
+    # Unimplemented methods deliberately raise NotImplementedError.
+    return SimLoop()  # type: ignore[abstract]  # typeshed marks them as abstract
 
 
 def run(main: Coroutine[Any, Any, T]) -> T:
-    """Run `main` on a new virtual clock; cancel what it leaves behind; return its result."""
+    """Run `main` in virtual time, cancel any remaining tasks, and return its result."""
     loop = new_loop()
     try:
         return loop.run_until_complete(main)

@@ -28,7 +28,7 @@ from tidings.protocol.batches.walk import read_record
 T = TypeVar("T")
 
 KEY_BYTES_MAX = 32
-"""Longer keys are represented by a hash, which has one byte more. `_walk.c` has the same value."""
+"""Longer keys are replaced by a hash that is one byte longer. `_walk.c` has the same value."""
 
 DELETE_HORIZON = 0x40
 """The attribute bit of a batch whose base timestamp is the delete horizon of its tombstones."""
@@ -36,11 +36,11 @@ DELETE_HORIZON = 0x40
 _TIME_MS_MAX = 2**63 - 1
 
 KeptRecord = tuple[int, int, bool]
-"""The start and end of a record, its length included, and whether it has a value."""
+"""A record's start and end, including its length prefix, and whether it has a value."""
 
 
 def digest_of(key: bytes) -> bytes:
-    """Return the hash for a key of more than `KEY_BYTES_MAX`."""
+    """Return the hash of a key that is longer than `KEY_BYTES_MAX`."""
     return blake2b(key, digest_size=KEY_BYTES_MAX + 1).digest()
 
 
@@ -112,7 +112,7 @@ def _records(
 def _fastest(name: str, in_python: T) -> T:
     """Return the compiled function if it exists, else the given one."""
     try:
-        from tidings.protocol.batches import _walk  # noqa: PLC0415 -- not everywhere
+        from tidings.protocol.batches import _walk  # noqa: PLC0415 -- optional extension
     except ImportError:
         return in_python
     compiled: T = getattr(_walk, name, in_python)
@@ -124,7 +124,7 @@ newest_records = _fastest("newest_records", newest_records_in_python)
 
 
 class KeyedBatches:
-    """How compaction reads and writes Kafka's batches: a `BatchFormat`."""
+    """The `BatchFormat` through which compaction reads and writes Kafka's batches."""
 
     def transaction_of(self, data: bytes) -> int:
         """See `BatchFormat`."""
@@ -141,7 +141,7 @@ class KeyedBatches:
     def compact(
         self, data: bytes, base_offset: int, newest: Mapping[bytes, int], expiry: Expiry
     ) -> Left | None:
-        """See `BatchFormat`. A malformed batch stays."""
+        """See `BatchFormat`. A malformed batch is kept."""
         header = read_header(data)
         if header.is_control:
             return None

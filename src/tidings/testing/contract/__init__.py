@@ -1,14 +1,15 @@
-"""One suite for each port, which every implementation passes unchanged; needs no test framework.
+"""Contract test suites, one per port. Every implementation must pass them unchanged.
 
-Each `check` has a name and runs by itself, on a new and empty store, so that a test framework can
-show it as a separate case: `await order_store_checks()[name](make, seed)`. `make(count)` is an
-async context manager that yields that many separate clients of one store. The same seed gives the
-same calls. A broken contract raises `ContractError`, which quotes the sentence of `tidings.ports`.
+They need no test framework. Each `check` has a name and runs independently on a new, empty store,
+so a framework can show it as a separate case: `await order_store_checks()[name](make, seed)`.
+`make(count)` is an async context manager that yields that many independent clients of one store.
+The same seed produces the same calls. A violation raises `ContractError`, which quotes the sentence
+of `tidings.ports`.
 
-- `order` is the suite for order stores: single calls in `order_examples`, held to `order_demands`,
-  and concurrent ones in `order_races`.
-- `blob` is the suite for blob stores, and `peers` that for networks.
-- `unreliable` delays and loses calls, `history` records them, and `linearizability` judges them.
+- `order` is the suite for order stores: sequential calls in `order_examples`, with the assertions
+  of `order_demands`, and concurrent calls in `order_races`.
+- `blob` is the suite for blob stores, and `peers` the suite for networks.
+- `unreliable` delays and drops calls, `history` records them, and `linearizability` checks them.
 """
 
 from tidings.testing.contract.blob import blob_store_checks, check_blob_store

@@ -1,4 +1,4 @@
-"""One named check of a port's contract, and what it says when the contract is broken."""
+"""A named check of a port's contract, and the assertions that checks use."""
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager
@@ -9,14 +9,14 @@ from typing import Generic, TypeVar
 T = TypeVar("T")
 
 CLIENT_COUNT = 3
-"""How many clients of one store a check asks for."""
+"""The number of clients that a check uses."""
 
 Make = Callable[[int], AbstractAsyncContextManager[Sequence[T]]]
-"""Makes a fresh, empty store, or network, and yields so many separate clients, or nodes, of it."""
+"""Creates an empty store or network, and yields that many independent clients or nodes."""
 
 
 class ContractError(AssertionError):
-    """A port's contract is broken; the text quotes the sentence of `tidings.ports` and says how."""
+    """A contract violation. The message quotes `tidings.ports` and says what happened."""
 
 
 def require(*, condition: bool, promise: str, found: str) -> None:
@@ -26,15 +26,15 @@ def require(*, condition: bool, promise: str, found: str) -> None:
 
 
 def require_equal(found: object, expected: object, promise: str, *, of: str) -> None:
-    """Raise `ContractError` unless what was found is as expected."""
+    """Raise `ContractError` unless `found` equals `expected`."""
     if found != expected:
         answers = f"{_shortened(found)}, not {_shortened(expected)}"
-        require(condition=False, promise=promise, found=f"{of} gave {answers}")
+        require(condition=False, promise=promise, found=f"{of} returned {answers}")
 
 
 @contextmanager
 def raising_one() -> Iterator[None]:
-    """Raise the first `ContractError` of a task group by itself, not in a group."""
+    """Unwrap the first `ContractError` from a task group's exception group."""
     try:
         yield
     except* ContractError as group:
@@ -45,7 +45,7 @@ def raising_one() -> Iterator[None]:
 
 
 TEXT_MAX = 200
-"""Characters of one value in an error."""
+"""The maximum length of a value in an error message."""
 
 
 def _shortened(value: object) -> str:
@@ -55,10 +55,10 @@ def _shortened(value: object) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Trial(Generic[T]):
-    """What a check works with."""
+    """The clients and seed of one run of a check."""
 
     clients: Sequence[T]
-    """Separate clients of one fresh store."""
+    """Independent clients of one new store."""
     seed: str
 
     def random(self, purpose: str) -> Random:
@@ -68,21 +68,21 @@ class Trial(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Check(Generic[T]):
-    """One check, by itself: `await check(make, seed)`."""
+    """An independent check. Run it with `await check(make, seed)`."""
 
     name: str
     body: Callable[[Trial[T]], Awaitable[None]]
 
     async def __call__(self, make: Make[T], seed: int = 0) -> None:
-        """Try it on a fresh store.
+        """Run the check on a new store.
 
         Raises:
-            ContractError: The contract is broken.
+            ContractError: The store violates the contract.
         """
         async with make(CLIENT_COUNT) as clients:
             await self.body(Trial(clients, f"{seed}/contract/{self.name}"))
 
 
 def named(*bodies: Callable[[Trial[T]], Awaitable[None]]) -> dict[str, Check[T]]:
-    """Return the checks with these bodies by the names of the functions."""
+    """Wrap functions as checks, keyed by function name."""
     return {body.__name__: Check(body.__name__, body) for body in bodies}

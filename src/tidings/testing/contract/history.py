@@ -1,4 +1,4 @@
-"""What clients asked of stores, and were answered: written down call by call, judged in the end."""
+"""Records the calls to stores and their results, and checks them for linearizability."""
 
 from itertools import count
 
@@ -31,20 +31,20 @@ class History:
         self._calls: dict[str, list[Call]] = {}
 
     def moment(self) -> int:
-        """Return a number that is larger than every one before."""
+        """Return the next logical timestamp."""
         return next(self._moments)
 
     def add(
         self, register: str, text: str, transition: Transition, began: int, ended: int | None
     ) -> None:
-        """Write down a call on a register; `ended` is None if no answer came."""
+        """Record a call on a register. `ended` is None if there was no response."""
         self._calls.setdefault(register, []).append(Call(text, transition, began, ended))
 
     def judge(self, promise: str) -> None:
-        """Demand that an order of the calls explains every answer.
+        """Check that the calls on each register are linearizable.
 
         Raises:
-            ContractError: There is none; names `promise` and shows the calls on the register.
+            ContractError: They are not. The message quotes `promise` and lists the calls.
         """
         for register, calls in self._calls.items():
             breach = first_breach(calls)
@@ -52,12 +52,12 @@ class History:
             require(
                 condition=not breach,
                 promise=promise,
-                found=f"no order of these calls on {register} explains their answers:\n{lines}",
+                found=f"no order of these calls on {register} explains their results:\n{lines}",
             )
 
 
 class RecordingOrderStore:
-    """An order store whose calls are written down."""
+    """An order store wrapper that records all calls."""
 
     def __init__(self, inner: OrderStore, history: History) -> None:
         self.entry_bytes_max = inner.entry_bytes_max
@@ -79,21 +79,21 @@ class RecordingOrderStore:
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         """See `OrderStore`. Each slot is a separate register."""
         began = self._history.moment()
-        found = await self._inner.read(start, count_max)
+        entries = await self._inner.read(start, count_max)
         ended = self._history.moment()
 
         def add(slot: int, value: Value) -> None:
             text = f"read {start}, {count_max}: {value!r:.40}"
             self._history.add(f"slot {slot}", text, _holds(value), began, ended)
 
-        if isinstance(found, Trimmed):
-            add(start, found)
+        if isinstance(entries, Trimmed):
+            add(start, entries)
         else:
-            for slot, entry in enumerate(found, start):
+            for slot, entry in enumerate(entries, start):
                 add(slot, entry)
-            if len(found) < count_max:
-                add(start + len(found), None)
-        return found
+            if len(entries) < count_max:
+                add(start + len(entries), None)
+        return entries
 
     async def trim(self, below: Slot) -> None:
         """See `OrderStore`."""
@@ -129,7 +129,7 @@ class RecordingOrderStore:
 
 
 class RecordingBlobStore:
-    """A blob store whose calls are written down."""
+    """A blob store wrapper that records all calls."""
 
     def __init__(self, inner: BlobStore, history: History) -> None:
         self.can_delete = inner.can_delete
@@ -160,8 +160,8 @@ class RecordingBlobStore:
         data = await self._inner.get_range(name, position, size_bytes)
         ended = self._history.moment()
         text = f"get_range {position}, {size_bytes}: {data!r:.40}"
-        place = slice(position, position + size_bytes)
-        self._history.add(f"blob {name}", text, _holds_part(data, place), began, ended)
+        span = slice(position, position + size_bytes)
+        self._history.add(f"blob {name}", text, _holds_part(data, span), began, ended)
         return data
 
     async def delete(self, name: str) -> None:
@@ -176,7 +176,7 @@ class RecordingBlobStore:
                 self._history.add(f"blob {name}", "delete", _emptied, began, ended)
 
 
-# What a call makes of a register ------------------------------------------------------------------
+# Transitions of a register ------------------------------------------------------------------------
 
 
 def _appended(entry: bytes, outcome: AppendOutcome) -> Transition:

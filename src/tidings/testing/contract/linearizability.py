@@ -1,8 +1,8 @@
-"""Whether recorded calls on one register can have happened one after the other.
+"""A linearizability checker for the calls on one register.
 
 A register is a slot, a cell or a blob. Linearizability is local: a store is linearizable if each of
-its registers is, so each is judged alone. The search is that of Wing and Gong ("Testing and
-verifying concurrent objects", 1993), with a memory of the places it has been to (Lowe, 2017).
+its registers is, so each is checked separately. The algorithm is that of Wing and Gong ("Testing
+and verifying concurrent objects", 1993), with memoization of visited states (Lowe, 2017).
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -11,17 +11,18 @@ from dataclasses import dataclass, replace
 from tidings.ports import Trimmed
 
 STEPS_MAX = 200_000
-"""How many places a search may visit; a race of the contract suites visits some hundreds."""
+"""The maximum number of states per search. A race of the contract suites visits a few hundred."""
 
 Value = bytes | Trimmed | None
-"""What a register holds; None before it is first set."""
+"""A register's value, or None before it is first set."""
 
 Transition = Callable[[Value], list[Value]]
-"""What a call that was answered so makes of a value: one value, or none if it cannot be."""
+"""Maps a value to the value after a call, or to an empty list if the call's result is impossible.
+"""
 
 
 def only_if(condition: Callable[[Value], bool]) -> Transition:
-    """Return the transition of a call that changes nothing, and needs a value to be so."""
+    """Return the transition of a read-only call whose result requires `condition`."""
     return _OnlyIf(condition)
 
 
@@ -35,17 +36,17 @@ class _OnlyIf:
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One call on one register, with its answer.
+    """One call on one register, with its result.
 
-    Moments are numbers that grow; no two events share one.
+    `began` and `ended` are unique, increasing logical timestamps.
     """
 
     text: str
-    """The call and its answer, for people."""
+    """A human-readable description of the call and its result."""
     transition: Transition
     began: int
     ended: int | None
-    """None: no answer came. It takes effect at any moment after it began, or never."""
+    """None if there was no response. The call may then take effect at any later time, or never."""
 
     def __str__(self) -> str:
         ended = "" if self.ended is None else self.ended
@@ -53,34 +54,34 @@ class Call:
 
 
 def is_linearizable(calls: Sequence[Call]) -> bool:
-    """Whether an order of the calls exists that explains every answer.
+    """Whether some order of the calls explains every result.
 
     Raises:
-        RuntimeError: The search was given up: too many calls overlap.
+        RuntimeError: The search was abandoned because too many calls overlap.
     """
     answered = sum(1 << place for place, call in enumerate(calls) if call.ended is not None)
-    places: list[tuple[int, Value]] = [(0, None)]
+    states: list[tuple[int, Value]] = [(0, None)]
     seen: set[tuple[int, Value]] = set()
-    while places:
-        done, value = place = places.pop()
+    while states:
+        done, value = place = states.pop()
         if done & answered == answered:
             return True
         if place in seen:
             continue
         seen.add(place)
         if len(seen) > STEPS_MAX:
-            raise RuntimeError(f"{len(calls)} calls overlap too much to be judged")
-        places.extend(_next_places(calls, done, value))
+            raise RuntimeError(f"{len(calls)} calls overlap too much to be checked")
+        states.extend(_next_places(calls, done, value))
     return False
 
 
 def first_breach(calls: Sequence[Call]) -> list[Call]:
-    """Return the calls up to the first answer that no order explains; none if there is none.
+    """Return the calls up to the first result that no order explains, or an empty list.
 
-    A call that was answered later is shown as it was then: without an end.
+    A call that completed later is shown as it was at that time: still pending.
 
     Raises:
-        RuntimeError: The search was given up: too many calls overlap.
+        RuntimeError: The search was abandoned because too many calls overlap.
     """
     if is_linearizable(calls):
         return []
@@ -97,22 +98,22 @@ def _as_of(moment: int, call: Call) -> Call:
 
 
 def _next_places(calls: Sequence[Call], done: int, value: Value) -> list[tuple[int, Value]]:
-    """Return where one more call leads from a place: (calls that took effect, value)."""
-    found = []
-    for place, call in _next_calls(calls, done):
+    """Return the successors of a state. A state is (bit set of applied calls, value)."""
+    successors = []
+    for index, call in _next_calls(calls, done):
         for new_value in call.transition(value):
             if isinstance(call.transition, _OnlyIf) and call.ended is not None:
-                # Without loss of generality: it stands in nobody's way. A call that only happens
-                # to change nothing now may be what changes something later.
-                return [(done | 1 << place, value)]
-            # A call without an answer that changes nothing need not have happened.
+                # A matching read can always go first, since it blocks no other call. That is not
+                # true of a write that happens to change nothing now: it may be needed later.
+                return [(done | 1 << index, value)]
+            # A pending call that changes nothing can be treated as if it never happened.
             if new_value != value or call.ended is not None:
-                found.append((done | 1 << place, new_value))
-    return found
+                successors.append((done | 1 << index, new_value))
+    return successors
 
 
 def _next_calls(calls: Sequence[Call], done: int) -> Iterator[tuple[int, Call]]:
-    """Yield the calls that may come next: those that began before any other had ended."""
-    left = [(place, call) for place, call in enumerate(calls) if not done >> place & 1]
-    first_end = min(call.ended for _, call in left if call.ended is not None)
-    return ((place, call) for place, call in left if call.began < first_end)
+    """Yield the calls that may come next: those that began before any remaining call ended."""
+    remaining = [(index, call) for index, call in enumerate(calls) if not done >> index & 1]
+    first_end = min(call.ended for _, call in remaining if call.ended is not None)
+    return ((index, call) for index, call in remaining if call.began < first_end)

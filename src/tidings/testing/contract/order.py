@@ -1,4 +1,4 @@
-"""The suite for order stores."""
+"""The contract suite for order stores."""
 
 from tidings.ports import OrderStore
 from tidings.testing.contract import order_examples, order_races
@@ -6,10 +6,10 @@ from tidings.testing.contract.check import Check, Make, named
 
 
 def order_store_checks() -> dict[str, Check[OrderStore]]:
-    """Return every check of an order store by its name.
+    """Return all order store checks by name.
 
-    Examples need a store that answers in time. Those that end with `linearizable` also stand
-    `Unsettled`, `Unavailable` and `Indeterminate` answers.
+    The examples require a store that responds in time. The checks whose names end in `linearizable`
+    also tolerate `Unsettled`, `Unavailable` and `Indeterminate`.
     """
     return named(
         order_examples.new_store_is_empty,
@@ -41,7 +41,7 @@ async def check_order_store(make: Make[OrderStore], seed: int = 0) -> None:
     """Run every check, each on a new store.
 
     Raises:
-        ContractError: The contract is broken.
+        ContractError: The store violates the contract.
     """
     for check in order_store_checks().values():
         await check(make, seed)

@@ -1,4 +1,4 @@
-"""Races of several clients of one order store, whose recorded calls are judged."""
+"""Races between clients of one order store, which are checked for linearizability."""
 
 import asyncio
 import contextlib
@@ -22,26 +22,26 @@ from tidings.types import Slot
 
 RACE_SLOTS = 32
 RACE_SWAPS = 12
-"""How often each client of a race tries to swap."""
+"""The number of swaps that each client attempts."""
 
 READ_SLOTS_MAX = 6
 NAP_S_MAX = 0.03
-"""How long a writer may sleep while the others go on."""
+"""The longest that a writer pauses while the others continue."""
 
 
 async def appends_that_race_are_linearizable(trial: OrderTrial) -> None:
-    """Writers and readers of the same slots, over links that are slow and lose and delay."""
+    """Clients write and read the same slots over lossy, slow links."""
     await _race_for_slots(trial, OrderPromise.LINEARIZABLE, _write, _read)
 
 
 async def trims_that_race_are_linearizable(trial: OrderTrial) -> None:
-    """The same, while the slots are trimmed close behind."""
+    """Clients write and read the same slots while trims follow closely."""
     promise = OrderPromise.ATOMIC_TRIM if trial.clients[0].can_trim else OrderPromise.CANNOT_TRIM
     await _race_for_slots(trial, promise, _write, _read, _trim)
 
 
 async def swaps_that_race_are_linearizable(trial: OrderTrial) -> None:
-    """Clients that read a cell and swap what they saw for something new."""
+    """Clients read a cell and swap the value that they saw for a new one."""
     history = History()
     async with asyncio.TaskGroup() as tasks:
         for number, store in enumerate(trial.clients):
@@ -55,7 +55,7 @@ async def swaps_that_race_are_linearizable(trial: OrderTrial) -> None:
 
 
 Part = Callable[[RecordingOrderStore, Random, str], Coroutine[Any, Any, None]]
-"""What one task of a race does, until all slots are filled."""
+"""One task of a race, which runs until all slots are filled."""
 
 
 async def _race_for_slots(trial: OrderTrial, promise: str, *parts: Part) -> None:
@@ -90,7 +90,7 @@ async def _write(store: RecordingOrderStore, rng: Random, name: str) -> None:
             require(
                 condition=False,
                 promise=OrderPromise.REPEAT,
-                found=f"{TRIES_MAX} appends in a row got no answer",
+                found=f"{TRIES_MAX} consecutive appends timed out",
             )
 
 
@@ -115,12 +115,12 @@ async def _trim(store: RecordingOrderStore, rng: Random, _name: str) -> None:
 
 
 async def _end_seen(store: RecordingOrderStore, start: int, count_max: int) -> int:
-    """Read; return a slot below which all were seen to be filled."""
+    """Read, and return a slot below which all slots are known to be filled."""
     try:
-        found = await store.read(Slot(start), count_max)
+        entries = await store.read(Slot(start), count_max)
     except Unavailable:
         return 0
-    return start + (1 if isinstance(found, Trimmed) else len(found))
+    return start + (1 if isinstance(entries, Trimmed) else len(entries))
 
 
 async def _swap(store: RecordingOrderStore, rng: Random, name: str) -> None:

@@ -1,7 +1,7 @@
-"""Clients of a store whose calls are slow, go without an answer, or arrive long after.
+"""Store clients whose calls are slow, get no response, or arrive late.
 
-They wrap the port and not the wire, so that every store can be tried. What arrives late runs in
-the task group that the client is given; when that has ended, nothing is under way any more.
+They wrap the port rather than the network, so they work with every store. Late calls run in the
+client's task group, so nothing is in flight once that group has ended.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from tidings.types import Slot
 T = TypeVar("T")
 
 PAUSE_S_MAX = 0.004
-"""How long a call may be on its way to the store, and its answer on the way back."""
+"""The maximum delay of a request or a response."""
 
 LATE_S_MAX = 0.05
 """How long after its caller gave up a call may still arrive."""
@@ -27,18 +27,18 @@ LOST_REPLY_CHANCE = 0.15
 
 
 class _Lost(Exception):
-    """No answer came."""
+    """The call got no response."""
 
 
 TRIES_MAX = 100
-"""After so many calls in a row without an answer, a store is taken to be away."""
+"""A store is considered down after this many consecutive calls without a response."""
 
 
 async def until_answered(call: Callable[[], Awaitable[T]]) -> T:
-    """Repeat a read until the store answers.
+    """Retry a read until the store responds.
 
     Raises:
-        Unavailable: It never did.
+        Unavailable: All `TRIES_MAX` attempts failed.
     """
     for _ in range(TRIES_MAX - 1):
         with contextlib.suppress(Unavailable):
@@ -47,24 +47,24 @@ async def until_answered(call: Callable[[], Awaitable[T]]) -> T:
 
 
 class Link:
-    """The way of one client to its store; every fate is drawn from `rng`."""
+    """A client's connection to its store. All faults are drawn from `rng`."""
 
     def __init__(self, rng: Random, tasks: asyncio.TaskGroup) -> None:
         self._rng = rng
         self._tasks = tasks
 
     async def read(self, call: Callable[[], Awaitable[T]]) -> T:
-        """Carry a call that changes nothing: it is only slow."""
+        """Make a read-only call, which is only delayed."""
         await self._pause(PAUSE_S_MAX)
         answer = await call()
         await self._pause(PAUSE_S_MAX)
         return answer
 
     async def change(self, call: Callable[[], Awaitable[T]]) -> T:
-        """Carry a call that changes something.
+        """Make a call that changes the store.
 
         Raises:
-            _Lost: It was carried out, or still will be.
+            _Lost: There is no response, but the call has taken effect or still will.
         """
         fate = self._rng.random()
         if fate < LATE_CHANCE:
@@ -85,7 +85,7 @@ class Link:
 
 
 class UnreliableOrderStore:
-    """A client of an order store over such a link."""
+    """An order store client on an unreliable `Link`."""
 
     def __init__(self, inner: OrderStore, link: Link) -> None:
         self.entry_bytes_max = inner.entry_bytes_max
@@ -126,7 +126,7 @@ class UnreliableOrderStore:
 
 
 class UnreliableBlobStore:
-    """A client of a blob store over such a link."""
+    """A blob store client on an unreliable `Link`."""
 
     def __init__(self, inner: BlobStore, link: Link) -> None:
         self.can_delete = inner.can_delete
