@@ -190,13 +190,13 @@ def test_protobuf_change_is_compatible(reader, writer):
 @pytest.mark.parametrize(
     ("reader", "writer", "why"),
     [
-        ("string a = 1;", "int32 a = 1;", "written as int32, and is read as string"),
+        ("string a = 1;", "int32 a = 1;", "int32 cannot be read as string"),
         ("sint32 a = 1;", "int32 a = 1;", "read as sint32"),
-        ("B a = 1;", "C a = 1;", "written as C, and is read as B"),
-        ("int32 a = 1;", "repeated int32 a = 1;", "its numbers were written together"),
+        ("B a = 1;", "C a = 1;", "C cannot be read as B"),
+        ("int32 a = 1;", "repeated int32 a = 1;", "cannot read packed repeated values"),
         ("optional int32 a = 1;", "repeated int32 a = 1;", "optional, required or repeated"),
-        ("oneof x { bytes a = 1; }", "int32 a = 1;", "written as int32, and is read as bytes"),
-        ("B a = 1;", "E a = 1; enum E { Z = 0; }", "written as A.E, and is read as B"),
+        ("oneof x { bytes a = 1; }", "int32 a = 1;", "int32 cannot be read as bytes"),
+        ("B a = 1;", "E a = 1; enum E { Z = 0; }", "A.E cannot be read as B"),
         (
             "int32 a = 1; oneof x { int32 b = 2; }",
             "oneof x { int32 a = 1; int32 b = 2; }",

@@ -181,9 +181,7 @@ class _Comparison:
     ) -> Iterator[str]:
         ours, theirs = self._read.find(now.type_name), self._written.find(before.type_name)
         entries = _entry(ours), _entry(theirs)
-        mismatch = (
-            f"{where}: it was written as {_type_name(before)}, and is read as {_type_name(now)}"
-        )
+        mismatch = f"{where}: {_type_name(before)} cannot be read as {_type_name(now)}"
         if entries[0] is not None and entries[1] is not None:
             for one, other in zip(entries[0].field, entries[1].field, strict=True):
                 yield from self._field(one, other, f"{where}, {one.name}", files, is_in_map=True)
@@ -205,7 +203,7 @@ class _Comparison:
             if None not in labels and labels[0] != labels[1]:
                 yield f"{where}: its label (optional, required or repeated) changed"
             elif before.label == _REPEATED != now.label:
-                yield f"{where}: its numbers were written together (packed) for a repeated field"
+                yield f"{where}: a singular field cannot read packed repeated values"
 
 
 def _moved(reader: DescriptorProto, writer: DescriptorProto, name: str) -> Iterator[str]:
@@ -222,9 +220,7 @@ def _moved(reader: DescriptorProto, writer: DescriptorProto, name: str) -> Itera
         if _ALIKE.get(field.type) != _ALIKE.get(written.type) or (
             is_packed and written.label == _REPEATED != field.label
         ):
-            mismatch = (
-                f"it was written as {_type_name(written)}, and is read as {_type_name(field)}"
-            )
+            mismatch = f"{_type_name(written)} cannot be read as {_type_name(field)}"
             yield f"{name}, field {field.number}: {mismatch}"
 
 
