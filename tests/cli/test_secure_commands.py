@@ -137,7 +137,7 @@ def test_contradictory_connection_options_are_refused(options: list[str], reason
         ("ssl.ca.pem=x", "ssl.ca.pem does not contain PEM data"),
         ("sasl.mechanism=GSSAPI", "is not one of PLAIN"),
         ("sasl.password=", "must have a username and a password"),
-        ("=x", "begins with no name"),
+        ("=x", "has no name"),
     ],
 )
 def test_properties_that_cannot_be_used_are_refused(tmp_path: Path, line: str, reason: str) -> None:
@@ -235,7 +235,7 @@ def test_users_are_added_changed_listed_and_deleted(tmp_path: Path) -> None:
         assert not can_log_in("second")
         assert "bob" not in users("list").stdout
         for words in (["delete", "bob"], ["password", "bob"]):
-            assert "no user bob" in users(*words, given="z\nz\n", status=1).output
+            assert "User bob does not exist" in users(*words, given="z\nz\n", status=1).output
 
 
 def test_acls_of_a_deleted_user_are_pointed_out(tmp_path: Path) -> None:

@@ -205,6 +205,10 @@ def test_parquet_values_lose_nothing() -> None:
     )
 
 
+def test_text_that_starts_like_parquet_is_not_taken_for_it() -> None:
+    assert detect_format("codes.csv", io.BytesIO(b"PAR1,PAR2\n")) == "csv"
+
+
 def test_workbook_is_recognized_whatever_its_name() -> None:
     with pytest.raises(InvalidRequest, match="save the sheet as CSV"):
         detect_format("orders.csv", io.BytesIO(b"PK\x03\x04"))

@@ -173,7 +173,7 @@ def table(result: Result) -> list[list[str]]:
         ),
         (["remove"], "--principal or --all"),
         (["remove", "--all", "--topic", "t"], "--principal or --all"),
-        (["list", "--topic", "t", "--group", "g"], "contradict"),
+        (["list", "--topic", "t", "--group", "g"], "cannot be combined"),
     ],
 )
 def test_command_says_what_is_missing(broker: Addresses, arguments, reason) -> None:

@@ -43,22 +43,28 @@ def health(*, timeout_s: float, wait_s: float, broker: Brokers, as_json: bool) -
     addresses = told_brokers(broker)
 
     async def check() -> None:
-        loop = asyncio.get_running_loop()
-        deadline_s = loop.time() + wait_s
-        while True:
-            try:
-                address, count = await _probe(addresses, security, timeout_s)
-                break
-            except Unavailable:
-                if loop.time() >= deadline_s:
-                    raise
-            await asyncio.sleep(RETRY_PAUSE_S)
+        address, count = await _wait(addresses, security, timeout_s, wait_s)
         if as_json:
             say_json({"healthy": True, "address": address, "brokers": count})
         else:
             say(f"healthy: {address} ({counted(count, 'broker')})")
 
     carry_out(check())
+
+
+async def _wait(
+    addresses: Brokers, security: ClientSecurity, timeout_s: float, wait_s: float
+) -> tuple[str, int]:
+    """Repeat `_probe` until it succeeds or `wait_s` has passed."""
+    loop = asyncio.get_running_loop()
+    deadline_s = loop.time() + wait_s
+    while True:
+        try:
+            return await _probe(addresses, security, timeout_s)
+        except Unavailable:
+            if loop.time() >= deadline_s:
+                raise
+        await asyncio.sleep(RETRY_PAUSE_S)
 
 
 async def _probe(addresses: Brokers, security: ClientSecurity, timeout_s: float) -> tuple[str, int]:

@@ -69,6 +69,7 @@ TASKS = [
     Task("delete topics or records", ["topics", "purge", "{topic}", "--before", "latest", "--yes"]),
     Task("add partitions", ["topics", "alter", "{topic}", "--partitions", "7"]),
     Task("see or change configs", ["topics", "alter", "{topic}", "--config", "retention.ms=1h"]),
+    Task("see or change configs", ["tables", "rebuild", "{topic}", "--no-wait"]),
     Task("see a group and its offsets", ["groups", "describe", "{group}"], may_reader=True),
     Task(
         "see a group and its offsets",
@@ -92,7 +93,7 @@ TASKS = [
     Task("produce in transactions", ["transactions", "abort", "{id}"]),
 ]
 
-LISTS = [["topics", "list"], ["groups", "list"], ["transactions", "list"]]
+LISTS = [["topics", "list"], ["groups", "list"], ["transactions", "list"], ["health"]]
 """Commands that answer everybody who can log in, with what they may see."""
 
 ACL = {"principal": "reader", "resource": "topic", "name": "news"}
@@ -237,7 +238,9 @@ def carry_out(
 ) -> tuple[bool, str]:
     """Return whether the task succeeded, and what was said."""
     if isinstance(task.command, list):
-        names = {**names, "file": str(place.file)}
+        password_file = place.file.with_name("password")
+        password_file.write_text("a new password\n")
+        names = {**names, "file": str(password_file)}
         done = run(place, user, *(word.format_map(names) for word in task.command))
         assert done.exit_code != 2, done.output
         return done.exit_code == 0, done.output

@@ -34,6 +34,7 @@ _NUMBERS = {
 """The syntax of a number, by decimal mark."""
 
 _SMALL_INTEGER = re.compile(rf"-?[1-9][0-9]{{0,{DIGITS_MAX - 1}}}|0")
+_PLAIN_DECIMAL = re.compile(r"-?(?:0|[1-9][0-9]*)([.,])[0-9]+")
 _ROUNDED_ID = re.compile(r"[0-9][.,][0-9]{1,5}E\+(?:1[1-9]|2[0-9])")
 _LOCAL_DATE = re.compile(
     r"(?:[0-9]{1,2}([./ -])(?:[0-9]{1,2}|[A-Z][a-z]{2})\1[0-9]{4}|[0-9]{4}/[0-9]{2}/[0-9]{2})\b"
@@ -71,6 +72,8 @@ class Column:
             self._numbers += 1
             return
         self._booleans += cell.lower() in _BOOLEANS
+        if self._is_settled(cell):
+            return
         if not self._first:
             self._first = _describe(line, cell)
             self._local_date = self._first if _LOCAL_DATE.match(cell) else ""
@@ -82,6 +85,17 @@ class Column:
                     self._misfits[mark] = _describe(line, cell)
             else:
                 self._observe_number(line, mark, match, matches[_OTHER_MARK[mark]] is not None)
+
+    def _is_settled(self, cell: str) -> bool:
+        """Count a cell and return True if it can add no evidence, which is true of most cells."""
+        if len(self._misfits) == len(_NUMBERS):
+            self._numbers += _PLAIN_DECIMAL.fullmatch(cell) is not None
+            return True
+        plain = _PLAIN_DECIMAL.fullmatch(cell)
+        if plain is not None and plain[1] in self._fractions:
+            self._numbers += 1
+            return True
+        return False
 
     def _observe_number(
         self,
@@ -153,6 +167,8 @@ def converter(kind: str, mark: str) -> Callable[[str], bytes]:
             return cell.encode()
         if not cell:
             return b"null"
+        if (plain := _PLAIN_DECIMAL.fullmatch(cell)) and plain[1] == mark:
+            return cell.replace(",", ".").encode()
         match = _NUMBERS[mark].fullmatch(cell.removeprefix("+"))
         if match is None:
             raise ValueError(f"{cell[:_SHOWN_CHARACTERS]!r} is not a number")

@@ -1,5 +1,6 @@
 """Detects the format of a data file, and opens it."""
 
+import os
 from pathlib import PurePath
 from typing import BinaryIO
 
@@ -37,11 +38,13 @@ def detect_format(name: str, file: BinaryIO) -> str | None:
     """
     position = file.tell()
     start = file.read(len(_PARQUET))
+    file.seek(max(file.seek(0, os.SEEK_END) - len(_PARQUET), 0))
+    is_parquet = start == file.read() == _PARQUET
     file.seek(position)
     for magic, description in _UNSUPPORTED.items():
         if start.startswith(magic):
             raise InvalidRequest(f"the file is {description}.")
-    return "parquet" if start == _PARQUET else _BY_SUFFIX.get(PurePath(name).suffix.lower())
+    return "parquet" if is_parquet else _BY_SUFFIX.get(PurePath(name).suffix.lower())
 
 
 def open_rows(file: BinaryIO, row_format: str, options: RowOptions) -> RowFile:

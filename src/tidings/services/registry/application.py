@@ -87,7 +87,7 @@ async def _answer(find: Callable[[], Answers], asked: HttpRequest, rights: Right
         return _error(400, 400, "The client disconnected")
     except TidingsError as error:
         logger.warning("the schema registry could not answer: %s", error)
-        return _error(500, _STORE_FAILED if error.definite else _UNKNOWN, str(error))
+        return _error(503, _STORE_FAILED if error.definite else _UNKNOWN, str(error))
     if isinstance(reply.body, str):
         response = Response(reply.body, media_type=kind)
     else:

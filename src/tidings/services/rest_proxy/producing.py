@@ -62,8 +62,12 @@ def routes(access: Access, schemas: ProxySchemas) -> list[Route]:
         topic = request.path_params["topic"]
         form = format_of(request.headers.get("content-type", ""))
         body = await body_of(request, NewRecords)
-        _check_schemas(form, body)
-        partitions = _partitions(body.records, request.path_params.get("partition"))
+        # Loops over the records run in a thread: a request can have a million of them.
+        in_thread = partial(asyncio.get_running_loop().run_in_executor, None)
+        await in_thread(_check_schemas, form, body)
+        partitions = await in_thread(
+            _partitions, body.records, request.path_params.get("partition")
+        )
         async with access.cluster() as cluster:
             leaders = await cluster.leaders(topic, creates=True)
             key_schema, value_schema = [
@@ -77,14 +81,12 @@ def routes(access: Access, schemas: ProxySchemas) -> list[Route]:
                 partial(to_bytes, form) if schema is None else schema.serialize
                 for schema in (key_schema, value_schema)
             )
-            serialize = partial(_serialize, body.records, key, value, SystemClock().now_ms())
-            records = await asyncio.get_running_loop().run_in_executor(None, serialize)
+            records = await in_thread(_serialize, body.records, key, value, SystemClock().now_ms())
             producer = Producer(cluster, topic, leaders, Compression.NONE)
             outcomes = await producer.send(records, partitions, skips_invalid=True)
-        _raise_if_nothing_stored(outcomes)
         return json_response(
             {
-                "offsets": [_result(outcome) for outcome in outcomes],
+                "offsets": await in_thread(_results, outcomes),
                 "key_schema_id": key_schema and key_schema.schema_id,
                 "value_schema_id": value_schema and value_schema.schema_id,
             }
@@ -140,12 +142,13 @@ def _serialize(
     ]
 
 
-def _raise_if_nothing_stored(outcomes: Sequence[Outcome]) -> None:
-    """Use an error status unless some record is stored, so that clients can retry the request."""
+def _results(outcomes: Sequence[Outcome]) -> msgspec.Raw:
+    """Return the outcomes as JSON. If nothing was stored, raise the error for the whole request."""
     failure = first_failure(outcomes)
     if failure is not None and all(outcome.error is not None for outcome in outcomes):
         unknown = (o.error for o in outcomes if isinstance(o.error, Indeterminate))
         raise failure_of(next(unknown, failure[1]))
+    return msgspec.Raw(b"[%b]" % b",".join(msgspec.json.encode(_result(o)) for o in outcomes))
 
 
 def _result(outcome: Outcome) -> dict[str, Json]:
