@@ -153,7 +153,7 @@ def test_folder_with_a_damaged_identity_is_refused(tmp_path: Path, text: str) ->
     opening(tmp_path, Corrupt, "damaged")
 
 
-@pytest.mark.parametrize(("layout", "advice"), [(1, "the one that made it"), (3, "a newer")])
+@pytest.mark.parametrize(("layout", "advice"), [(1, "that created it"), (3, "a newer")])
 def test_folder_of_another_version_is_refused(tmp_path: Path, layout: int, advice: str) -> None:
     make(tmp_path)
     (tmp_path / IDENTITY_FILE).write_text(f'{{"format": {layout}, "cluster_id": "x"}}')

@@ -1,4 +1,4 @@
-"""The load that a cluster puts on its stores, and what that costs."""
+"""`tidings cost`: estimates a cluster's store requests and monthly bill."""
 
 import math
 import tomllib
@@ -36,9 +36,9 @@ _STORES: dict[str, tuple[Callable[..., Limits], Callable[..., Bill]]] = {
 _NAMES = [field.name for field in fields(Prices)]
 
 _ABOUT = "about"
-"""The name in a file of prices for where they come from."""
+"""The key in a price file that describes the source of the prices."""
 
-_USUAL_PRICES = Path(__file__).with_name("prices.toml")
+_DEFAULT_PRICES = Path(__file__).with_name("prices.toml")
 
 
 class PriceList(NamedTuple):
@@ -46,7 +46,7 @@ class PriceList(NamedTuple):
 
     about: str
     dollars: dict[str, float]
-    """By the names of the fields of `Prices`."""
+    """Keyed by the field names of `Prices`."""
 
 
 def _single_prices(
@@ -65,18 +65,18 @@ def _single_prices(
 
 
 def _price_list(context: click.Context, parameter: click.Parameter, file: Path | None) -> PriceList:
-    """Return the prices in a file, with the usual ones for those that it lacks."""
+    """Return the prices in a file, with defaults for the ones that it omits."""
     del context, parameter
-    usual = _read_prices(_USUAL_PRICES)
+    defaults = _read_prices(_DEFAULT_PRICES)
     if file is None:
-        return usual
+        return defaults
     try:
-        found = _read_prices(file)
+        custom = _read_prices(file)
     except OSError as error:
         raise click.BadParameter(f"{file} cannot be read: {error.strerror}.") from error
     except ValueError as error:
         raise click.BadParameter(f"{file} is not valid TOML: {error}.") from error
-    return PriceList(found.about, usual.dollars | found.dollars)
+    return PriceList(custom.about, defaults.dollars | custom.dollars)
 
 
 def _read_prices(file: Path) -> PriceList:
@@ -109,7 +109,7 @@ def _dollars(value: str | float) -> float:
     multiple=True,
     default=(1.0, 10.0, 100.0),
     show_default=True,
-    help="Produced megabytes per second. Can be repeated, for a column each.",
+    help="Megabytes produced per second. Repeat the option for more columns.",
 )
 @click.option(
     "--batch-bytes",
@@ -123,7 +123,7 @@ def _dollars(value: str | float) -> float:
     type=click.FloatRange(min=0),
     default=0.0,
     show_default=True,
-    help="How often each record is read after it has left the brokers' memory.",
+    help="How many times each record is read after it has left the brokers' memory.",
 )
 @click.option(
     "--brokers", type=click.IntRange(min=1), default=3, show_default=True, help="Number of brokers."
@@ -133,7 +133,7 @@ def _dollars(value: str | float) -> float:
     type=Word(tuple(_STORES)),
     default="etcd",
     show_default=True,
-    help="etcd stands for etcd with S3.",
+    help="The stores: etcd with S3, or PostgreSQL.",
 )
 @click.option(
     "--retention-hours",
@@ -157,7 +157,7 @@ def _dollars(value: str | float) -> float:
     "price_list",
     type=click.Path(path_type=Path),
     callback=_price_list,
-    help="A TOML file with prices. Default: Amazon's list prices; the output says of when.",
+    help="A TOML file with prices. Default: Amazon's list prices, dated in the output.",
 )
 @click.option(
     "--price",
@@ -182,9 +182,9 @@ def cost(
     single_prices: dict[str, float],
     as_json: bool,
 ) -> None:
-    """Estimate what a cluster costs in a month.
+    """Estimate the monthly cost of a cluster.
 
-    Shows the calls to its stores, and the bill beside that of a Kafka cluster.
+    Shows the store requests and the bill, compared with a Kafka cluster.
     """
     prices = Prices(**price_list.dollars | single_prices)
     make_limits, bill = _STORES[store]

@@ -1,4 +1,4 @@
-"""Logging: a line for each event, as text or as JSON."""
+"""Log formatting: one line per event, as text or JSON."""
 
 import logging
 import sys
@@ -14,9 +14,9 @@ from tidings.types import Json
 
 
 class TextFormatter(logging.Formatter):
-    """Writes the time in UTC, the level, the logger and the message; a trace on indented lines.
+    """Formats the UTC time, level, logger and message. A traceback follows on indented lines.
 
-    Nothing that a client sends can look like another line.
+    Messages are escaped, so that a client cannot forge log lines.
     """
 
     converter = staticmethod(time.gmtime)
@@ -27,7 +27,7 @@ class TextFormatter(logging.Formatter):
         super().__init__("%(asctime)s %(levelname)s %(name)s: %(message)s")
 
     def format(self, record: logging.LogRecord) -> str:
-        """Return one line, and those of the trace."""
+        """Return one line, followed by the traceback if there is one."""
         record.message, record.asctime = record.getMessage(), self.formatTime(record)
         lines = [self.formatMessage(record)]
         if record.exc_info:
@@ -37,7 +37,7 @@ class TextFormatter(logging.Formatter):
 
 
 class JsonFormatter(TextFormatter):
-    """Writes the same as an object, with the fields of `extra={"fields": {…}}`."""
+    """Formats the same data as a JSON object, with the fields of `extra={"fields": {…}}`."""
 
     def format(self, record: logging.LogRecord) -> str:
         """Return one line."""
@@ -56,7 +56,7 @@ class JsonFormatter(TextFormatter):
 FORMATS: dict[str, type[logging.Formatter]] = {"text": TextFormatter, "json": JsonFormatter}
 LEVELS = ("debug", "info", "warning", "error")
 OTHER_LEVELS = {"trace": "debug", "warn": "warning", "critical": "error", "fatal": "error"}
-"""Other common names of levels."""
+"""Common aliases of the log levels."""
 
 
 def say_line(message: str, fields: Mapping[str, Json]) -> None:
@@ -68,7 +68,7 @@ def say_line(message: str, fields: Mapping[str, Json]) -> None:
 
 @contextmanager
 def logs(form: str, level: str) -> Iterator[None]:
-    """Within the block, log this package's events from a level on, and others' warnings."""
+    """Within the block, log Tidings at `level` and above, and other packages' warnings."""
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(FORMATS[form]())
     root, ours = logging.getLogger(), logging.getLogger("tidings")

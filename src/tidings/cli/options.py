@@ -1,4 +1,4 @@
-"""Options of the commands around the challenge."""
+"""Options that the challenge commands share."""
 
 from collections.abc import Callable
 from typing import TypeVar
@@ -30,7 +30,7 @@ def design_option(command: _Command) -> _Command:
 
 def _design(context: click.Context, parameter: click.Parameter, name: str) -> str:
     del context, parameter
-    found = name.strip().lower().replace("_", "-")
-    if found not in MODULES:
+    design = name.strip().lower().replace("_", "-")
+    if design not in MODULES:
         raise click.BadParameter(f"{name!r} is not a design. Choose one of {', '.join(MODULES)}.")
-    return found
+    return design

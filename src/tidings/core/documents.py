@@ -103,6 +103,6 @@ def _foreign(kind: Kind, data: bytes) -> Corrupt:
     if data[:1] != kind.letter:
         return Corrupt(f"expected a document of kind {kind.letter!r}, found {data[:1]!r}")
     return Corrupt(
-        f"{kind.name.lower()} has layout {data[1:2].hex() or 'none'}, this version of Tidings "
-        f"reads {kind.newest_version}: run the version that wrote it"
+        f"{kind.name.lower()} has layout {data[1:2].hex() or 'none'}, but this version of "
+        f"Tidings reads {kind.newest_version}: run the version that wrote it"
     )

@@ -71,7 +71,7 @@ def _decoded(slot: Slot, data: bytes) -> Entry:
         return decode_entry(data)
     except Corrupt as error:
         entry = salvage_entry(data)
-        logger.error("slot %d: an invalid operation was repaired or left out: %s", slot, error)  # noqa: TRY400
+        logger.error("slot %d: an invalid operation was repaired or skipped: %s", slot, error)  # noqa: TRY400
         return entry
 
 
@@ -234,7 +234,7 @@ class Journal:
                 await self._jump()
                 await self.catch_up()
             except Unavailable as error:
-                logger.warning("cannot read the journal to start, and will try again: %s", error)
+                logger.warning("cannot read the journal at startup, will retry: %s", error)
                 await backoff.pause()
             else:
                 self.recovered.set()
@@ -252,9 +252,7 @@ class Journal:
                     await self.catch_up()
                 backoff.reset()
             except Unavailable as error:
-                logger.warning(
-                    "cannot read new entries of the journal, and will try again: %s", error
-                )
+                logger.warning("cannot read new journal entries, will retry: %s", error)
                 await backoff.pause()
             if self.state.next_slot > start:
                 idle_s = self._settings.anti_entropy_s
@@ -327,7 +325,7 @@ class Journal:
         if isinstance(found, Trimmed):
             await self._jump()
             if self.state.next_slot == start:
-                raise Corrupt(f"slot {start} was trimmed, but no checkpoint reaches it")
+                raise Corrupt(f"slot {start} was trimmed, but no checkpoint covers it")
             return count
         self.learn(start, found, is_stored=True)
         return len(found)
@@ -346,7 +344,7 @@ class Journal:
         try:
             data = await self._blobs.get(checkpoint_blob(slot))
             if data is None:
-                raise Missing(f"the order store names checkpoint {slot}, which has no blob")
+                raise Missing(f"the order store refers to checkpoint {slot}, which has no blob")
         except Corrupt:
             # It may have been deleted while it was read.
             if await self.store.read_cell(CHECKPOINT_CELL) == cell:

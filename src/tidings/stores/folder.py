@@ -153,7 +153,9 @@ def read_identity(path: Path) -> Identity:
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Corrupt(f"{path / IDENTITY_FILE} is damaged: {error}") from error
     if identity.format != FORMAT_VERSION:
-        advice = "a newer Tidings" if identity.format > FORMAT_VERSION else "the one that made it"
+        advice = (
+            "a newer Tidings" if identity.format > FORMAT_VERSION else "the version that created it"
+        )
         raise Corrupt(
             f"the data folder {path} has layout {identity.format};"
             f" this version knows {FORMAT_VERSION}: use {advice}"

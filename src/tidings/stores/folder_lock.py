@@ -40,7 +40,7 @@ def locked(path: Path) -> Iterator[None]:
                 holder = held.read(_HOLDER_BYTES).decode(errors="replace").strip() or "unknown"
             raise InUse(
                 f"the data folder {path} is in use by process {holder}:"
-                " stop that one, or choose another folder"
+                " stop that process, or choose another folder"
             )
         (path / WANTED_FILE).unlink(missing_ok=True)
         yield

@@ -58,7 +58,7 @@ class MemoryOrderStore:
         """See `ChainedOrderStore`."""
         former = Slot(slot - 1)
         if former >= self._trimmed and not self._slots.get(former, b"").startswith(before):
-            raise Corrupt(f"slot {former} holds another entry than the one that was read there")
+            raise Corrupt(f"slot {former} holds a different entry than the one that was read")
         return await self.append(slot, entry)
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:

@@ -252,15 +252,14 @@ class S3BlobStore:
         except _MISSES as error:
             code = _CODE.search(str(error))
             if code is None:
-                reason = "that there is nothing, and not why"
                 raise _Unexplained(
-                    f"the object store says {reason}: {_error_text(error)}"
+                    f"the object store reports a miss without an error code: {_error_text(error)}"
                 ) from error
             kind = _Missing if code[1] in _MISSING else Unavailable
             raise kind(f"the object store says {code[1]}: {_error_text(error)}") from error
         except TimeoutError as error:
             raise Unavailable(
-                f"the object store did not answer in {self._timeout_s:g} s"
+                f"the object store did not respond within {self._timeout_s:g} s"
             ) from error
         except _FAILURES as error:
             kind = AccessDenied if isinstance(error, _DENIALS) else Unavailable

@@ -63,7 +63,7 @@ class Threads:
         if self._is_closed:
             raise Unavailable("the store is closed")
         if (count := len(self._waiting)) >= WAITING_MAX:
-            raise Unavailable(f"{count} calls wait for the disk already; try again later")
+            raise Unavailable(f"{count} calls are already waiting for the disk; try again later")
         answer: asyncio.Future[T] = self._loop.create_future()
         self._waiting[answer] = end_s = self._loop.time() + TIMEOUT_S
         if self._watch is None:
@@ -99,7 +99,7 @@ class Threads:
                 self._watch = self._loop.call_at(end_s, self._give_up)
                 return
             if not answer.done():
-                error = Indeterminate(f"the disk did not answer in {TIMEOUT_S:g} s")
+                error = Indeterminate(f"the disk did not respond within {TIMEOUT_S:g} s")
                 answer.set_exception(error)
 
     # On a thread --------------------------------------------------------------------------------

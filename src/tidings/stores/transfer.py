@@ -38,7 +38,7 @@ class Transfer(msgspec.Struct, frozen=True):
         if self.is_source:
             return f"this data has moved to {self.place}: start the broker there"
         return (
-            f"these stores have only a part of the data in {self.place}:"
+            f"these stores have only part of the data in {self.place}:"
             " let `tidings copy` finish, or start it again"
         )
 

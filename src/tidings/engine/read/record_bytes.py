@@ -111,7 +111,9 @@ class RecordBytes:
     async def _load_part(self, part: InBlob) -> tuple[bytes, int]:
         data = await self._blobs.get_range(part.name, part.position, part.size_bytes)
         if data is None:
-            raise Missing(f"the journal names blob {part.name}, which the blob store does not hold")
+            raise Missing(
+                f"the journal refers to blob {part.name}, which the blob store does not hold"
+            )
         if len(data) != part.size_bytes:
             raise Corrupt(f"blob {part.name} is too short for {part}")
         return data, bytes_footprint(data)
@@ -156,4 +158,4 @@ def inline_data(entry: Entry, place: InEntry) -> bytes:
         return operation.payload.data
     if isinstance(operation, EndTransaction):
         return operation.marker.data
-    raise Corrupt(f"the index says that {place} is inline record bytes, it is {operation}")
+    raise Corrupt(f"the index says that {place} holds inline records, but it is {operation}")

@@ -87,6 +87,6 @@ class Chore(Generic[T]):
         reason = troubles[0] if troubles else ""
         if reason and reason != self._logged:
             logger.warning(
-                "%s: %d failed and will be tried again: %s", self._what, len(troubles), reason
+                "%s: %d failed and will be retried: %s", self._what, len(troubles), reason
             )
         self._logged = reason

@@ -99,7 +99,7 @@ class Collector:
             try:
                 is_behind = await self._tick()
             except TidingsError as error:
-                logger.warning("could not record yet which data was deleted: %s", error)
+                logger.warning("could not record deletions yet: %s", error)
             self.has_looked.set()
         self.has_looked.set()
 

@@ -47,7 +47,7 @@ class Gatherer:
         self._format = batch_format
         self._preference = preference
         self._settings = settings
-        self._chore: Chore[TopicPartition] = Chore("gathering records of quiet topics")
+        self._chore: Chore[TopicPartition] = Chore("gathering records of idle topics")
 
     async def run(self) -> None:
         """Gather at intervals, until cancelled."""

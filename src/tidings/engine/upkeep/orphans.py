@@ -35,7 +35,7 @@ class Orphans:
         self._clock = clock
         self._settings = settings
         self._incarnation = incarnation
-        self._deleting: Chore[BlobRange] = Chore("deleting blobs that nothing names")
+        self._deleting: Chore[BlobRange] = Chore("deleting orphaned blobs")
         # This node has deleted all checkpoints below this slot that it knew of.
         self._deleted_below = Slot(0)
         # The end of the newest page when no checkpoint was left to delete.

@@ -40,7 +40,7 @@ class Rewriter:
         self._lane = lane
         self._settings = settings
         self._rewriting: Chore[int] = Chore("rewriting pages")
-        self._sweeping: Chore[int] = Chore("deleting what rewritten pages do not need")
+        self._sweeping: Chore[int] = Chore("deleting the old blobs of rewritten pages")
 
     async def rewrite(self) -> None:
         """Rewrite some pages."""

@@ -46,7 +46,7 @@ def read_header(file: int, position: int, what: str) -> Header:
     """
     header = header_at(file, position)
     if header is None:
-        raise Corrupt(f"{what} is damaged: it does not begin like a blob")
+        raise Corrupt(f"{what} is damaged: it has no blob header")
     held = os.fstat(file).st_size - position
     if held < header.file_bytes:
         raise Corrupt(f"{what} is damaged: its file has {held} bytes, not {header.file_bytes}")

@@ -185,10 +185,10 @@ class Connections:
         except TimeoutError as error:
             self._close_idle()
             if is_sent:
-                raise Indeterminate("PostgreSQL did not answer in time") from error
+                raise Indeterminate("PostgreSQL did not respond in time") from error
             raise Unavailable(
-                f"PostgreSQL has not answered {len(self._writing)} earlier writes:"
-                " is a synchronous replica away?"
+                f"PostgreSQL has not acknowledged {len(self._writing)} earlier writes:"
+                " is a synchronous replica down?"
             ) from error
         except FAILURES as error:
             raise _failure(error, Indeterminate) from error

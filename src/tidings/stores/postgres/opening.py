@@ -110,7 +110,7 @@ async def _prepare(servers: Servers, journal: str) -> bool:
             await connection.execute("COMMIT")
             return opened.process is None and await _is_pooled(connection, servers)
     except TimeoutError as error:
-        raise Unavailable("PostgreSQL did not answer in time") from error
+        raise Unavailable("PostgreSQL did not respond in time") from error
     except FAILURES as error:
         raise Unavailable(f"PostgreSQL cannot be opened: {error_text(error)}") from error
     finally:

@@ -74,21 +74,21 @@ IS_SAFE = """(
 Settings may change at any time, so every statement that writes checks it.
 """
 
-UNSAFE = "PostgreSQL now runs with settings that would lose what it acknowledged"
+UNSAFE = "PostgreSQL now runs with settings that would lose acknowledged writes"
 
 
 def find_danger(settings: Mapping[str, str], *, trusts_storage: bool) -> str | None:
     """Return why a server could lose acknowledged data or expose it late; None if it is safe."""
     if settings["synchronous_commit"] == "off":
         return (
-            "PostgreSQL runs with synchronous_commit = off, which loses what was acknowledged:"
+            "PostgreSQL runs with synchronous_commit = off, which can lose acknowledged writes:"
             " turn it on"
         )
     for name in ("fsync", "full_page_writes"):
         if settings[name] == "off" and not trusts_storage:
             return (
-                f"PostgreSQL runs with {name} = off, which loses what was acknowledged: turn it on."
-                " If the storage under it makes up for that, as some managed services document,"
+                f"PostgreSQL runs with {name} = off, which can lose acknowledged writes:"
+                " turn it on. If its storage compensates, as some managed services document,"
                 f" add {TRUST_STORAGE}=true to the URL"
             )
     isolation = settings["default_transaction_isolation"]

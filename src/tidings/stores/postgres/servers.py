@@ -118,7 +118,7 @@ class Servers:
             async with asyncio.timeout(timeout_s):
                 opened = await self._connect(timeout_s)
         except TimeoutError as error:
-            raise Unavailable("PostgreSQL did not answer in time") from error
+            raise Unavailable("PostgreSQL did not respond in time") from error
         self._current = opened.place
         if opened.timeline:
             self._seen = (opened.system, opened.timeline)
@@ -202,15 +202,13 @@ class Servers:
             raise InvalidRequest(f"invalid PostgreSQL URL: {error_text(error)}") from error
         except FAILURES as error:
             kind = AccessDenied if isinstance(error, _DENIALS) else Unavailable
-            raise kind(
-                f"PostgreSQL at {host} cannot be connected to: {error_text(error)}"
-            ) from error
+            raise kind(f"cannot connect to PostgreSQL at {host}: {error_text(error)}") from error
         try:
             return await self._look_at(connection, place)
         except FAILURES as error:
             connection.terminate()
             raise Unavailable(
-                f"PostgreSQL at {host} does not answer: {error_text(error)}"
+                f"PostgreSQL at {host} does not respond: {error_text(error)}"
             ) from error
         except BaseException:
             connection.terminate()
@@ -221,7 +219,7 @@ class Servers:
         (about,) = await in_transaction(connection, _ABOUT)
         if about["is_read_only"]:
             raise Unavailable(
-                f"PostgreSQL at {host} takes no writes: it is a replica, or read-only"
+                f"PostgreSQL at {host} does not accept writes: it is a replica, or read-only"
             )
         if danger := find_danger(about, trusts_storage=self.address.trusts_storage):
             raise Unsafe(danger)
@@ -229,7 +227,8 @@ class Servers:
         if system == self._seen[0] and timeline < self._seen[1]:
             raise Unavailable(
                 f"PostgreSQL at {host} was replaced: it is on timeline {timeline}, and a replica"
-                f" that was promoted is on {self._seen[1]}. Stop it, or make it a replica of that"
+                f" that was promoted is on {self._seen[1]}. Stop it, or make it a replica of"
+                " that server"
             )
         process = None
         if about["process"] == connection.get_server_pid():
