@@ -15,9 +15,17 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).parents[1] / "tests" / "simulation"))
 
 from mutants import MUTANTS
-from planting import catch
+from planting import Catch, Mutant, catch
 
 SEEDS = 400
+
+
+def describe(mutant: Mutant, result: Catch | None) -> str:
+    """Return what caught a bug, and the last line of the failure."""
+    if result is None:
+        return f"{'ESCAPED':22} {mutant.what}"
+    catcher = "test" if result.seed is None else f"{mutant.design} seed {result.seed}"
+    return f"{catcher:22} {mutant.what}\n{'':22} {result.message[:76]}"
 
 
 def main() -> int:
@@ -41,8 +49,7 @@ def main() -> int:
         results = pool.map(partial(catch, seeds=seeds), selected)
         for mutant, result in zip(selected, results, strict=True):
             caught_count += result is not None
-            print(f"{result.by if result else 'ESCAPED':9} {mutant.design:12} {mutant.what}")
-            print(f"{'':23}{result.message[:76] if result else ''}", flush=True)
+            print(describe(mutant, result), flush=True)
     print(f"{caught_count} of {len(selected)} planted bugs are caught")
     return 0 if caught_count == len(selected) else 1
 

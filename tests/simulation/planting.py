@@ -36,13 +36,27 @@ class Mutant(NamedTuple):
 class Catch(NamedTuple):
     """How a planted bug was caught."""
 
-    by: str
-    """The seed or the test."""
+    seed: int | None
+    """None if the mutant's test caught it."""
     message: str
 
 
 def catch(mutant: Mutant, seeds: range) -> Catch | None:
-    """Run the mutant's test, or seeds until the first one fails; return None if nothing fails."""
+    """Run the mutant's test, or seeds until the first one fails; return None if nothing fails.
+
+    Raises:
+        AssertionError: The failure proves nothing, because it also occurs without the bug.
+    """
+    result = _run_child(mutant, seeds)
+    if result is not None:
+        assert not result.message.startswith(BROKEN_PLANT), f"{mutant.what!r}: {result.message}"
+        seed = result.seed or 0
+        control = _run_child(mutant._replace(new=mutant.old), range(seed, seed + 1))
+        assert control is None, f"{mutant.design} fails without a planted bug: {control}"
+    return result
+
+
+def _run_child(mutant: Mutant, seeds: range) -> Catch | None:
     child = subprocess.run(
         [sys.executable, __file__, json.dumps([mutant, seeds.start, seeds.stop])],
         cwd=ROOT,
@@ -52,7 +66,6 @@ def catch(mutant: Mutant, seeds: range) -> Catch | None:
     )
     assert child.returncode == 0, f"cannot run {mutant.what!r}:\n{child.stdout}{child.stderr}"
     result = json.loads(child.stdout.splitlines()[-1])
-    assert not result or not result[1].startswith(BROKEN_PLANT), f"{mutant.what!r}: {result[1]}"
     return Catch(*result) if result else None
 
 
@@ -83,19 +96,19 @@ def _run_test(test: str) -> Catch | None:
     # Otherwise pytest loads Tidings with its own loader, to rewrite assertions.
     status = pytest.main(["-x", "-q", "--assert=plain", test])
     assert status in {pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED}, status
-    return Catch("test", test.partition("::")[2]) if status else None
+    return Catch(None, test.partition("::")[2]) if status else None
 
 
 def _run_seeds(design: str, seeds: range) -> Catch | None:
     from tidings.simulator.runs import draw_plan, simulate  # noqa: PLC0415 -- after `_plant`
 
     for seed in seeds:
-        endless = Catch(f"seed {seed}", "the run never ends")
+        endless = Catch(seed, "the run never ends")
         signal.signal(signal.SIGPROF, lambda *_, endless=endless: _finish(endless))
         signal.setitimer(signal.ITIMER_PROF, SEED_CPU_S_MAX)
         if failure := simulate(draw_plan(design, seed)).failure:
             lines = [line.strip(" |") for line in failure.splitlines() if line.strip(" |+-")]
-            return Catch(f"seed {seed}", lines[-1])
+            return Catch(seed, lines[-1])
     return None
 
 
