@@ -261,6 +261,8 @@ MUTANTS = [
         "            await self._writer.delete(name)\n",
         "",
         UPKEEP,
+        test="tests/engine/test_orphans.py::"
+        "test_blob_that_was_doomed_while_its_writer_slept_is_stored_anew",
     ),
     Mutant(
         "a timeout is reported as a definite failure",
@@ -268,6 +270,8 @@ MUTANTS = [
         "                ErrorCode.TIMEOUT, f",
         "                ErrorCode.TEMPORARILY_UNAVAILABLE, f",
         PUBLISHING,
+        test="tests/challenge/node/test_maelstrom_node.py::"
+        "test_node_design_that_hangs_is_answered_before_the_client_gives_up",
     ),
     Mutant(
         "a poll of `gossip` skips a hole",

@@ -44,6 +44,7 @@ _MUTANTS = [
         COMPACTION,
         "        if not result.changed:\n            raise _Overtaken\n",
         "",
+        test="tests/engine/test_compaction.py::test_compaction_that_another_node_overtook_ends",
     ),
     Mutant(
         "compaction uses an incomplete key map",
@@ -100,6 +101,7 @@ _MUTANTS = [
         "core/state.py",
         "        is_there = topic is not None and topic.topic_id == operation.topic_id\n",
         "        is_there = topic is not None\n",
+        test="tests/core/test_extents.py::test_compaction_that_does_not_fit_changes_nothing",
     ),
 ]
 

@@ -4,18 +4,20 @@ from planting import Mutant
 
 from tidings.simulator.focused_plans import UPKEEP
 
-_MUTANTS = [
+DAMAGE_MUTANTS = [
     Mutant(
         "a blob that is deleted during a read is reported as damaged",
         "engine/read/reader.py",
         "            except Corrupt as error:\n                if str(error) in failures:\n",
         "            except Missing as error:\n                if str(error) in failures:\n",
+        UPKEEP,
     ),
     Mutant(
         "a checkpoint that is deleted during a read is reported as damaged",
         "engine/journal.py",
         "            if await self.store.read_cell(CHECKPOINT_CELL) == cell:\n",
         "            if True:\n",
+        UPKEEP,
     ),
     Mutant(
         "one damaged page blocks the collection of all others",
@@ -28,12 +30,14 @@ _MUTANTS = [
         "engine/upkeep/dead_sections.py",
         "                return await self._find_past(error.tree, name, offset, created_page)\n",
         "                raise\n",
+        UPKEEP,
     ),
     Mutant(
         "a node that writes another node's pages takes no checkpoint",
         "engine/upkeep/trimming.py",
         "if entry.publisher != self._incarnation and self._loop.time() >= self._stands_in_until_s:",
         "if entry.publisher != self._incarnation:",
+        UPKEEP,
     ),
     Mutant(
         "a node without the order store answers pings",
@@ -46,19 +50,20 @@ _MUTANTS = [
         "engine/upkeep/shifts.py",
         "0.0 if is_alone else FIRST_ROUND_SHARE * interval_s",
         "0.99 * interval_s",
+        UPKEEP,
     ),
     Mutant(
         "small records wait while large ones are retried",
         "engine/write/blob_writer.py",
         "            if self._others_wait:\n",
         "            if False:\n",
+        UPKEEP,
     ),
     Mutant(
         "clients use the disk space that is reserved for deletions",
         "engine/write/reserve.py",
         "        if not self.is_short or",
         "        if True or",
+        UPKEEP,
     ),
 ]
-
-DAMAGE_MUTANTS = [mutant._replace(design=UPKEEP) for mutant in _MUTANTS]

@@ -120,6 +120,8 @@ _MUTANTS = [
         COORDINATOR,
         "        return await (self._try(end) if raises_epoch else end())\n",
         "        return await self._try(end)\n",
+        test="tests/kafka/test_kafka_transactions_meanwhile.py::"
+        "test_late_commit_of_an_older_client_ends_no_later_transaction",
     ),
     Mutant(
         "a recreated topic requires sequence 0 from every producer",

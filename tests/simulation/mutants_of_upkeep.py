@@ -11,7 +11,7 @@ REWRITING = "core/rewriting.py"
 REWRITER = "engine/upkeep/rewriter.py"
 NUMBERS = "core/blob_numbers.py"
 
-_MUTANTS = [
+UPKEEP_MUTANTS = [
     Mutant(
         "index entries are pruned before they are durable",
         "core/partition.py",
@@ -59,6 +59,7 @@ _MUTANTS = [
         "engine/read/reader.py",
         "            await self._journal.barrier()\n            self._journal.state.forget",
         "            raise Corrupt(name.topic)\n            self._journal.state.forget",
+        UPKEEP,
     ),
     Mutant(
         "a checkpoint forgets the number of the open page",
@@ -101,6 +102,7 @@ _MUTANTS = [
         TRIMMING,
         "        await self._blobs.put(checkpoint_blob(slot), bytes(checkpoint))\n",
         "",
+        UPKEEP,
     ),
     Mutant(
         "a page is marked durable before it is stored",
@@ -143,12 +145,16 @@ _MUTANTS = [
         "engine/upkeep/deleting.py",
         "DELETED_AT_ONCE = 16\n",
         "DELETED_AT_ONCE = 1\n",
+        test="tests/engine/test_chore.py::"
+        "test_blobs_are_deleted_together_and_one_that_stays_does_not_keep_the_others",
     ),
     Mutant(
         "a small record waits for the first attempt to store a large one",
         "engine/write/submitter.py",
         "if self._wanting_blobs and not",
         "if self._writer.is_away and not",
+        test="tests/engine/test_submitter.py::"
+        "test_small_record_does_not_wait_for_the_first_try_to_store_a_large_one",
     ),
     Mutant(
         "a page is rewritten without a live section",
@@ -161,12 +167,14 @@ _MUTANTS = [
         "core/collection.py",
         "or self.rewritten.get(page) != operation.before:",
         "or False:",
+        test="tests/core/test_rewriting.py::test_e3_rewriting_that_is_too_late_changes_nothing",
     ),
     Mutant(
         "a page is rewritten again before its former blobs are deleted",
         "core/collection.py",
         "size is None or page in self.unswept or ",
         "size is None or ",
+        UPKEEP,
     ),
     Mutant(
         "a rewritten page gets the bytes of the wrong batch",
@@ -186,6 +194,7 @@ _MUTANTS = [
         "        (result,) = await self._lane.submit([operation], ALL_IN_BLOB)\n",
         "        for each in rewriting.page.former: await self._blobs.delete(each)\n"
         "        (result,) = await self._lane.submit([operation], ALL_IN_BLOB)\n",
+        UPKEEP,
     ),
     Mutant(
         "former blobs of a page are forgotten before they are deleted",
@@ -198,6 +207,7 @@ _MUTANTS = [
         READER,
         "            self._journal.state.forget_places(name)\n",
         "",
+        UPKEEP,
     ),
     Mutant(
         "a rewrite drops the unreleased sections of a deleted topic",
@@ -227,6 +237,7 @@ _MUTANTS = [
         "            for origin, each in held.items()\n"
         "            if self._is_old(each.reserved_ms)\n"
         "        ]\n",
+        UPKEEP,
     ),
     Mutant(
         "doomed blobs are never deleted",
@@ -239,12 +250,14 @@ _MUTANTS = [
         NUMBERS,
         "        self._doom_below(origin, number, now_ms)\n        self._leave",
         "        self._leave",
+        UPKEEP,
     ),
     Mutant(
         "a new reservation does not doom the rest of the previous one",
         NUMBERS,
         "        self._doom_below(wanted.origin, wanted.first_number, now_ms)\n",
         "",
+        UPKEEP,
     ),
     Mutant(
         "expired reservations are never doomed",
@@ -269,7 +282,7 @@ _MUTANTS = [
         TRIMMING,
         "            await self._blobs.delete(checkpoint_blob(self._stored[0]))\n",
         "",
+        test="tests/engine/test_orphans.py::"
+        "test_v4_checkpoint_that_was_overtaken_is_deleted_by_its_writer",
     ),
 ]
-
-UPKEEP_MUTANTS = [mutant._replace(design=UPKEEP) for mutant in _MUTANTS]
