@@ -91,4 +91,4 @@ async def test_blobs_are_deleted_together_and_one_that_stays_does_not_keep_the_o
     with pytest.raises(Unavailable, match="no answer"):
         await delete_all(blobs, names)
     assert [name for name in names if await blobs.get(name)] == ["0"]
-    assert blobs.most == DELETED_AT_ONCE
+    assert 1 < blobs.most == DELETED_AT_ONCE
