@@ -7,7 +7,7 @@ import pytest
 from lone_node import A, WatchedBlobs, WatchedOrder, make_log, read_all, running
 
 from tidings.core.pages import IN_PLACE, PageFormat
-from tidings.engine.journal import CHECKPOINT_CELL
+from tidings.engine.journal import CHECKPOINT_CELL, WentBack
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.trimming import DROPPED_AT_ONCE
@@ -96,6 +96,30 @@ async def test_checkpoint_that_was_overtaken_before_it_was_stored_is_deleted() -
         await fill(log, 10)
         assert order.calls.count("put checkpoint") == 1
         assert [name for name in blobs.names() if "checkpoint" in name] == []
+
+
+@on_virtual_time
+async def test_j3_checkpoint_is_not_named_if_the_store_goes_back_while_its_blob_is_read() -> None:
+    order = WatchedOrder()
+    blobs = WatchedBlobs(order)
+    get_range = blobs.get_range
+
+    async def roll_back_and_read(name: str, position: int, size_bytes: int) -> bytes | None:
+        if name.startswith("checkpoint/"):
+            order.inner._end = Slot(3)
+        return await get_range(name, position, size_bytes)
+
+    blobs.get_range = roll_back_and_read
+
+    async def run_node() -> None:
+        async with running(log := trimming_log(order, blobs)):
+            await fill(log, 10)
+
+    with pytest.raises(ExceptionGroup) as raised:
+        await run_node()
+    assert raised.group_contains(WentBack)
+    assert await order.inner.read_cell(CHECKPOINT_CELL) is None
+    assert await trimmed_slots(order) == 0
 
 
 @on_virtual_time

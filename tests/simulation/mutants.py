@@ -134,6 +134,14 @@ MUTANTS = [
         RESTORED,
     ),
     Mutant(
+        "a checkpoint is named although the store went back while its blob was read",
+        "engine/upkeep/trimming.py",
+        "of the store.\n            await self._journal.barrier()\n",
+        "of the store.\n",
+        test="tests/engine/test_trimming.py::"
+        "test_j3_checkpoint_is_not_named_if_the_store_goes_back_while_its_blob_is_read",
+    ),
+    Mutant(
         "sections are released twice",
         STATE,
         "known is None or known.collected_offset != operation.from_offset",

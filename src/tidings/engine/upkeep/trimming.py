@@ -267,6 +267,8 @@ class Upkeep:
                 # A replica took over that lacks it. Without a checkpoint no node could start.
                 self._put_slot = None
                 raise Unavailable(f"the blob store has lost checkpoint {slot}")
+            # J3 again: reading the blob can take longer than a restore or a failover of the store.
+            await self._journal.barrier()
             if await self._journal.store.swap_cell(CHECKPOINT_CELL, named, b"%d" % slot):
                 return slot
 
