@@ -65,13 +65,13 @@ class ProcessLoop(SimLoop):
         self.outside = contextvars.copy_context()
         # Processes with held-back callbacks.
         self._stopped: dict[Process, None] = {}
-        self._is_ending = False
+        self.is_ending = False
         # Set when the network is created.
         self.connect: Connect
 
     def _holds_back(self, handle: SimHandle) -> bool:
         process = handle.variables.get(_PROCESS)
-        if process is None or not process.is_stopped or self._is_ending:
+        if process is None or not process.is_stopped or self.is_ending:
             return False
         self._stopped[process] = None
         process.held.append(handle)
@@ -86,7 +86,7 @@ class ProcessLoop(SimLoop):
 
     def cancel_all(self) -> None:
         """See `SimLoop`; paused processes are resumed for that."""
-        self._is_ending = True
+        self.is_ending = True
         for process in list(self._stopped):
             self.resume(process)
         super().cancel_all()

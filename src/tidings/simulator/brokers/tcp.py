@@ -93,7 +93,8 @@ class SimTransport(asyncio.Transport):
 
     def is_closing(self) -> bool:
         """See `asyncio`; connections that a run leaves open need no closing."""
-        return self._is_closing or self.process.is_over or self._network.loop.is_closed()
+        loop = self._network.loop
+        return self._is_closing or self.process.is_over or loop.is_ending or loop.is_closed()
 
     def close(self) -> None:
         """See `asyncio`."""

@@ -4,6 +4,7 @@
 """
 
 import asyncio
+import math
 import uuid
 from collections.abc import Mapping
 from random import Random
@@ -137,6 +138,8 @@ class QueueMember:
             )
         except NoAnswer:
             self._judge.lost_response(self._fetched[leader])
+            # The request may acquire the member's records again, at any later time.
+            self._until_s |= dict.fromkeys(self._fetched[leader], math.inf)
             if self._rng.random() < ACK_RETRY_SHARE:
                 self._held[partition] = offsets_to_ack
             raise
@@ -171,7 +174,9 @@ class QueueMember:
                 )
                 if offsets:
                     self._held.setdefault(result.partition_index, []).extend(offsets)
-                    self._until_s[result.partition_index] = self._now_s() + self._lock_s
+                    self._until_s[result.partition_index] = max(
+                        self._until_s.get(result.partition_index, 0), self._now_s() + self._lock_s
+                    )
 
     @property
     def _lock_s(self) -> float:
