@@ -1,4 +1,4 @@
-"""Writes down the record batches that real clients send: the files in tests/protocol/batches.
+"""Captures the record batches that real clients send, for tests/protocol/batches.
 
     PYTHONPATH=tests/kafka python tests/clients/capture_batches.py
 
@@ -22,7 +22,7 @@ VERSION = 11
 
 
 def fetch(address: str, topic: str) -> bytes:
-    """Return what lies in partition 0 of a topic."""
+    """Return the stored batches of partition 0."""
     partition = {"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1 << 20}
     values = {
         "replica_id": -1,

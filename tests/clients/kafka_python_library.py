@@ -26,7 +26,7 @@ from python_client import (
     connection_arguments,
 )
 
-# By name: the type checker takes the folder of tests of that name for the package.
+# Imported by name, because the type checker would find tests/kafka instead.
 kafka: Any = import_module("kafka")
 
 TIMEOUT_S = 30.0
@@ -48,7 +48,7 @@ class _Reader:
         if start == EARLIEST:
             self._consumer.seek_to_beginning(self._partition)
         elif start == LATEST:
-            # Where it is now; to seek to the end would be decided when something is read.
+            # Seek to the current end; seek_to_end would resolve it only at the first poll.
             self._consumer.seek(self._partition, self.end())
         else:
             self._consumer.seek(self._partition, start)
@@ -88,13 +88,16 @@ class _Transactional:
 
 
 GROUP_POLL_MS = 600_000
-"""A poll of a member that ends while the member is being assigned its partitions leaves it without
-any, for ever (kafka-python 3.0.12). So a poll lasts until there are records, or until the program
-is told to end, and the program is told of partitions meanwhile."""
+"""The poll timeout of a group member.
+
+In kafka-python 3.0.12, a poll that times out during an assignment leaves the member without
+partitions forever. So a poll lasts until there are records or the input ends, and a listener
+reports assignments meanwhile.
+"""
 
 
 class _Ended(Exception):
-    """The program is told to end."""
+    """The program's input has ended."""
 
 
 class _Listener(kafka.ConsumerRebalanceListener):  # type: ignore[misc]  # it comes as Any
@@ -151,10 +154,10 @@ class _Member:
 
 
 def _interrupt_at_end_of_input() -> None:
-    """Do what users do: kafka-python has no other way to end a poll."""
+    """Send SIGINT, the only way to end a poll in kafka-python."""
     select.select([sys.stdin], [], [])
     while True:
-        # Again, because the poll may begin only now.
+        # Repeat, because the poll may not have started yet.
         signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
         time.sleep(0.1)
 

@@ -1,4 +1,4 @@
-"""Kafka's command-line tools as a client of the kind that scenarios.py describes.
+"""A client program (see scenarios.py) that uses Kafka's command-line tools.
 
 kafka-topics, kafka-configs, kafka-consumer-groups, kafka-delete-records, the console producer and
 consumer: a scenario does what users of these tools do, and no more.
@@ -39,7 +39,7 @@ CODES = {
     "GroupIdNotFoundException": 69,
     "does not exist as expected": 3,
 }
-"""What the tools print of an error, and the code that it stands for."""
+"""The error code for each message that the tools print."""
 
 
 class Tools:
@@ -53,7 +53,7 @@ class Tools:
         )
 
     def run(self, name: str, *options: str, given: str = "") -> str:
-        """Run a tool; return all that it prints."""
+        """Run a tool and return its output."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         words = [TOOLS[name], *options, given]
@@ -67,18 +67,18 @@ TOOLS_PROCESS = Tools(sys.argv[1])
 
 
 def tool(name: str, broker: str, *options: str, given: str = "") -> str:
-    """Run a tool; return all that it prints."""
+    """Run a tool and return its output."""
     return TOOLS_PROCESS.run(name, "--bootstrap-server", broker, *options, given=given)
 
 
 def code(printed: str) -> int:
-    """Return the code of the first error in what a tool printed; 0 if there is none."""
+    """Return the code of the first error in a tool's output; 0 if there is none."""
     found = [number for text, number in CODES.items() if text in printed]
     return found[0] if found else 0
 
 
 def number(pattern: str, printed: str) -> int:
-    """Return the number that a pattern finds.
+    """Return the integer that a pattern captures.
 
     Raises:
         RuntimeError: It finds none; the text is what was printed.
@@ -108,7 +108,7 @@ def produce_with(codec: str) -> Callable[[str, str], Json]:
 
 
 def admin_topics(broker: str, topic: str) -> Json:
-    """Create, grow and delete a topic, and do what cannot be done."""
+    """Create, grow and delete a topic, and try invalid requests."""
 
     def topics(verb: str, name: str, *options: str) -> str:
         return tool("topics", broker, f"--{verb}", "--topic", name, *options)
@@ -137,7 +137,7 @@ def admin_topics(broker: str, topic: str) -> Json:
 
 
 def admin_configs(broker: str, topic: str) -> Json:
-    """Read and change retention.ms, and do what cannot be done."""
+    """Read and change retention.ms, and try invalid configs."""
     entity = ["--entity-type", "topics", "--entity-name", topic]
 
     def retention() -> list[str]:
@@ -174,7 +174,7 @@ def admin_records(broker: str, topic: str) -> Json:
 
     lines = "".join(f"v{index}\n" for index in range(10))
     tool("produce", broker, "--topic", topic, given=lines)
-    # The producer ends with the process, not with its tool: wait until all has arrived.
+    # The producer outlives its tool, so wait until all records have arrived.
     tool("consume", broker, "--topic", topic, "--from-beginning", "--max-messages", "10")
     low = number(r"low_watermark: (\d+)", delete(4))
     beyond = 1 if "OffsetOutOfRangeException" in delete(99) else 0
@@ -245,7 +245,7 @@ SCENARIOS: dict[str, Callable[[str, str], Json]] = {
 
 
 def main(broker: str, prefix: str, wanted: list[str]) -> None:
-    """Carry out scenarios; print what came of each."""
+    """Run scenarios and print their results."""
     for name in wanted:
         line: Json = {"scenario": name}
         try:

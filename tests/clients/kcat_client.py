@@ -1,4 +1,4 @@
-"""kcat as a client of the kind that scenarios.py describes. It does not administer."""
+"""A client program (see scenarios.py) that uses kcat. It has no admin scenarios."""
 
 import subprocess
 import sys
@@ -12,7 +12,7 @@ TIMEOUT_S = 30.0
 
 
 def kcat(broker: str, *options: str, given: str = "") -> str:
-    """Run kcat; return what it prints."""
+    """Run kcat and return its output."""
     done = subprocess.run(
         ["kcat", "-b", broker, "-q", *options],
         input=given,
@@ -33,14 +33,14 @@ def produce(broker: str, topic: str, *options: str, given: str | None = None) ->
 
 
 def read(broker: str, topic: str, start: str) -> list[tuple[int, str]]:
-    """Return offsets and values from a place on to the end."""
+    """Return the offsets and values from a start position to the end."""
     told = kcat(broker, "-C", "-t", topic, "-p", "0", "-o", start, "-e", "-f", "%o %s\n")
     pairs = [line.split(" ", 1) for line in told.splitlines()]
     return [(int(offset), value) for offset, value in pairs]
 
 
 def values(records: list[tuple[int, str]]) -> list[str]:
-    """Return the values alone."""
+    """Return only the values."""
     return [value for _, value in records]
 
 
@@ -56,7 +56,7 @@ def produce_with(codec: str) -> Callable[[str, str], Json]:
 
 
 def read_from(start: str) -> Callable[[str, str], Json]:
-    """Return the scenario that reads from a place on."""
+    """Return the scenario that consumes from a start position."""
 
     def scenario(broker: str, topic: str) -> Json:
         produce(broker, topic)
@@ -84,7 +84,7 @@ SCENARIOS: dict[str, Callable[[str, str], Json]] = {
 
 
 def main(broker: str, prefix: str, wanted: list[str]) -> None:
-    """Carry out scenarios; print what came of each."""
+    """Run scenarios and print their results."""
     for name in wanted:
         line: Json = {"scenario": name}
         try:

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import re
 import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -28,6 +29,8 @@ clients.
 """
 
 _USER, _PASSWORD = "alice", "alice-secret"
+
+_CLOCK_MS = re.compile(rb"\b\d{13}\b")
 
 _RUN_NUMBERS = itertools.count()
 """Keeps the topics of repeated runs apart."""
@@ -68,10 +71,18 @@ def failures(release: Release, lines: dict[str, Json]) -> list[str]:
     return [scenario for scenario, line in lines.items() if has_failed(release, scenario, line)]
 
 
+def is_same(line: Json, other: Json) -> bool:
+    """Whether two output lines are equal, apart from wall-clock timestamps."""
+    first, second = (_CLOCK_MS.sub(b"0", msgspec.json.encode(item)) for item in (line, other))
+    return first == second
+
+
 def fails_on_kafka(release: Release, results: Results, scenario: str) -> bool:
-    """Whether a scenario has run on every Kafka version, and failed on all of them."""
+    """Whether a scenario failed on every Kafka version, and on one exactly as on Tidings."""
     lines = [results.kafka.get(version, {}).get(scenario) for version in KAFKA_VERSIONS]
-    return all(line is not None and has_failed(release, scenario, line) for line in lines)
+    return any(is_same(line, results.tidings[scenario]) for line in lines) and all(
+        line is not None and has_failed(release, scenario, line) for line in lines
+    )
 
 
 def run_release(release: Release, target: Target, scenarios: Sequence[str]) -> dict[str, Json]:
@@ -134,6 +145,7 @@ def tidings() -> Iterator[Target]:
 def kafka(version: str) -> Iterator[Target]:
     """Run Apache Kafka with the same listeners and the same user."""
     secure = f"127.0.0.1:{free_port()}"
+    protocols = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL"
     jaas = "listener.name.sasl_ssl.{}.sasl.jaas.config=org.apache.kafka.common.security.{};"
     with (
         _certificates() as (authority, keystore),
@@ -143,6 +155,7 @@ def kafka(version: str) -> Iterator[Target]:
             more_listeners=[f"SASL_SSL://{secure}"],
             formatted=["--add-scram", f"SCRAM-SHA-256=[name={_USER},password={_PASSWORD}]"],
             settings=[
+                f"listener.security.protocol.map={protocols}",
                 "ssl.keystore.type=PEM",
                 f"ssl.keystore.location={keystore}",
                 "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",

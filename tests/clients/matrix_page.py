@@ -11,18 +11,18 @@ from scenarios import APPLICATION_SCENARIOS, CLIENT_SCENARIOS
 SCENARIOS = CLIENT_SCENARIOS | APPLICATION_SCENARIOS
 
 CLIENT_FAULTS: Mapping[tuple[str, str], str] = {
-    ("kafka-go", "records"): "it returns an empty key or value as null.",
-    ("franz-go", "records"): "it replaces the application's timestamps with the current time.",
-    ("franz-go", "timestamp"): "it replaces the application's timestamps with the current time.",
+    ("kafka-go", "records"): "the client returns an empty key or value as null.",
+    ("franz-go", "records"): "the client overwrites timestamps with the current time.",
+    ("franz-go", "timestamp"): "the client overwrites timestamps with the current time.",
     ("franz-go", "transactions"): "a fenced producer blocks instead of returning an error.",
-    ("franz-go", "login-scram"): "it omits the broker's part of the SCRAM nonce.",
+    ("franz-go", "login-scram"): "the client omits the broker's part of the SCRAM nonce.",
 }
 """Why a client fails a scenario on Kafka too, by client and scenario."""
 
 _TEMPLATE = """\
 # Clients
 
-Kafka clients work with Tidings unmodified, including releases from 2020 that Kafka 4 no longer
+Kafka clients work with Tidings unmodified, including older releases that Kafka 4 no longer
 accepts. `make clients` runs the [scenarios](#scenarios) with the {release_count} releases below and
 writes this page. A scenario that fails is repeated on Apache Kafka {kafka_versions}.
 [Software](software.md) lists more frameworks and tools.
@@ -31,17 +31,18 @@ writes this page. A scenario that fails is repeated on Apache Kafka {kafka_versi
 | --- | --- | --- | --- | --- |
 {rows}
 The numbers are scenarios. "Not run" means that the release has no API for the scenario, or that our
-test program does not use it. confluent-kafka bundles the librdkafka of its own version, give or take
-a patch release.
+test program does not use it. Each confluent-kafka release bundles the librdkafka release with about
+the same number.
 
 {faults}## Older clients
 
 Tidings accepts what these releases send by default, where Kafka 4 does not:
 
-| what | sent by |
+| request | sent by |
 | --- | --- |
 | OffsetCommit v1, DescribeConfigs v0, DescribeLogDirs v0, and v0 of the ACL requests | Sarama, if its `Config.Version` is 1.0 |
-| ListOffsets v0, CreateTopics v0 and v1, DeleteTopics v0 | Sarama with an older `Config.Version`; kafka-go |
+| CreateTopics v0 and v1, DeleteTopics v0 | the `Conn` of kafka-go 0.4.47 and earlier; Sarama with an older `Config.Version` |
+| ListOffsets v0 | Sarama with a `Config.Version` before 0.10.1 |
 | a SCRAM message that repeats the client's nonce | librdkafka before 2.6.1 |
 
 The message formats from before Kafka 0.11 are not supported, so Produce starts at v3 and Fetch at
@@ -55,15 +56,16 @@ closed the connection of 10.0.0.7: client 'sarama' sent Produce v0, but this bro
 ## Scenarios
 
 Clients keep their default settings, except for those that a scenario is about. Group members use a
-session timeout of 6 seconds and commit explicitly. Sarama gets a higher `Config.Version` only for
-zstd and for deleting groups, which it refuses otherwise.
+session timeout of 6 seconds and commit explicitly. KafkaJS gets a short fetch wait, and kafka-go
+waits for acknowledgements. Sarama gets a higher `Config.Version` only for zstd and for deleting
+groups, which it refuses otherwise.
 
 {scenarios}
 ## Run a part of the matrix
 
 ```sh
-python tests/clients/run_matrix.py 'Java-3.*' Sarama-1.33.0
-python tests/clients/run_matrix.py --resume
+.venv/bin/python tests/clients/run_matrix.py 'Java-3.*' Sarama-1.33.0
+.venv/bin/python tests/clients/run_matrix.py --resume
 ```
 
 The first command runs only the matching releases; the second only those without a result in
@@ -108,17 +110,20 @@ def _cells(release: Release, results: Results) -> str:
 
 def _faults(stored: Mapping[str, Results]) -> str:
     """Return a list item for each failure: its known cause, or else the client's output."""
-    items: dict[str, None] = {}
+    versions: dict[tuple[str, int, str], list[str]] = {}
     for name, results in stored.items():
         release = RELEASES[name]
         for scenario in failures(release, results.tidings):
             cause = CLIENT_FAULTS.get((release.client, scenario))
-            if cause and fails_on_kafka(release, results, scenario):
-                items[f"- {release.client}, {_number(scenario)}: {cause}\n"] = None
-            else:
-                output = msgspec.json.encode(results.tidings[scenario]).decode()
-                items[f"- {name}, {_number(scenario)}: `` {output} ``\n"] = None
-    return f"The failures:\n\n{''.join(items)}\n" if items else ""
+            if not (cause and fails_on_kafka(release, results, scenario)):
+                cause = f"`` {msgspec.json.encode(results.tidings[scenario]).decode()} ``"
+            key = release.client, _number(scenario), cause
+            versions.setdefault(key, []).append(release.version)
+    items = [
+        f"- Scenario {number} with {client} {', '.join(affected)}: {cause}\n"
+        for (client, number, cause), affected in versions.items()
+    ]
+    return f"The causes of the failures:\n\n{''.join(items)}\n" if items else ""
 
 
 def _number(scenario: str) -> int:

@@ -26,8 +26,8 @@ from releases import RELEASES, Release  # noqa: E402 -- as above
 RESULTS = HERE.parents[1] / "build" / "clients"
 PAGE = HERE.parents[1] / "docs" / "clients.md"
 
-KAFKA_ATTEMPTS = 3
-"""Kafka may not know a topic just after creating it, so a single failure there proves little."""
+KAFKA_ATTEMPTS = 10
+"""Kafka may not know a topic just after creating it, so a different failure there is retried."""
 
 
 def main() -> None:
@@ -82,9 +82,14 @@ def _run_on_kafka(version: str, releases: Sequence[Release], pool: ThreadPoolExe
 def _repeat_failures(version: str, target: matrix.Target, release: Release) -> None:
     results = _load(release)
     assert results is not None
-    lines = {name: results.tidings[name] for name in matrix.failures(release, results.tidings)}
+    pending = matrix.failures(release, results.tidings)
+    lines = {}
     for _ in range(KAFKA_ATTEMPTS):
-        lines |= matrix.run_release(release, target, matrix.failures(release, lines))
+        lines |= matrix.run_release(release, target, pending)
+        failed = matrix.failures(release, lines)
+        pending = [
+            name for name in failed if not matrix.is_same(lines[name], results.tidings[name])
+        ]
     results.kafka[version] = lines
     _store(release, results)
     details = "".join(f"  {scenario}: {line}\n" for scenario, line in lines.items())

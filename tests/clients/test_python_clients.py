@@ -1,4 +1,4 @@
-"""Unmodified Python clients against a broker: all do the same things and see the same."""
+"""The client scenarios with the Python clients in the development environment."""
 
 import sys
 from pathlib import Path
@@ -17,7 +17,7 @@ PROGRAM = Path(__file__).with_name("python_program.py")
 LIBRARIES = ("confluent_kafka", "kafka_python", "aiokafka")
 
 UNSUPPORTED = {"aiokafka": {"admin-groups"}}
-"""What a library has no calls for."""
+"""The scenarios for which a library has no API."""
 
 
 def command_of(library: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""Unmodified clients on secure listeners: who gets in, who does not, and what they are told."""
+"""Unmodified clients on secure listeners: successful logins, failed ones, and their errors."""
 
 import asyncio
 import gc
@@ -25,17 +25,17 @@ from tidings.testing.security import ClientSettings, Security
 
 pytestmark = [
     pytest.mark.real,
-    # Clients leave the sockets of a login that failed to the garbage collector.
+    # Clients leave the sockets of failed logins to the garbage collector.
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]
 
 TOPIC = "orders"
 
 OF_OTHERS = ["Java-4.2.0", "franz-go-1.22.4", "KafkaJS-2.2.4"]
-"""Clients in other languages that have a login of their own; kcat has that of librdkafka."""
+"""The clients in other languages. kcat is left out, because it uses librdkafka."""
 
 PATIENCE_MS = [30_000]
-"""How long kafka-python tries; the last one counts."""
+"""A stack of bootstrap timeouts for kafka-python; the last one applies."""
 
 WAYS = {
     "SSL": Security(protocol="SSL"),
@@ -99,7 +99,7 @@ def with_aiokafka(settings: ClientSettings) -> bytes | None:
 
 
 def with_kafka_python(settings: ClientSettings) -> bytes | None:
-    # It tries for so long before it says that it was refused.
+    # It reports a failed login only after this timeout.
     told = {**settings.kafka_python, "bootstrap_timeout_ms": PATIENCE_MS[-1]}
     try:
         producer = kafka.KafkaProducer(**told)

@@ -1,0 +1,49 @@
+"""How the matrix classifies results, and that docs/clients.md shows every release."""
+
+from pathlib import Path
+
+import pytest
+from matrix import KAFKA_VERSIONS, Results
+from matrix_page import page
+from releases import RELEASES
+from scenarios import NOT_REPORTED
+
+RIGHT = {"observed": {"read": ["v7", "v8", "v9"]}}
+WRONG = {"observed": {"read": ["v7", "v8"]}}
+ERROR = {"error": "timed out"}
+
+
+def rows(text: str) -> list[list[str]]:
+    lines = [line for line in text.splitlines() if line.count("|") == 6]
+    return [[cell.strip() for cell in line.strip("|").split("|")] for line in lines[2:]]
+
+
+@pytest.mark.parametrize(
+    ("on_tidings", "on_kafka", "expected"),
+    [
+        (RIGHT, [], ["-", "-", "-"]),
+        ({"observed": {"read": ["v7", NOT_REPORTED, "v9"]}}, [], ["-", "-", "-"]),
+        ({"unsupported": "no seek"}, [], ["8", "-", "-"]),
+        (ERROR, [], ["-", "-", "8"]),
+        (WRONG, [WRONG], ["-", "-", "8"]),
+        (WRONG, [RIGHT, WRONG], ["-", "-", "8"]),
+        (WRONG, [ERROR, ERROR], ["-", "-", "8"]),
+        (WRONG, [WRONG, ERROR], ["-", "8", "-"]),
+    ],
+)
+def test_failure_is_blamed_on_the_client_only_if_every_kafka_has_it(
+    on_tidings: dict, on_kafka: list[dict], expected: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("matrix_page.CLIENT_SCENARIOS", ["offset"])
+    controls = {
+        version: {"offset": line} for version, line in zip(KAFKA_VERSIONS, on_kafka, strict=False)
+    }
+    text = page({"Java-3.4.1": Results({"offset": on_tidings}, controls)})
+    assert rows(text) == [["Java", "3.4.1", *expected]]
+
+
+def test_page_shows_every_release() -> None:
+    """If not: make clients OPTIONS=--resume."""
+    text = (Path(__file__).parents[2] / "docs" / "clients.md").read_text()
+    shown = [(row[0], version) for row in rows(text) for version in row[1].split(", ")]
+    assert shown == [(release.client, release.version) for release in RELEASES.values()]
