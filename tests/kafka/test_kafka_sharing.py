@@ -253,6 +253,14 @@ async def test_session_above_the_limit_of_the_broker_is_refused(broker: Broker) 
     assert not response.acquisition_lock_timeout
 
 
+@sharing(delivery_count_limit="2")
+async def test_only_retry_delivers_the_whole_batch(broker: Broker) -> None:
+    await append(broker, b"1", b"2", b"3")
+    member = Member(broker)
+    assert await member.take() == [(0, 2, 1)]
+    assert await member.take((0, 2, RELEASE)) == [(0, 2, 2)]
+
+
 @sharing(auto_offset_reset="latest")
 async def test_only_the_first_response_names_a_partition_without_records(broker: Broker) -> None:
     member = Member(broker)
@@ -478,7 +486,7 @@ async def test_group_of_one_kind_takes_no_members_of_another(broker: Broker) -> 
     await broker.log.commit_offsets("classic", {A: 0})
     assert (await beat(broker, group_id="classic")).error_code is ErrorCode.group_id_not_found
     wrong = await beat(broker, subscribed_topic_names=[])
-    assert (wrong.error_code, "names its topics" in wrong.error_message) == (
+    assert (wrong.error_code, "SubscribedTopicNames" in wrong.error_message) == (
         ErrorCode.invalid_request,
         True,
     )

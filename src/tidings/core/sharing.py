@@ -230,7 +230,7 @@ class SharePartition:
 
     def _choose(self, run: _Run, size_max: int, found: list[Acquired], rules: SharingRules) -> bool:
         """Deliver a run or a prefix of it; return whether more may follow."""
-        is_last_try = run.count == rules.deliveries_max - 1
+        is_last_try = _is_isolated(run, rules)
         if size_max <= 0 or (is_last_try and found):
             return False
         last = run.last
@@ -366,10 +366,15 @@ def _is_locked(run: _Run, member: str, now_ms: int) -> bool:
     return run.state is RecordState.ACQUIRED and run.owner == member and run.until_ms > now_ms
 
 
+def _is_isolated(run: _Run, rules: SharingRules) -> bool:
+    """Whether records are delivered alone: on the last attempt, unless it is the only retry."""
+    return run.count == rules.deliveries_max - 1 and rules.deliveries_max > 2
+
+
 def _size_to_try(run: _Run, rules: SharingRules) -> int:
     """Return how many records of a run to deliver. As in Kafka, late attempts deliver fewer."""
     half = max(2, (rules.deliveries_max + 1) // 2)
-    if run.count == rules.deliveries_max - 1:
+    if _is_isolated(run, rules):
         return 1
     return run.size if run.count < half else max(1, run.size >> (run.count - half + 1))
 

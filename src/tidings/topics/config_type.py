@@ -131,7 +131,7 @@ def _string(config: Config, value: str) -> str:
             raise InvalidConfig(f"Invalid value for configuration {config.name}: {error}") from None
         return value
     if value not in config.choices:
-        raise _refuse(config, value, " or ".join(config.choices))
+        raise _refuse(config, value, "one of " + ", ".join(config.choices))
     return value
 
 

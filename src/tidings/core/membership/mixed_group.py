@@ -8,7 +8,7 @@ A classic group is upgraded when the first member of the new protocol joins, and
 last one leaves. An empty group takes the protocol of its next member.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from tidings.core.membership.assignors import ASSIGNORS, TopicIdPartition
 from tidings.core.membership.classic_group import Group, GroupLimits
@@ -65,6 +65,10 @@ class MixedGroup(ConsumerGroup):
     def join(self, ticket: Ticket, request: JoinRequest, now_ms: int) -> list[Effect]:
         """Admit a classic member, and respond at once with its epoch as the generation."""
         subscription = self._read(request)
+        needs_id = request.member_id == "" and request.instance_id is None and request.must_know_id
+        if needs_id and self._shares_protocol(request):
+            error = self._refusal_of(request) or GroupError.MEMBER_ID_REQUIRED
+            return self._refuse(ticket, request, error)
         if subscription is None:
             return self._refuse(ticket, request, GroupError.INCONSISTENT_GROUP_PROTOCOL)
         member = self._refusal_of(request) or self._find_or_admit_classic(request)
@@ -91,19 +95,23 @@ class MixedGroup(ConsumerGroup):
 
     def _refuse(self, ticket: Ticket, request: JoinRequest, error: GroupError) -> list[Effect]:
         is_new = error is GroupError.MEMBER_ID_REQUIRED
-        member_id = request.new_member_id if is_new else request.member_id
+        member_id = request.new_member_id if is_new else ""
         self._answer(ticket, JoinAnswer(error=error, member_id=member_id))
         return self._take_effects()
 
     def _read(self, request: JoinRequest) -> Subscription | None:
         """Return a client's subscription, if it is a consumer with a supported protocol."""
-        if request.protocol_type != PROTOCOL_TYPE or not request.protocols:
+        if not self._shares_protocol(request):
             return None
+        return read_subscription(request.protocols[0].metadata)
+
+    def _shares_protocol(self, request: JoinRequest) -> bool:
+        """Whether a client is a consumer with a protocol that all classic members support."""
         names = {protocol.name: None for protocol in request.protocols}
         for member in self._members.all():
             if member.is_classic and member.member_id != request.member_id:
                 names = {each.name: None for each in member.protocols if each.name in names}
-        return read_subscription(request.protocols[0].metadata) if names else None
+        return request.protocol_type == PROTOCOL_TYPE and bool(names)
 
     def _refusal_of(self, request: JoinRequest) -> GroupError | None:
         limits, timeout_ms = self._limits, request.session_timeout_ms
@@ -123,8 +131,6 @@ class MixedGroup(ConsumerGroup):
         existing = self._members.by_id.get(request.member_id)
         if existing is not None:
             return existing
-        if request.member_id == "" and request.instance_id is None and request.must_know_id:
-            return GroupError.MEMBER_ID_REQUIRED
         member_id = request.member_id or request.new_member_id
         return self._admit(ConsumerMember(member_id=member_id, instance_id=request.instance_id))
 
@@ -161,7 +167,9 @@ class MixedGroup(ConsumerGroup):
             response = SyncAnswer(
                 protocol_type=PROTOCOL_TYPE,
                 protocol=member.protocols[0].name,
-                assignment=_assignment_of(planned(member.assigned), self._known()),
+                assignment=_assignment_of(
+                    planned(member.assigned), self._known(), member.protocols
+                ),
             )
         self._answer(ticket, response)
         return self._take_effects()
@@ -300,6 +308,7 @@ def classic_document(group: SubscribedGroupDocument, known: KnownTopics) -> Grou
                     for key, held in (member.target if is_shared else member.assigned).items()
                 },
                 known,
+                member.protocols,
             ),
         )
         for member in group.members
@@ -321,10 +330,13 @@ def _protocol_of(member: ConsumerMemberDocument) -> MemberProtocol:
     return MemberProtocol(name, write_subscription(member.topics))
 
 
-def _assignment_of(partitions: dict[bytes, list[int]], known: KnownTopics) -> bytes:
+def _assignment_of(
+    partitions: dict[bytes, list[int]], known: KnownTopics, protocols: Sequence[MemberProtocol]
+) -> bytes:
     names = known.topic_ids
     return write_assignment(
-        {names[key]: sorted(held) for key, held in partitions.items() if key in names}
+        {names[key]: sorted(held) for key, held in partitions.items() if key in names},
+        protocols[0].metadata if protocols else b"",
     )
 
 

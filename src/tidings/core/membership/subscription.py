@@ -25,6 +25,9 @@ STREAMS_PROTOCOL_TYPE = "streams"
 _OLDEST_VERSION = 0
 """All clients can read it: later versions have the same fields, and more after them."""
 
+_NEWEST_VERSION = 3
+"""Assignments have the same fields up to this version."""
+
 _NO_BYTES = struct.pack(">i", -1)
 
 
@@ -114,9 +117,10 @@ def read_assignment(assignment: bytes, assignor: str | None = None) -> list[tupl
         return None
 
 
-def write_assignment(partitions: Mapping[str, Iterable[int]]) -> bytes:
-    """Return an assignment as a leader would have sent it."""
-    parts = [struct.pack(">hi", _OLDEST_VERSION, len(partitions))]
+def write_assignment(partitions: Mapping[str, Iterable[int]], subscription: bytes = b"") -> bytes:
+    """Encode an assignment. As in Kafka, its version follows that of the member's subscription."""
+    version = min(int.from_bytes(subscription[:2]), _NEWEST_VERSION)
+    parts = [struct.pack(">hi", version, len(partitions))]
     for topic, numbers in partitions.items():
         held = list(numbers)
         parts += [_name(topic), struct.pack(f">i{len(held)}i", len(held), *held)]

@@ -160,9 +160,12 @@ class GroupCoordinator:
         def event(live: LiveGroup, ticket: Ticket, now_ms: int) -> list[Effect]:
             group = self._groups.for_consumers(live)
             if group is None:
-                reason = f"group {group_id} has members that no broker can assign for"
+                reason = (
+                    f"group {group_id} cannot become a consumer group: its members are not "
+                    "consumers, or use a custom assignor"
+                )
                 if not self._limits.may_upgrade:
-                    reason += ", or that group.consumer.migration.policy keeps as they are"
+                    reason += ", or group.consumer.migration.policy forbids it"
                 refusal = ConsumerAnswer(error=GroupError.GROUP_ID_NOT_FOUND, reason=reason)
                 return [Answer(ticket, refusal)]
             effects = group.consumer_heartbeat(ticket, request, now_ms)
