@@ -78,6 +78,10 @@ clients: setup  ## the matrix of client releases, and comparisons with Apache Ka
 	$(BIN)/python tests/clients/compare_transactions.py
 	$(BIN)/python tests/clients/run_matrix.py $(OPTIONS)
 
+kafka-tests: setup  ## Apache Kafka's integration tests against Tidings; OPTIONS="--resume" or OPTIONS=ATest
+	tests/servers/install_from_debian
+	PYTHONPATH=$(CURDIR)/tests/servers $(BIN)/python tests/kafka_suite/run_suite.py $(OPTIONS)
+
 software: setup  ## frameworks and tools for Kafka, doing work on the broker; writes docs/software.md
 	$(BIN)/python tests/clients/run_software.py
 
