@@ -3,7 +3,7 @@
 import pytest
 
 from tidings.core.membership.classic_group import GroupState
-from tidings.core.membership.messages import LEAVES_FOR_NOW, Claim, GroupError
+from tidings.core.membership.messages import LEAVES_FOR_NOW, Answer, Claim, GroupError, Save
 from tidings.types import TopicPartition
 
 from .consumer_clients import REBALANCE_MS, SESSION_MS, Broker, Client, topic_id
@@ -27,6 +27,14 @@ def test_first_member_gets_all_partitions_with_its_first_heartbeat() -> None:
     client.beat()
     assert (client.last.epoch, numbers(client)) == (1, [0, 1, 2])
     assert broker.group.state is GroupState.STABLE
+
+
+def test_h1_new_member_is_saved_before_it_gets_its_response() -> None:
+    broker = Broker(a=3)
+    effects, do = [], broker.do
+    broker.do = lambda new: (effects.extend(new), do(new))
+    Client(broker, "m1", "a").beat()
+    assert [type(effect) for effect in effects if type(effect) in (Save, Answer)] == [Save, Answer]
 
 
 def test_heartbeat_that_changes_nothing_saves_nothing_and_returns_no_assignment() -> None:

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
+from group_requests import commit, fetch, serving, topic_of
 from groups_log import GroupsLog
 from simulated_coordinators import Fold
 from simulated_group import UnsettledLog
@@ -177,6 +178,22 @@ async def test_h3_coordinator_is_fenced_as_soon_as_another_has_taken_up_its_grou
         answer = await first.coordinator.join(G, request("a"))
         assert answer.error is GroupError.COORDINATOR_NOT_AVAILABLE
         assert shared.state.groups[G].version == version + 1
+
+
+@on_virtual_time
+async def test_coordinator_reads_the_journal_before_it_returns_offsets() -> None:
+    async with serving() as broker:
+        await commit(broker, 9)
+        # The commit went through another broker, and only the next barrier brings it here.
+        group, barrier = broker.log.state.groups.pop("g"), broker.log.barrier
+
+        async def catch_up() -> None:
+            broker.log.state.groups["g"] = group
+            await barrier()
+
+        broker.log.barrier = catch_up
+        response = await fetch(broker, 9, [topic_of(9, "t", [1], "partition_indexes")])
+        assert response.topics[0].partitions[0].committed_offset == 7
 
 
 @on_virtual_time

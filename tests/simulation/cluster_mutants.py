@@ -35,6 +35,8 @@ CLUSTER_MUTANTS = [
         "            await broker.log.barrier()\n"
         "    except Unavailable as error:\n        return _not",
         CLUSTER,
+        test="tests/kafka/test_kafka_coordinators.py::"
+        "test_coordinator_reads_the_journal_before_it_returns_offsets",
     ),
     Mutant(
         "a publisher assumes that it wins every slot",
@@ -108,6 +110,8 @@ CLUSTER_MUTANTS = [
         "    if writer.is_closing():\n",
         "    if False:\n",
         CLUSTER,
+        test="tests/cluster/peers/test_tcp_strangers.py::"
+        "test_tcp_writing_to_a_connection_that_has_ended_is_an_error_of_the_connection",
     ),
     # An orphan is collected too early.
     Mutant(

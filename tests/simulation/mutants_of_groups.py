@@ -26,6 +26,8 @@ GROUP_MUTANTS = [
         "        self._effects += [*self._saved(), Answer(ticket, body)]\n",
         "        self._effects += [Answer(ticket, body), *self._saved()]\n",
         CLUSTER,
+        test="tests/core/test_consumer_group.py::"
+        "test_h1_new_member_is_saved_before_it_gets_its_response",
     ),
     Mutant(
         "a silent member of a consumer group keeps its partitions",
@@ -40,6 +42,8 @@ GROUP_MUTANTS = [
         "        return (tuple(task), in_process) if role is Role.ACTIVE else (in_process,)\n",
         "        return (in_process,)\n",
         CLUSTER,
+        test="tests/core/test_streams_group.py::"
+        "test_m7_task_moves_only_after_its_worker_has_closed_it",
     ),
     Mutant(
         "a share group confirms an acknowledgement before it is stored",
