@@ -98,9 +98,11 @@ sim: setup  ## thousands of simulated runs of every correct design and of cluste
 	for design in $(SIM_DESIGNS); do \
 	  $(BIN)/tidings sim --design $$design --seeds $(SIM_SEEDS) || exit 1; \
 	done
-	$(BIN)/tidings sim --design cluster --seeds $(SIM_CLUSTER_SEEDS)
+	for kind in cluster delivery publishing upkeep groups transactions compaction restored; do \
+	  $(BIN)/tidings sim --design $$kind --seeds $(SIM_CLUSTER_SEEDS) || exit 1; \
+	done
 
-sim-mutants: setup  ## in how many seeds the simulator catches each planted bug
+sim-mutants: setup  ## check that every planted bug is caught
 	$(BIN)/python benchmarks/planted_bugs.py
 
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
