@@ -307,7 +307,7 @@ def test_topic_is_deleted_only_after_a_confirmation(
     for answer in ("Keep it", "Delete topic"):
         page.click("⋯")
         page.click("Delete topic…")
-        page.sees_text("1 record will be gone")
+        page.sees_text("1 record and all committed offsets for the topic will be deleted")
         assert browser.run("document.activeElement.innerText") == "Keep it"
         page.click(answer)
         page.sees("document.querySelector('dialog') === null")
