@@ -131,32 +131,32 @@ PROOFS = {
             "test_fold_under_another_hash_seed_stores_the_same_bytes",
             "test_restored_state_goes_on_as_the_one_that_was_stored",
         ],
-        "Every node returns every acknowledged record in the end": [
+        "Every node returns every acknowledged record eventually": [
             "test_world_without_gossip_is_valid",
         ],
         "A send that failed with a definite error": [
             "test_errors_every_kind_has_a_code_that_is_as_definite",
             "test_node_failure_of_the_design_is_as_definite_as_it_was",
         ],
-        "A committed offset does not go back": [
+        "A committed offset never decreases": [
             "test_f3_committed_offset_does_not_go_back",
         ],
         "`list_committed_offsets` shows every commit that was acknowledged": [
             "test_world_with_partitions_is_valid",
         ],
-        "A commit of several keys is applied": [
+        "A commit of several keys is atomic": [
             "test_commit_with_an_unknown_partition_commits_nothing",
         ],
         "Committing deletes nothing": [
             "test_prune_drops_what_lies_below_the_lowest_committed_offset",
             "test_world_with_tiny_bounds_is_valid",
         ],
-        "A request gets one answer within 4.5 s": [
+        "A request gets one reply within 4.5 s": [
             "test_node_each_request_gets_its_reply",
             "test_node_design_that_hangs_is_answered_before_the_client_gives_up",
             "test_node_no_answer_may_be_written_after_its_client_has_gone",
         ],
-        "No line of input ends a node": [
+        "No input line can crash a node": [
             "test_node_hostile_lines_never_end_it_and_only_requests_are_answered",
         ],
         "After a send's reply": [
