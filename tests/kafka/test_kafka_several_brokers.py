@@ -219,9 +219,7 @@ def test_committed_offsets_of_one_group_are_asked_for_again_while_the_store_is_a
     topics = [{"name": "a", "partition_indexes": [0]}]
     answer = ask(AwayLog(), "offset_fetch", version, group_id="g", topics=topics)
     assert answer.error_code == ErrorCode.coordinator_not_available
-    (partition,) = answer.topics[0].partitions
-    assert partition.error_code == ErrorCode.coordinator_not_available
-    assert partition.committed_offset == -1
+    assert answer.topics == ()
 
 
 def test_committed_offsets_of_groups_are_asked_for_again_while_the_store_is_away() -> None:
