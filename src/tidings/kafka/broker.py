@@ -43,7 +43,6 @@ from tidings.topics.workers import NoThreads, Workers
 from tidings.types import TopicPartition
 
 if TYPE_CHECKING:
-    from tidings.kafka.handlers.fetch_few import FetchKey, SharedFetch
     from tidings.kafka.security.passwords import Passwords
     from tidings.kafka.security.users import Users
     from tidings.web.prometheus import Family
@@ -91,8 +90,8 @@ class Broker:
     fetch_turn: int = 0
     """Counts Fetch requests. Each starts with another one of its partitions."""
 
-    waiting_fetches: "dict[FetchKey, SharedFetch]" = field(default_factory=dict)
-    """Fetch requests that wait for records, so that identical ones can share the wait."""
+    waiting_fetches: dict[tuple[int, bytes], object] = field(default_factory=dict)
+    """Fetch requests that wait for records, for identical ones to share; see `fetch_few`."""
 
     fetch_sessions: FetchSessions = field(init=False)
     """What clients with many partitions fetch."""

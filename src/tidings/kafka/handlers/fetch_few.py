@@ -74,7 +74,8 @@ def begin(
     """Begin to handle such a request. For any other, do nothing and return None."""
     key = _key_of(prefix, frame)
     shared = broker.waiting_fetches.get(key) if key else None
-    shared = shared or _read_request(broker, prefix.api_version, frame, key)
+    if not isinstance(shared, SharedFetch):
+        shared = _read_request(broker, prefix.api_version, frame, key)
     if shared is None or not shared.is_readable_by(client):
         return None
     return PendingFetch(broker, client, prefix.correlation_id, shared)
