@@ -114,7 +114,7 @@ class _Listener(kafka.ConsumerRebalanceListener):  # type: ignore[misc]  # it co
 
 class _Member:
     def __init__(
-        self, address: str, topic: str, group: str, on_assigned: Callable[[], None]
+        self, address: str, topic: str, group: str, on_assigned: Callable[[], None] | None
     ) -> None:
         self._consumer = kafka.KafkaConsumer(
             **connection_arguments(address),
@@ -124,8 +124,12 @@ class _Member:
             session_timeout_ms=SESSION_MS,
             heartbeat_interval_ms=HEARTBEAT_MS,
         )
-        self._consumer.subscribe([topic], listener=_Listener(on_assigned))
         self._is_polling = False
+        if on_assigned is None:
+            # Part of a scenario, whose input means nothing. An interrupt would only disturb it.
+            self._consumer.subscribe([topic])
+            return
+        self._consumer.subscribe([topic], listener=_Listener(on_assigned))
         signal.signal(signal.SIGINT, self._end_poll)
         threading.Thread(target=_interrupt_at_end_of_input, daemon=True).start()
 
@@ -208,7 +212,7 @@ class _Library:
         return _Reader(self._address, topic, start, isolation)
 
     def member(
-        self, topic: str, group: str, on_assigned: Callable[[], None] = lambda: None
+        self, topic: str, group: str, on_assigned: Callable[[], None] | None = None
     ) -> Member:
         return _Member(self._address, topic, group, on_assigned)
 
