@@ -455,6 +455,7 @@ def test_any_entry_that_decodes_can_be_folded_and_stored(slot: int, entries: lis
     for entry in entries:
         state.apply(state.next_slot, decode_entry(encode_entry(entry)))
     fold_until(state, 3 * PAGE_SLOTS)
+    assert state.unwritten
     for page in state.unwritten.values():
         assert decode_page(encode_page(page)) == page
     data = encode_checkpoint(take_checkpoint(state))

@@ -32,6 +32,7 @@ def test_task_whose_worker_is_gone_goes_to_its_standby() -> None:
     before = assign_tasks(workers, {"0": 6}, ["0"], 1)
     left = [Worker("q", before[1]), Worker("r", before[2])]
     after = assign_tasks(left, {"0": 6}, ["0"], 1)
+    assert names(before[0])
     for name in names(before[0]):
         (heir,) = [at for at in (0, 1) if name in names(after[at])]
         assert name in names(before[1 + heir], Role.STANDBY)

@@ -87,8 +87,8 @@ def test_delete_records_without_an_outcome_times_out(log: RecordsLog) -> None:
         partitions = [{"partition_index": index, "offset": 0} for index in (0, 1)]
         topics = [{"name": "a", "partitions": partitions}]
         response = await call(broker_on(log), "delete_records", 2, topics=topics, timeout=7000)
-        for found in response.topics[0].partitions:
-            assert (found.error_code, found.low_watermark) == (ErrorCode.request_timed_out, -1)
+        results = [(row.error_code, row.low_watermark) for row in response.topics[0].partitions]
+        assert results == [(ErrorCode.request_timed_out, -1)] * 2
         return loop.time() - start
 
     assert run(scenario()) == 7.0

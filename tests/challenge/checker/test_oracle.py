@@ -77,6 +77,7 @@ def test_oracle_holds_every_history_and_anomaly_it_should() -> None:
 
 
 def test_every_anomaly_kept_names_events_of_its_history() -> None:
+    checked = 0
     for expected in GENERATED:
         verdict = check(expected.ops)
         indexes = {event.index for event in expected.ops}
@@ -85,3 +86,5 @@ def test_every_anomaly_kept_names_events_of_its_history() -> None:
                 assert anomaly.name == name
                 assert anomaly.event_indexes, anomaly
                 assert indexes.issuperset(anomaly.event_indexes)
+                checked += 1
+    assert checked

@@ -168,6 +168,7 @@ def test_node_that_ignores_sigterm_ends_with_what_it_started(
     outcome = run_command(tmp_path, command, rate=0.0, time_limit_s=0.1)
     assert outcome.failure is None
     pids = [int(pid) for pid in (tmp_path / "pids").read_text().split()]
+    assert pids
     assert all(has_ended(pid) for pid in pids)
 
 

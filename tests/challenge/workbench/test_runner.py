@@ -105,7 +105,9 @@ def test_run_final_polls_give_up_on_what_is_lost() -> None:
 
 def test_run_worker_has_one_operation_in_flight() -> None:
     in_flight: Counter[int | str] = Counter()
-    for event in clients_events(plain_run()):
+    events = clients_events(plain_run())
+    assert events
+    for event in events:
         in_flight[event.process] += 1 if event.type == "invoke" else -1
         assert in_flight[event.process] in {0, 1}
 

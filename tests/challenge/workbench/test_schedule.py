@@ -42,7 +42,9 @@ def test_schedule_draws_only_the_asked_kinds_of_partitions() -> None:
     settings = make_settings(
         time_limit_s=1000.0, partition_kinds=(PartitionKind.ONE,), node_count=5
     )
-    for period in plan_fault(Fault.PARTITION, settings):
+    periods = plan_fault(Fault.PARTITION, settings)
+    assert periods
+    for period in periods:
         assert sorted(len(senders) for senders in period.target.values()) == [1, 1, 1, 1, 4]
 
 
@@ -56,4 +58,6 @@ def test_schedule_mixes_all_kinds_of_partitions_by_default() -> None:
 
 def test_schedule_of_two_nodes_draws_only_partitions_that_cut_them() -> None:
     settings = make_settings(time_limit_s=1000.0, node_count=2)
-    assert all(any(s.target.values()) for s in plan_fault(Fault.PARTITION, settings))
+    periods = plan_fault(Fault.PARTITION, settings)
+    assert periods
+    assert all(any(period.target.values()) for period in periods)

@@ -82,6 +82,7 @@ def test_workload_retired_key_is_replaced_by_a_new_one() -> None:
 def test_workload_assign_goes_before_an_operation_on_its_key() -> None:
     operations = generate(make_workload(), 4000)
     assigns = [i for i, operation in enumerate(operations) if operation.f == "assign"]
+    assert assigns
     for place in assigns:
         [key] = operations[place].value
         following = next(op for op in operations[place:] if op.f != "assign")
@@ -170,6 +171,7 @@ def test_workload_with_transactions_sends_and_polls_several_at_once() -> None:
         for step in operation.value:
             if step[0] == "send":
                 by_key.setdefault(step[1], []).append(step[2])
+    assert by_key
     assert all(messages == list(range(1, len(messages) + 1)) for messages in by_key.values())
 
 
