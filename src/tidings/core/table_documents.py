@@ -1,6 +1,6 @@
-"""What the brokers share about the Iceberg tables of topics: a few shared documents.
+"""The shared documents in which brokers keep the state of Iceberg tables.
 
-The fold does not know them. `tidings.services.iceberg` writes them.
+They are opaque to the fold. `tidings.services.iceberg` writes them.
 """
 
 from collections.abc import Iterator
@@ -10,56 +10,56 @@ import msgspec
 from tidings.core.state import State
 
 TABLES = "tables/"
-"""How the names of the documents of tables begin; the topic's name follows."""
+"""The name prefix of table documents. The topic name follows it."""
 
 RESERVED = "table-files/"
-"""How the names of documents begin that name files; the topic's id and a random name follow."""
+"""The name prefix of file reservations. The topic id and a random name follow it."""
 
 
 FOLDER = "table/"
-"""How the names of the blobs begin that hold the files of tables."""
+"""The name prefix of the blobs that hold table files."""
 
 EXTENSION = ".avro"
-"""How the addresses of all these files end.
+"""The extension in the locations of all table files.
 
-Iceberg's Java library, as in Spark, recognizes manifests by it. It does not look at the names of
-other files, and the names of blobs do not tell them apart.
+Iceberg's Java library, which Spark uses, recognizes manifests by it. It ignores the names of other
+files, and blob names do not distinguish the two.
 """
 
 
 class TableDocument(msgspec.Struct, frozen=True, array_like=True):
-    """A table: the only truth about its newest state and its offsets."""
+    """The authoritative record of a table's latest state and offsets."""
 
     topic_id: bytes
-    """The topic that it was made of. Another topic may have the name now."""
+    """The id of the source topic. Its name may belong to another topic by now."""
     metadata: str
-    """The file with the newest metadata."""
+    """The latest metadata file."""
     offsets: list[int]
-    """Of each partition the offset after the last record that the table has, or skipped."""
+    """By partition: the offset after the last record that the table contains or skipped."""
     records: int = 0
     size_bytes: int = 0
-    """Of the files of the newest snapshot."""
+    """The total size of the latest snapshot's files."""
     files: int = 0
     missed: int = 0
-    """Records that were deleted before the table had them."""
+    """The number of records that were deleted before they reached the table."""
     committed_ms: int = 0
-    """When the offsets moved last."""
+    """When the offsets last advanced."""
     data_files: list[str] | None = None
     """Always saved as None. Where it is set, earlier versions run queries on these files."""
 
 
 class ReservedFiles(msgspec.Struct, frozen=True, array_like=True):
-    """Names of files that may exist."""
+    """A reservation of file names."""
 
     reserved_ms: int
     numbers: list[int]
-    """The numbers of those that may exist."""
+    """The numbers of the files that may exist."""
     is_closed: bool = False
-    """Whether no commit may add any of them any more."""
+    """Whether commits may no longer add these files."""
     unneeded: list[int] = []
-    """Those that no snapshot names."""
+    """The numbers of the files that no snapshot refers to."""
     unneeded_ms: int = 0
-    """When that was noticed."""
+    """When `unneeded` was determined."""
 
 
 def newest_table(state: State, topic: str) -> TableDocument | None:
@@ -78,17 +78,17 @@ def table_name(topic: str) -> str:
 
 
 def reserved_name(topic_id: bytes, origin: str) -> str:
-    """Return the name of the document with the files that one writer reserved at once."""
+    """Return the document name of one reservation."""
     return f"{RESERVED}{topic_id.hex()}/{origin}"
 
 
 def file_name(origin: str, number: int) -> str:
-    """Return the name of the blob with a file."""
+    """Return the blob name of a file."""
     return f"{FOLDER}{origin}/{number}"
 
 
 def reserved_files(state: State) -> Iterator[str]:
-    """Yield the names of all blobs that may hold files of tables. Many never exist."""
+    """Yield the names of all blobs that may hold table files. Many of them never exist."""
     for name, document in state.shared.by_name.items():
         if name.startswith(RESERVED):
             origin = name.rpartition("/")[2]
@@ -97,10 +97,10 @@ def reserved_files(state: State) -> Iterator[str]:
 
 
 def decode_table(content: bytes) -> TableDocument:
-    """Return the table that a document describes."""
+    """Decode a table document."""
     return msgspec.msgpack.decode(content, type=TableDocument)
 
 
 def decode_reserved(content: bytes) -> ReservedFiles:
-    """Return the names that a document reserves."""
+    """Decode a reservation document."""
     return msgspec.msgpack.decode(content, type=ReservedFiles)

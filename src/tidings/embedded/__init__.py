@@ -1,11 +1,10 @@
-"""The log inside a program, without a server.
+"""The embedded log: Tidings as a library, without a server.
 
-`opening` has `tidings.open`, which returns the `EmbeddedLog` of `log`. For an append, `batches`
-turns records into Kafka's record batches. `reading` returns records one by one, `tables` as a
-table, and `topic_source` to queries.
-`transaction` gathers changes that happen together. `records`
-has the types of records, and `arguments` checks the arguments of a program. `lifetime` handles
-calls that are in progress when the log closes.
+`opening` has `tidings.open`, which returns the `EmbeddedLog` of `log`. `batches` encodes appended
+records as Kafka record batches. Records are read one by one in `reading`, as a table in `tables`,
+and by queries through `topic_source`. `transaction` buffers changes that are written atomically.
+`records` has the record types, and `arguments` validates arguments. `lifetime` handles calls that
+are in progress when the log closes.
 """
 
 from tidings.embedded.log import EmbeddedLog

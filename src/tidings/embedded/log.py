@@ -42,24 +42,25 @@ if TYPE_CHECKING:
     import pyarrow
 
 Start: TypeAlias = Literal["beginning", "end"] | int | Mapping[int, int]
-"""Where to read from: a name, the offset in the one partition that is read, or offsets by
-partition; a partition that is not named is read from its beginning."""
+"""Where to start reading: "beginning", "end", an offset (if a single partition is read), or offsets
+by partition. Omitted partitions are read from the beginning.
+"""
 
 logger = logging.getLogger(__name__)
 
 
 class EmbeddedLog:
-    """A log inside this process; made by `tidings.open`, and closed with it.
+    """An in-process log. `tidings.open` creates and closes it.
 
     Use it on one event loop, with any number of concurrent tasks. Every call may also raise:
         InvalidRequest: The log was closed.
-        Unavailable: The call had no effect, because the disk is full or too many calls wait. Try
-            again later.
+        Unavailable: The call had no effect, because the disk is full or too many calls are waiting.
+            Try again later.
         Indeterminate: The outcome is unknown.
     """
 
     def __init__(self, log: Log, clock: Clock, lifetime: Lifetime) -> None:
-        """Use a log of the engine, which has recovered and is the only one on its stores."""
+        """Wrap an engine log that has recovered and is the only user of its stores."""
         self._log = log
         self._clock = clock
         self._lifetime = lifetime
@@ -71,12 +72,12 @@ class EmbeddedLog:
     async def create_topic(
         self, topic: str, partitions: int = 1, *, configs: Mapping[str, str] | None = None
     ) -> bool:
-        """Create a topic; return False if it exists, whatever its configs are.
+        """Create a topic. Return False if it already exists, even with different configs.
 
-        `configs` are Kafka's: `{"retention.ms": "3600000"}`, say.
+        `configs` are Kafka's topic configs, for example `{"retention.ms": "3600000"}`.
 
         Raises:
-            InvalidRequest: The name, the number of partitions or a config is refused.
+            InvalidRequest: The name, the number of partitions or a config is invalid.
         """
         topic, partitions = text(topic, "a topic's name"), whole(partitions, "partitions")
         parsed = _parsed(texts(configs or {}, "config"))
@@ -89,7 +90,7 @@ class EmbeddedLog:
             return await self._log.create_topic(topic, partitions, configs=parsed)
 
     async def create_partitions(self, topic: str, partitions: int) -> None:
-        """Raise the number of partitions to `partitions`. Keys may then move to other partitions.
+        """Increase the partition count to `partitions`. Keys may then map to other partitions.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
@@ -110,7 +111,7 @@ class EmbeddedLog:
             await self._log.delete_topic(topic)
 
     async def topics(self) -> dict[str, TopicInfo]:
-        """Return every topic by its name."""
+        """Return all topics by name."""
         self._lifetime.check()
         await self._log.barrier()
         return {
@@ -136,7 +137,7 @@ class EmbeddedLog:
     async def offsets_at(self, topic: str, time: datetime) -> dict[int, int]:
         """Return the offset of the first record at or after a time, by partition.
 
-        If a partition has no such record, it is the end offset. If records are not ordered by time,
+        A partition without such a record gets its end offset. If records are not ordered by time,
         older ones may follow.
 
         Raises:
@@ -145,14 +146,14 @@ class EmbeddedLog:
         """
         self._lifetime.check()
         if not isinstance(time, datetime) or time.tzinfo is None:
-            raise InvalidRequest("a time needs a time zone: datetime.now(UTC), say")
+            raise InvalidRequest("the time must have a time zone, as in datetime.now(UTC)")
         timestamp_ms = max(int(time.timestamp() * 1000), 0)
         await self._log.barrier()
         starts: dict[int, int] = {}
         for name in self._names(topic, None):
-            found = await first_at(self._log, name, timestamp_ms)
-            is_there = found != NOTHING
-            starts[name.partition] = found.offset if is_there else self._log.state.end_offset(name)
+            first = await first_at(self._log, name, timestamp_ms)
+            exists = first != NOTHING
+            starts[name.partition] = first.offset if exists else self._log.state.end_offset(name)
         return starts
 
     # Writing ------------------------------------------------------------------------------------
@@ -192,25 +193,25 @@ class EmbeddedLog:
         expected_offset: int | None = None,
         topic_id: bytes | None = None,
     ) -> list[Record]:
-        """Append all records or none; return them in order once they are durable.
+        """Append records atomically, and return them in order once they are durable.
 
-        Without `partition`, records with a key go to the same partition as with Kafka's Java
-        client. Those without a key go to one partition together, which changes with each call.
-        `commit` names a group and records, and does the same as the method `commit` in the same
-        step.
+        Without `partition`, a record with a key goes to the same partition as with Kafka's Java
+        client. All records without a key go to one partition, which rotates with each call.
+        `commit` is a group and records, which are committed as by the `commit` method in the same
+        atomic write.
 
-        With `expected_offset`, records are appended only if the first one gets that offset, so that
+        With `expected_offset`, the records are appended only if the first one gets that offset, so
         two tasks that have read the same records cannot both act on them. The records must fit into
-        one batch, and `commit` cannot be used together with it.
+        one batch, and `commit` is not allowed.
 
-        With `topic_id`, the id of a record that was read, nothing is appended to a topic that was
-        created under the same name since.
+        With `topic_id`, taken from a record that was read, the append fails if the topic has been
+        deleted and recreated since.
 
         Raises:
             Conflict: The next offset is not `expected_offset`.
-            UnknownTopicOrPartition: There is no such topic or partition, or it has another id.
+            UnknownTopicOrPartition: There is no such topic or partition, or the topic id differs.
             InvalidRequest: A record is invalid, too large or too far in the future for the topic,
-                or all together are too large for one call (64 MiB).
+                or the records exceed the limit of one call (64 MiB).
         """
         topic = text(topic, "a topic's name")
         partition = None if partition is None else whole(partition, "partition")
@@ -238,11 +239,11 @@ class EmbeddedLog:
         return [record for _, record in sorted(appended, key=itemgetter(0))]
 
     def _plan(self, changes: Iterable[NewRecords], now_ms: int) -> list[PlannedBatch]:
-        """Choose a partition for each record, and make as few batches as possible."""
+        """Choose a partition for each record, and build as few batches as possible."""
         planned: list[tuple[TopicPartition, CompressionName, list[PlacedRecord]]] = []
-        # The newest batch so far, by partition.
+        # The latest batch of each partition.
         last: dict[TopicPartition, tuple[CompressionName, list[PlacedRecord]]] = {}
-        places = count()
+        indexes = count()
         for topic, records, partition, compression in changes:
             names = self._names(topic, partition)
             without_key = names[self._turns[topic] % len(names)]
@@ -255,29 +256,29 @@ class EmbeddedLog:
                 if name not in last or last[name][0] != compression:
                     last[name] = compression, []
                     planned.append((name, *last[name]))
-                last[name][1].append(PlacedRecord(next(places), fields))
+                last[name][1].append(PlacedRecord(next(indexes), fields))
         return [
             batch
             for name, compression, placed in planned
-            for known in [self._log.state.topics[name.topic]]
+            for stored in [self._log.state.topics[name.topic]]
             for batch in plan_batches(
                 name,
                 placed,
                 _compression(compression),
-                rules_of(known.configs),
+                rules_of(stored.configs),
                 now_ms,
-                topic_id=known.topic_id,
+                topic_id=stored.topic_id,
             )
         ]
 
     def transaction(self) -> Transaction:
-        """Return a transaction: records for several topics and commits that happen together.
+        """Return a transaction, which appends to several topics and commits offsets atomically.
 
             async with log.transaction() as transaction:
                 transaction.append("payments", b"paid")
                 transaction.commit("billing", order)
 
-        It is written when the block ends, in one step, and not at all if the block raises. Readers
+        It is written in one step when the block ends, and discarded if the block raises. Readers
         see all of it or nothing.
         """
         return Transaction(self._carry_out)
@@ -300,7 +301,7 @@ class EmbeddedLog:
         appended = [
             placed
             for batch, outcome in zip(batches, outcomes, strict=True)
-            # A topic that was deleted at that moment has lost its records.
+            # Skip a topic that was deleted concurrently: its records are gone.
             if not isinstance(outcome, TidingsError)
             for placed in batch.appended(outcome)
         ]
@@ -317,17 +318,17 @@ class EmbeddedLog:
         group: str | None = None,
         committed: bool = True,
     ) -> Reading:
-        """Return an iterator over the existing records, and no later ones.
+        """Return an iterator over the records that exist now.
 
-        Records in transactions of Kafka clients are left out until these are committed;
+        Transactional records of Kafka clients are omitted until they are committed.
         `committed=False` includes them.
 
-        It reads one partition or all; within a partition in order. With `group`, it starts at the
-        group's committed offsets, and at `start` in partitions without one.
+        It reads one partition or all of them, each in order. With `group`, it starts at the group's
+        committed offsets, and at `start` in partitions without one.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic or partition.
-            OffsetOutOfRange: There is no record at that offset, or it was deleted.
+            OffsetOutOfRange: The start offset is beyond the end, or its record was deleted.
         """
         starts = self._starts(topic, partition, start, group)
         state = self._log.state
@@ -346,7 +347,7 @@ class EmbeddedLog:
         group: str | None = None,
         committed: bool = True,
     ) -> Reading:
-        """Return an iterator like `read`, which waits for more records until the log is closed.
+        """Like `read`, but wait for new records until the log is closed.
 
         The start is fixed when this is called, so all later records are included.
 
@@ -361,15 +362,15 @@ class EmbeddedLog:
     def _starts(
         self, topic: str, partition: int | None, start: Start, group: str | None
     ) -> dict[int, int]:
-        """Return the first offset to read of each partition."""
+        """Return the start offset of each partition."""
         self._lifetime.check()
         state = self._log.state
         starts: dict[int, int] = {}
         names = self._names(topic, partition)
         if isinstance(start, int) and len(names) > 1:
             raise InvalidRequest(
-                f"{topic} has {len(names)} partitions: name one with `partition`, or give `start` "
-                "an offset for each"
+                f"{topic} has {len(names)} partitions: choose one with `partition`, or pass "
+                "offsets by partition as `start`"
             )
         for name in names:
             first, end = state.log_start_offset(name), state.end_offset(name)
@@ -379,8 +380,8 @@ class EmbeddedLog:
             )
             if not first <= wanted <= end:
                 raise OffsetOutOfRange(
-                    f"{topic}, partition {name.partition}, has the offsets from {first} to below "
-                    f"{end}; {wanted} was asked for"
+                    f"offset {wanted} is out of range: partition {name.partition} of {topic} "
+                    f"starts at {first} and ends below {end}"
                 )
             starts[name.partition] = wanted
         return starts
@@ -411,13 +412,13 @@ class EmbeddedLog:
         if isinstance(end, Mapping):
             end = {**self._starts(topic, partition, "end", None), **end}
         reading.stop_at(await self._spots(topic, partition, end))
-        from tidings.embedded.tables import table_of  # noqa: PLC0415 -- pyarrow takes long
+        from tidings.embedded.tables import table_of  # noqa: PLC0415 -- pyarrow is slow to import
 
         source = LogSource(self._log, self._lifetime, committed=committed)
         return await table_of(source, topic, reading.spans())
 
     async def sql(self, query: str) -> "pyarrow.Table":
-        """Return the answer of a query in DuckDB's SQL, in which topics are tables.
+        """Run a DuckDB query in which topics are tables, and return the result.
 
             await log.sql("select value.status, count(*) from orders group by 1")
 
@@ -426,7 +427,7 @@ class EmbeddedLog:
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
-            InvalidRequest: The query is wrong, or the extra `sql` is not installed.
+            InvalidRequest: The query is invalid, or the extra `sql` is not installed.
         """
         extras.SQL.require("SQL")
         self._lifetime.check()
@@ -440,29 +441,29 @@ class EmbeddedLog:
             session.close()
 
     def source(self) -> LogSource:
-        """Return the topics for a session of `tidings.data.sql`, which can ask several queries."""
+        """Return a source for a `tidings.data.sql` session, which can run several queries."""
         return LogSource(self._log, self._lifetime)
 
     async def _spots(
         self, topic: str, partition: int | None, at: Start | datetime
     ) -> dict[int, int]:
-        """Return the offset of a position in each partition."""
+        """Resolve a position or time to an offset in each partition."""
         if not isinstance(at, datetime):
             return self._starts(topic, partition, at, None)
         numbers = [name.partition for name in self._names(topic, partition)]
-        found = await self.offsets_at(topic, at)
-        return {number: found[number] for number in numbers}
+        offsets = await self.offsets_at(topic, at)
+        return {number: offsets[number] for number in numbers}
 
     # Groups -------------------------------------------------------------------------------------
 
     async def commit(self, group: str, *records: Record) -> None:
-        """Commit these records, and all before them, as processed by a group.
+        """Mark these records, and all earlier ones, as processed by a group.
 
-        Higher committed offsets stay: this never goes back.
+        This never moves a committed offset backwards.
 
         Raises:
-            UnknownTopicOrPartition: There is no such partition, or the topic of a record was
-                deleted; nothing was committed.
+            UnknownTopicOrPartition: There is no such partition, or a record's topic was deleted.
+                Nothing was committed.
         """
         committing = _commit_of(group, records)
         with self._lifetime.write():
@@ -472,7 +473,7 @@ class EmbeddedLog:
             )
 
     async def commit_offsets(self, group: str, topic: str, offsets: Mapping[int, int]) -> None:
-        """Set the next offset of a group in each of these partitions; it may go back.
+        """Set a group's next offset in each of these partitions. Offsets may move backwards.
 
         Raises:
             UnknownTopicOrPartition: There is no such partition; nothing was committed.
@@ -487,22 +488,22 @@ class EmbeddedLog:
             await self._log.commit_offsets(group, names, may_move_back=True)
 
     async def transactional_ids(self) -> dict[str, str]:
-        """Return the state of each transactional id of Kafka clients, by Kafka's names."""
+        """Return the state of each transactional id of Kafka clients, using Kafka's state names."""
         self._lifetime.check()
         await self._log.barrier()
         by_id = self._log.state.transactions.by_id
-        return {name: STATE_NAMES[known.status] for name, known in by_id.items()}
+        return {name: STATE_NAMES[transaction.status] for name, transaction in by_id.items()}
 
     async def committed(self, group: str, topic: str) -> dict[int, int]:
-        """Return the next offset of a group, for each partition with a committed one.
+        """Return a group's next offset in each partition that has a committed one.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
         """
         self._lifetime.check()
         await self._log.barrier()
-        found = await self._log.committed_offsets(group, self._names(topic, None))
-        return {name.partition: offset for name, offset in found.items()}
+        offsets = await self._log.committed_offsets(group, self._names(topic, None))
+        return {name.partition: offset for name, offset in offsets.items()}
 
     # Names --------------------------------------------------------------------------------------
 
@@ -512,13 +513,13 @@ class EmbeddedLog:
         Raises:
             UnknownTopicOrPartition: There is no such topic or partition.
         """
-        known = self._log.state.topics.get(topic)
-        if known is None:
+        stored = self._log.state.topics.get(topic)
+        if stored is None:
             raise UnknownTopicOrPartition(
                 f"there is no topic {topic}: create it with create_topic({topic!r})"
             )
         if partition is None:
-            return [TopicPartition(topic, number) for number in range(known.partition_count)]
+            return [TopicPartition(topic, number) for number in range(stored.partition_count)]
         name = TopicPartition(topic, partition)
         self._check_known([name])
         return [name]
@@ -536,10 +537,10 @@ class EmbeddedLog:
             self._check_id(topic, topic_id)
 
     def _check_id(self, topic: str, topic_id: bytes) -> None:
-        known = self._log.state.topics.get(topic)
-        if known is None or known.topic_id != topic_id:
+        stored = self._log.state.topics.get(topic)
+        if stored is None or stored.topic_id != topic_id:
             raise UnknownTopicOrPartition(
-                f"the topic {topic} was deleted; another may have its name"
+                f"the topic {topic} was deleted, and may have been recreated"
             )
 
 
@@ -554,7 +555,7 @@ def _start_of(partition: int, start: Start, first: int, end: int) -> int:
         case Mapping():
             return whole(start.get(partition, first), f"the start of partition {partition}")
         case _:
-            raise InvalidRequest(f"start is 'beginning', 'end' or offsets, not {start!r}")
+            raise InvalidRequest(f"start must be 'beginning', 'end' or offsets, not {start!r}")
 
 
 def _commit_of(group: str, records: Record | Sequence[Record]) -> CommitOffsets:
@@ -564,7 +565,7 @@ def _commit_of(group: str, records: Record | Sequence[Record]) -> CommitOffsets:
     several = records if isinstance(records, Sequence) else [records]
     for record in several:
         if not isinstance(record, Record):
-            raise InvalidRequest(f"a group commits records, not {type(record).__name__}")
+            raise InvalidRequest(f"commit expects records, not {type(record).__name__}")
         name = TopicPartition(text(record.topic, "topic"), whole(record.partition, "partition"))
         offsets[name] = Offset(max(whole(record.offset, "offset") + 1, offsets.get(name, 0)))
         if record.topic_id and topic_ids.setdefault(name.topic, record.topic_id) != record.topic_id:
@@ -578,10 +579,10 @@ def _on_condition(
     """Make the append of the only batch conditional on its offset."""
     expected = whole(expected_offset, "expected_offset")
     if expected < 0:
-        raise InvalidRequest(f"expected_offset is 0 or more, not {expected}")
+        raise InvalidRequest(f"expected_offset must be 0 or more, not {expected}")
     if len(batches) != 1 or commit is not None:
         raise InvalidRequest(
-            "expected_offset is for records of one partition that fit one batch, without a commit"
+            "expected_offset requires records of one partition that fit one batch, and no commit"
         )
     (batch,) = batches
     return batch._replace(new=replace(batch.new, expected_offset=expected))
@@ -598,8 +599,10 @@ def _compression(name: str) -> Compression:
     try:
         return Compression[name.upper()]
     except KeyError:
-        known = ", ".join(one.name.lower() for one in Compression)
-        raise InvalidRequest(f"{name!r} is not a compression: choose one of {known}") from None
+        supported = ", ".join(codec.name.lower() for codec in Compression)
+        raise InvalidRequest(
+            f"{name!r} is not a compression type: use one of {supported}"
+        ) from None
 
 
 def _parsed(configs: Mapping[str, str]) -> dict[str, str]:

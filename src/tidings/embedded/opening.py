@@ -21,28 +21,27 @@ from tidings.topics.compaction_keys import KeyedBatches
 from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 
 _NODE = "n1"
-"""The same name as that of a broker on this folder."""
+"""The same node id that a broker on this folder uses."""
 
 TIDY_S_MAX = 1.0
 """How long closing waits for the first round of upkeep.
 
-Otherwise programs that run often and briefly would never delete anything.
+Without this wait, short-lived programs would never delete anything.
 """
 
 
 @asynccontextmanager
 async def open_log(path_or_url: str | os.PathLike[str]) -> AsyncIterator[EmbeddedLog]:
-    """Open a log: `"memory:"`, or a data folder, as a path (`~` is expanded) or `file:` URL.
+    """Open a log: `"memory:"`, or a data folder as a path (`~` is expanded) or `file:` URL.
 
-    A folder is created if needed, and closed to other users of the machine; `tidings serve --data`
-    can serve it. Opening and closing block
-    the event loop for some milliseconds, and opening takes longer for a long journal. The end of
-    the block waits for calls in progress.
+    The folder is created if needed, and made private to the current user. `tidings serve --data`
+    can serve it. Opening and closing block the event loop for a few milliseconds, and opening takes
+    longer for a long journal. Leaving the block waits for calls in progress.
 
     Raises:
         Unavailable: Another process has the folder open, or it cannot be used.
-        InvalidRequest: It is a folder of another program, or an unknown URL.
-        Corrupt: The stored data is damaged, or of a later version.
+        InvalidRequest: The folder belongs to another program, or the URL is not supported.
+        Corrupt: The stored data is damaged, or was written by a later version.
     """
     async with (
         _storage(path_or_url) as storage,
@@ -68,7 +67,7 @@ async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIt
     """Run a log on stores that no other process uses, until the block ends.
 
     Raises:
-        Corrupt: A store holds other data than was written.
+        Corrupt: The stored data is damaged.
     """
     log = Log(
         storage.order,
@@ -109,7 +108,7 @@ async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIt
 
 
 def _raise_single(group: BaseExceptionGroup[BaseException]) -> None:
-    """Raise the error that ended the log without its group, if it is the only one and ours."""
+    """If the group holds only Tidings errors, raise the first one by itself."""
     known, unknown = group.split(TidingsError)
     if known is None or unknown is not None:
         return

@@ -1,4 +1,4 @@
-"""Reads an embedded log record by record, up to an end or for ever."""
+"""Reads an embedded log record by record, up to an end offset or indefinitely."""
 
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 
@@ -15,14 +15,14 @@ from tidings.topics.aborted import is_aborted
 from tidings.types import Offset, TopicPartition
 
 FETCH_BYTES_MAX = 256 * 1024
-"""Record bytes that are read from one partition before the next one."""
+"""The record bytes to read from one partition before moving on to the next."""
 
 
 class Reading(AsyncIterator[Record]):
-    """An iterator over the records of a topic's partitions, in order within each.
+    """An iterator over the records of a topic, in order within each partition.
 
-    The wait for the next record can be cancelled, for example by a timeout, and repeated without
-    losing a record.
+    It is cancellation-safe: a wait for the next record can time out and be repeated without losing
+    a record.
     """
 
     def __init__(
@@ -35,9 +35,9 @@ class Reading(AsyncIterator[Record]):
         ends: Mapping[int, int] | None,
         committed: bool,
     ) -> None:
-        """Read partitions of an existing topic from `starts` on, up to `ends` if given.
+        """Read partitions of an existing topic from `starts`, up to `ends` if given.
 
-        With `committed`, leave out records of open and aborted transactions.
+        With `committed`, omit the records of open and aborted transactions.
         """
         self._log = log
         self._lifetime = lifetime
@@ -56,7 +56,7 @@ class Reading(AsyncIterator[Record]):
 
     def spans(self) -> dict[int, range]:
         """Return the offsets to read, by partition. Call this before reading the first record."""
-        assert self._ends is not None, "what follows a topic has no end"
+        assert self._ends is not None, "a reading that follows a topic has no end"
         return {number: range(start, self._ends[number]) for number, start in self._next.items()}
 
     def __aiter__(self) -> "Reading":
@@ -64,13 +64,13 @@ class Reading(AsyncIterator[Record]):
         return self
 
     async def __anext__(self) -> Record:
-        """Return the next record. Without an end, wait for it for as long as the log is open.
+        """Return the next record. Without an end, wait for it while the log is open.
 
         Raises:
             StopAsyncIteration: The end is reached, or the log was closed.
             OffsetOutOfRange: The record was deleted before it was read, for example by retention.
             UnknownTopicOrPartition: The topic was deleted.
-            Unavailable: A store gave no answer; try again.
+            Unavailable: A store timed out; try again.
             Corrupt: The stored data is damaged, or is not a record.
         """
         while (record := next(self._ready, None)) is None:
@@ -137,7 +137,7 @@ class Reading(AsyncIterator[Record]):
 def committed_of(
     log: Log, name: TopicPartition, batches: Sequence[RecordBatch]
 ) -> list[RecordBatch]:
-    """Return the batches that no open transaction has, empty where one was aborted."""
+    """Return the batches below the last stable offset, with aborted ones emptied."""
     if not batches:
         return []
     stable = log.state.stable_offset(name)

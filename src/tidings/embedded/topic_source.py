@@ -48,8 +48,8 @@ class LogSource:
 
     async def offsets_at(self, topic: str, time_ms: int) -> Mapping[int, int]:
         """See `Source`."""
-        found = {name: await first_at(self._log, name, time_ms) for name in self._names(topic)}
-        return {name.partition: each.offset for name, each in found.items() if each != NOTHING}
+        firsts = {name: await first_at(self._log, name, time_ms) for name in self._names(topic)}
+        return {name.partition: first.offset for name, first in firsts.items() if first != NOTHING}
 
     async def read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
         """See `Source`."""
@@ -60,14 +60,16 @@ class LogSource:
         ]
 
     async def _part(self, name: TopicPartition, offset: Offset, size: int) -> Part:
-        """Return batches as a broker sends them, without those that were deleted meanwhile."""
+        """Return batches as a broker sends them, skipping any that were deleted meanwhile."""
         offset = max(offset, self._log.state.log_start_offset(name))
         batches = await self._log.fetch(name, offset, size)
-        known = committed_of(self._log, name, batches) if self._committed else batches
+        visible = committed_of(self._log, name, batches) if self._committed else batches
         data = bytearray()
-        for batch in batches[: len(known)]:
+        for batch in batches[: len(visible)]:
             add_stamped(data, batch.data, batch.base_offset)
-        return Part(name.partition, bytes(data), [one.base_offset for one in known if not one.data])
+        return Part(
+            name.partition, bytes(data), [one.base_offset for one in visible if not one.data]
+        )
 
     def _names(self, topic: str) -> list[TopicPartition]:
         known = self._log.state.topics.get(topic)

@@ -1,12 +1,12 @@
-"""Decodes a record with the schema whose id it has: before its payload, or in a header.
+"""Decodes records that carry a schema id in front of the payload or in a header.
 
-    00, the id in four bytes, the payload
-    header __value_schema_id (or __key_schema_id): 01, the GUID in 16 bytes
+    00, the 4-byte id, the payload
+    header __value_schema_id (or __key_schema_id): 01, the 16-byte GUID
 
 Protobuf also needs message indexes; see `varints`. They follow the id or the GUID.
 
 A record that cannot be decoded is not an error: it is returned with the reason, whatever a library
-raised. One record must never hide the others of its topic. A temporary failure is never remembered.
+raised. One bad record must never hide the others. Temporary failures are never cached.
 """
 
 import struct
@@ -27,40 +27,41 @@ from tidings.types import Json
 
 _PREFIX = struct.Struct(">bi")
 _GUID_BYTES = 17
-"""Of a GUID with the byte before it."""
+"""The size of a GUID including its magic byte."""
 
 T = TypeVar("T")
 
 
 class Decoded(NamedTuple):
-    """A value, and the schema that wrote it."""
+    """A decoded value, and its writer schema."""
 
     value: Json | object
-    """Plain values, and Python's types for logical ones: datetime, Decimal, UUID, bytes, FarTime.
-    None if there is a reason."""
+    """Plain values, with Python types for logical types: datetime, Decimal, UUID, bytes, FarTime.
+    None if decoding failed.
+    """
 
     schema: SchemaVersion
 
     reason: str = ""
-    """Why it cannot be decoded; "" if it can."""
+    """Why decoding failed, or ""."""
 
 
 class Told(NamedTuple):
-    """A value in JSON, and the schema that wrote it."""
+    """A value as JSON text, and its writer schema."""
 
     text: str
-    """"" if there is a reason."""
+    """Empty if decoding failed."""
 
     schema: SchemaVersion
 
     reason: str = ""
-    """Why it cannot be decoded; "" if it can."""
+    """Why decoding failed, or ""."""
 
 
 def schema_id_of(data: bytes | None) -> int | None:
-    """Return the id of the schema that wrote a key or value; None if it has none.
+    """Return the schema id in front of a key or value, or None.
 
-    Other records may begin with a zero as well. So the schema need not exist, or fit.
+    Other records may also start with a zero byte, so the schema may not exist or not match.
     """
     if data is None or len(data) < _PREFIX.size:
         return None
@@ -74,19 +75,19 @@ def header_name(part: str) -> str:
 
 
 def schema_header(headers: Iterable[tuple[str, bytes | None]], part: str) -> bytes | None:
-    """Return the header that names the schema of a `key` or `value`; None if there is none."""
+    """Return the header that identifies the schema of a `key` or `value`, or None."""
     name = header_name(part)
     return next((value for key, value in headers if key == name), None)
 
 
 class Decoder:
-    """Decodes records by the schemas of a catalog."""
+    """Decodes records with the schemas of a catalog."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
         self._parser = Parser(catalog)
-        # The parsed schemas by subject and version, or why they cannot be parsed. They are kept
-        # until the catalog loses a version.
+        # Parsed schemas, or their errors, by subject and version. Cleared when the catalog removes
+        # a version.
         self._parsed: dict[tuple[str, int], ParsedSchema | str] = {}
         self._removals = catalog.removals
 
@@ -101,48 +102,48 @@ class Decoder:
 
     def parsed(self, schema: SchemaVersion) -> ParsedSchema | None:
         """Return a parsed schema, or None if it is invalid. Raises Unavailable like `read`."""
-        found = self._parse(schema)
-        return None if isinstance(found, str) else found
+        result = self._parse(schema)
+        return None if isinstance(result, str) else result
 
     def schema_of(self, data: bytes | None, header: bytes | None = None) -> SchemaVersion | None:
-        """Return the schema that wrote a key or value; None if no known one did.
+        """Return the writer schema of a key or value, or None if it is unknown.
 
-        `header` is what `schema_header` returns.
+        `header` is the result of `schema_header`.
         """
-        found = None if data is None else self.unframe(data, header)
-        return None if found is None else found[0]
+        unframed = None if data is None else self.unframe(data, header)
+        return None if unframed is None else unframed[0]
 
     def read(self, data: bytes | None, header: bytes | None = None) -> Decoded | None:
-        """Decode a key or value. Return None if no known schema wrote it.
+        """Decode a key or value, or return None if its writer schema is unknown.
 
         Raises:
-            Unavailable: Its schema cannot be parsed at the moment.
+            Unavailable: The schema temporarily cannot be parsed.
         """
-        found = self._attempt(data, header, lambda schema, payload: schema.decode(payload))
-        return None if found is None else Decoded(*found)
+        result = self._attempt(data, header, lambda schema, payload: schema.decode(payload))
+        return None if result is None else Decoded(*result)
 
     def tell(
         self, data: bytes | None, header: bytes | None = None, *, for_change: bool = False
     ) -> Told | None:
-        """Return a key or value in JSON, on one line; None if no known schema wrote it.
+        """Return a key or value as one line of JSON, or None if its writer schema is unknown.
 
-        With `for_change` it is as `encode` takes it, and unchanged text gives the same value. Types
-        are then named where the value is not enough, and lines stay.
+        With `for_change`, the text round-trips through `encode`. It then names types where the
+        value is ambiguous, and keeps line breaks.
         """
         try:
-            found = self._attempt(data, header, _for_change if for_change else _one_line)
+            result = self._attempt(data, header, _for_change if for_change else _one_line)
         except Unavailable as error:
             schema = self.schema_of(data, header)
             return None if schema is None else Told("", schema, str(error))
-        return None if found is None else Told(found[0] or "", *found[1:])
+        return None if result is None else Told(result[0] or "", *result[1:])
 
     def encode(self, subject: str, version: int, text: str, like: bytes | None = None) -> bytes:
-        """Encode a key or value that is given in JSON, as a serializer does.
+        """Encode a key or value from JSON, as a serializer does.
 
-        `like` is one of the same type, for Protobuf.
+        For Protobuf, `like` is an existing key or value with the same message type.
 
         Raises:
-            ValueError: There is no such schema, or the value does not fit it.
+            ValueError: The schema does not exist, or the value does not match it.
         """
         schema = self._catalog.version(subject, version)
         if schema is None:
@@ -157,7 +158,7 @@ class Decoder:
         except ValueError:
             raise
         except Exception as error:
-            raise ValueError(f"the value cannot be written: {_reason(error)}") from error
+            raise ValueError(f"the value cannot be encoded: {_reason(error)}") from error
 
     def _attempt(
         self,
@@ -165,35 +166,35 @@ class Decoder:
         header: bytes | None,
         read: Callable[[ParsedSchema, bytes], T],
     ) -> tuple[T | None, SchemaVersion, str] | None:
-        """Return what `read` returns for a payload, with its schema, or why it failed."""
-        found = None if data is None else self.unframe(data, header)
-        if found is None:
+        """Apply `read` to the payload, and return (result, schema, failure reason)."""
+        unframed = None if data is None else self.unframe(data, header)
+        if unframed is None:
             return None
-        schema, payload = found
+        schema, payload = unframed
         parsed = self._parse(schema)
         if isinstance(parsed, str):
             return None, schema, parsed
         try:
             return read(parsed, payload), schema, ""
-        except Exception as error:  # noqa: BLE001 -- the libraries raise more than anyone can list
+        except Exception as error:  # noqa: BLE001 -- the libraries raise many undocumented types
             return None, schema, _reason(error)
 
     def unframe(self, data: bytes, header: bytes | None) -> tuple[SchemaVersion, bytes] | None:
-        """Return the schema that wrote a key or value, and its payload."""
+        """Split a key or value into its writer schema and payload."""
         schema, rest = None, data
         if header is not None and header[:1] == b"\1" and len(header) >= _GUID_BYTES:
-            known = self._catalog.with_guid(str(UUID(bytes=header[1:_GUID_BYTES])))
-            schema, rest = next(iter(known), None), header[_GUID_BYTES:] + data
-        elif (named := schema_id_of(header)) is not None:
+            versions = self._catalog.with_guid(str(UUID(bytes=header[1:_GUID_BYTES])))
+            schema, rest = next(iter(versions), None), header[_GUID_BYTES:] + data
+        elif (schema_id := schema_id_of(header)) is not None:
             assert header is not None, "it has an id"
-            schema = self._catalog.owner(DEFAULT_CONTEXT, named)
+            schema = self._catalog.owner(DEFAULT_CONTEXT, schema_id)
             rest = header[_PREFIX.size :] + data
-        if schema is None and (named := schema_id_of(data)) is not None:
-            schema, rest = self._catalog.owner(DEFAULT_CONTEXT, named), data[_PREFIX.size :]
+        if schema is None and (schema_id := schema_id_of(data)) is not None:
+            schema, rest = self._catalog.owner(DEFAULT_CONTEXT, schema_id), data[_PREFIX.size :]
         return None if schema is None else (schema, rest)
 
     def _parse(self, schema: SchemaVersion) -> ParsedSchema | str:
-        """Return a parsed schema, or why there is none."""
+        """Return a parsed schema, or the reason why it is invalid."""
         if self._removals != self._catalog.removals:
             self._removals = self._catalog.removals
             self._parsed.clear()
@@ -210,7 +211,7 @@ class Decoder:
 
 def _for_change(schema: ParsedSchema, payload: bytes) -> str:
     text = schema.told(payload)
-    # What is shown goes into other JSON, so it must be JSON itself.
+    # The text is embedded in other JSON, so it must be valid itself.
     msgspec.json.decode(text, type=msgspec.Raw)
     return text
 
@@ -219,17 +220,17 @@ def _one_line(schema: ParsedSchema, payload: bytes) -> str:
     try:
         return msgspec.json.encode(schema.decode(payload), enc_hook=_plain).decode()
     except (OverflowError, msgspec.MsgspecError):
-        # Such as a number that is too large for msgspec, which stays as it was written.
+        # For example, a number that is too large for msgspec. It is kept as it was written.
         return msgspec.json.format(schema.told(payload), indent=-1)
 
 
 def _plain(value: object) -> Json:
-    """Return what msgspec writes instead of a value that it does not know."""
+    """The `enc_hook` for the types that msgspec does not support."""
     if isinstance(value, FarTime):
         return value.count
     if isinstance(value, RoundedTime):
         return datetime.combine(value, value.timetz())
-    raise TypeError(f"a {type(value).__name__} cannot be told in JSON")
+    raise TypeError(f"a {type(value).__name__} cannot be represented in JSON")
 
 
 def _reason(error: Exception) -> str:

@@ -1,4 +1,4 @@
-"""Parts of JSON schemas, which can follow their references."""
+"""Subschemas of a JSON schema, with the context to resolve their references."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -31,11 +31,11 @@ class Document:
     """One of jsonschema's validators for the whole document."""
     specification: Specification[Any]
     refs_are_alone: bool
-    """Whether a `$ref` hides the keywords beside it, as up to draft 7."""
+    """Whether a `$ref` hides its sibling keywords, as it does up to draft 7."""
 
 
 class Node(NamedTuple):
-    """A part of a document that is a schema."""
+    """A subschema of a document."""
 
     schema: Json
     resolver: Any
@@ -56,11 +56,11 @@ class Node(NamedTuple):
         """
         if not isinstance(self.schema, dict) or "$ref" not in self.schema:
             return None
-        found = self.resolver.lookup(self.schema["$ref"])
-        return Node(found.contents, found.resolver, self.document)
+        resolved = self.resolver.lookup(self.schema["$ref"])
+        return Node(resolved.contents, resolved.resolver, self.document)
 
     def accepts(self, value: Json) -> bool:
-        """Return whether a value fits this schema."""
+        """Return whether a value is valid under this schema."""
         errors = self.document.validator.descend(value, self.schema, resolver=self.resolver)
         return next(iter(errors), None) is None
 
@@ -71,22 +71,22 @@ class Node(NamedTuple):
 
 def conjuncts(node: Node) -> list[Node]:
     """Return all schemas that apply together with this one, by `$ref` and `allOf`."""
-    found: list[Node] = []
+    parts: list[Node] = []
     waiting = [node]
     seen: set[int] = set()
     while waiting:
-        each = waiting.pop()
-        if id(each.schema) in seen:
+        current = waiting.pop()
+        if id(current.schema) in seen:
             continue
-        seen.add(id(each.schema))
-        referred = each.referred()
+        seen.add(id(current.schema))
+        referred = current.referred()
         if referred is not None:
             waiting.append(referred)
-            if each.document.refs_are_alone:
+            if current.document.refs_are_alone:
                 continue
-        found.append(each)
-        waiting += [each.part(member) for member in each.get("allOf") or ()]
-    return found
+        parts.append(current)
+        waiting += [current.part(member) for member in current.get("allOf") or ()]
+    return parts
 
 
 def types_of(node: Node) -> frozenset[str]:
@@ -101,7 +101,7 @@ def types_of(node: Node) -> frozenset[str]:
 
 
 def values_of(node: Node) -> list[Json] | None:
-    """Return the values that one conjunct lists; None if it lists none."""
+    """Return a conjunct's `const` or `enum` values, or None if it has neither."""
     if isinstance(node.schema, dict):
         if "const" in node.schema:
             return [node.schema["const"]]
@@ -113,17 +113,17 @@ def values_of(node: Node) -> list[Json] | None:
 def property_schemas(node: Node, name: str) -> list[Node]:
     """Return one conjunct's schemas for a property."""
     own = (node.get("properties") or {}).get(name)
-    found = [] if own is None else [node.part(own)]
-    found += [
+    schemas = [] if own is None else [node.part(own)]
+    schemas += [
         node.part(schema)
         for pattern, schema in (node.get("patternProperties") or {}).items()
         if matches(pattern, name)
     ]
-    return found or list(additional(node))
+    return schemas or list(additional(node))
 
 
 def additional(node: Node) -> Iterator[Node]:
-    """Yield one conjunct's schemas for properties that it does not name."""
+    """Yield a conjunct's schema for undeclared properties, if it has one."""
     schema = node.get("additionalProperties")
     if schema is not None:
         yield node.part(schema)

@@ -1,4 +1,4 @@
-"""The interface of all formats of schemas."""
+"""The interface that all schema formats implement."""
 
 import hashlib
 from collections.abc import Sequence
@@ -9,7 +9,7 @@ from tidings.types import Json
 
 
 class InvalidSchema(Exception):
-    """A schema is malformed, or a schema that it needs is missing; the text says which."""
+    """A schema is malformed, or refers to a missing one. The message says which."""
 
 
 class ParsedSchema(Protocol):
@@ -21,72 +21,73 @@ class ParsedSchema(Protocol):
 
     @property
     def identity(self) -> bytes:
-        """Equal for two schemas of a format that clients take for one."""
+        """A digest of the canonical form, equal for equivalent schemas of one format."""
 
     def faults(self) -> Sequence[str]:
-        """Return why this cannot be registered as a new schema, with the places.
+        """Return the reasons, with locations, why this cannot be registered as a new schema.
 
-        A schema that came from another registry may have faults. It is found and used all the same.
+        A schema imported from another registry may have faults. It can still be looked up and used.
         """
 
     def misreads(self, writer: "ParsedSchema", *, is_lenient: bool = False) -> list[str]:
-        """Return why this schema cannot read every value of another one of the same format.
+        """Return the reasons why this schema cannot read all values of `writer`.
 
-        Empty if it can. Leniently, JSON objects have only the properties that their schema names.
+        Both must have the same format. In lenient mode, JSON objects are assumed to have only their
+        declared properties.
         """
 
     def objections(self, writer: "ParsedSchema", *, is_lenient: bool = False) -> Sequence[str]:
-        """Return what other registries object to, where `misreads` found nothing.
+        """Return the problems that other registries would report although `misreads` has none.
 
-        It is for users who also have such a registry: this change passes here and fails there.
+        This warns users who also run such a registry: the change passes here but fails there.
         """
 
     def rendered(self, form: str) -> str:
-        """Return the schema in the form that a client names; `text` if the format lacks it.
+        """Return the schema in the requested form, or `text` if the format lacks that form.
 
-        `normalized` is the same for schemas that differ only in their order or spaces.
+        `normalized` is the same for schemas that differ only in order or whitespace.
         """
 
     def decode(self, payload: bytes) -> Json | object:
-        """Return the value of a record that was written with this schema.
+        """Decode a payload that was written with this schema.
 
         Raises:
-            ValueError: The bytes do not fit the schema.
+            ValueError: The bytes do not match the schema.
         """
 
     def told(self, payload: bytes) -> str:
-        """Return the value of a record in JSON, from which `encode` makes the same value.
+        """Decode a payload to JSON text that round-trips through `encode`.
 
         Raises:
-            ValueError: The bytes do not fit the schema.
+            ValueError: The bytes do not match the schema.
         """
 
     def encode(self, text: str, like: bytes | None = None) -> bytes:
-        """Return the payload of a value in JSON, written as `told` returns it.
+        """Encode JSON text, in the form that `told` returns, as a payload.
 
-        `like` is the payload of a message of the same type: a Protobuf schema may have several.
+        `like` is a payload with the same message type, since a Protobuf schema may have several.
 
         Raises:
-            ValueError: The value does not fit the schema; the text says why.
+            ValueError: The value does not match the schema. The message says why.
         """
 
 
 class FarTime:
-    """A date or time for which Python has no value, such as one after the year 9999."""
+    """A date or time outside Python's range, such as one after the year 9999."""
 
     __slots__ = ("count",)
 
     def __init__(self, count: int) -> None:
         self.count = count
-        """As it was written."""
+        """The raw encoded number."""
 
 
 class RoundedTime(datetime):
-    """A timestamp whose nanoseconds were cut off."""
+    """A timestamp whose nanoseconds were truncated."""
 
 
 class Referenced(NamedTuple):
-    """A schema that another one refers to, with its name there."""
+    """A referenced schema, with the name under which it is imported."""
 
     name: str
     schema: ParsedSchema

@@ -26,7 +26,7 @@ IDLE_S: Final = 10.0
 """The process is stopped after this long without work."""
 
 FILE_NAME = "schema.proto"
-"""The name of every compiled file: no part of a client's name becomes a path."""
+"""The name of every compiled file, so that client-supplied names never become paths."""
 
 
 class Job(NamedTuple):
@@ -42,10 +42,10 @@ _RESULTS: Final[msgspec.msgpack.Decoder[list[bytes | str]]] = msgspec.msgpack.De
 
 
 def compile_all(jobs: Sequence[Job]) -> list[bytes | str]:
-    """Return for each file a FileDescriptorSet, or the errors of protoc.
+    """Compile files, and return a FileDescriptorSet or protoc's errors for each.
 
     Raises:
-        Unavailable: protoc timed out, died or could not start. That says nothing about the files.
+        Unavailable: protoc timed out, crashed or could not start. The files may still be valid.
     """
     return _compiler.compile(jobs) if jobs else []
 

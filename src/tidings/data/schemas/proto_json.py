@@ -1,7 +1,7 @@
-"""Protobuf messages as JSON, and back: what is written again unchanged has the same value.
+"""Converts Protobuf messages to JSON and back without loss.
 
-Google's own types have the form that Protobuf's JSON gives them, such as "3.5s" for a Duration. If
-one has a value that this form lacks, it is an object with its fields, like any other message.
+Well-known types use Protobuf's JSON mapping, such as "3.5s" for a Duration. A value that the
+mapping cannot express becomes an object with its fields, like any other message.
 """
 
 import binascii
@@ -21,39 +21,39 @@ from tidings.types import Json
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _GOOGLE: Final = "google.protobuf."
-_TEXTS: Final = ("Duration", "FieldMask", "Timestamp")
+_STRING_TYPES: Final = ("Duration", "FieldMask", "Timestamp")
 _WRAPPERS: Final = (
     *("BoolValue", "BytesValue", "DoubleValue", "FloatValue", "Int32Value", "Int64Value"),
     *("StringValue", "UInt32Value", "UInt64Value"),
 )
-_ENDLESS: Final = {"NaN": float("nan"), "Infinity": float("inf"), "-Infinity": float("-inf")}
-"""Numbers that JSON lacks, as Protobuf writes them."""
+_NON_FINITE: Final = {"NaN": float("nan"), "Infinity": float("inf"), "-Infinity": float("-inf")}
+"""The non-finite numbers, which JSON lacks, by their names in Protobuf's mapping."""
 
 Field: TypeAlias = Any
-"""A descriptor of a field: Protobuf has one class for it in Python and another in C."""
+"""A field descriptor. Protobuf's Python and C implementations use different classes."""
 
 _FLOATS: Final = (FieldDescriptor.CPPTYPE_DOUBLE, FieldDescriptor.CPPTYPE_FLOAT)
 
 
 def value_of(message: Message, *, for_change: bool = False) -> Json:
-    """Return a message as a dictionary by the names of its fields.
+    """Return a message as a dictionary keyed by field name.
 
-    Unset fields have their default; those with presence are left out. Timestamps become datetimes.
-    With `for_change` all values are JSON, and `fill` makes the same message of them.
+    Unset fields have their default, or are omitted if they track presence. Timestamps become
+    datetimes. With `for_change`, all values are JSON and round-trip through `fill`.
     """
     special = _special(message)
     if special in _WRAPPERS:
         return _one(message.DESCRIPTOR.fields[0], getattr(message, "value"), for_change=for_change)  # noqa: B009 -- only wrappers have it
     if special == "Timestamp" and not for_change:
         return _time_of(message)
-    if special in _TEXTS:
+    if special in _STRING_TYPES:
         return _text_of(message) or _fields_of(message, for_change=for_change)
     if special == "Any":
         return _any_of(message, for_change=for_change) or _fields_of(message, for_change=for_change)
     if special == "Struct":
-        return {key: value_of(each, for_change=for_change) for key, each in _entries(message)}
+        return {key: value_of(item, for_change=for_change) for key, item in _entries(message)}
     if special == "ListValue":
-        return [value_of(each, for_change=for_change) for each in getattr(message, "values")]  # noqa: B009 -- see above
+        return [value_of(item, for_change=for_change) for item in getattr(message, "values")]  # noqa: B009 -- see above
     if special == "Value":
         kind = message.WhichOneof("kind")
         if kind in (None, "null_value"):
@@ -64,7 +64,7 @@ def value_of(message: Message, *, for_change: bool = False) -> Json:
 
 
 def _special(message: Message) -> str:
-    """Return the name of one of Google's types; "" for others."""
+    """Return the name of a well-known type, or "" for other messages."""
     name: str = message.DESCRIPTOR.full_name
     return name.removeprefix(_GOOGLE) if name.startswith(_GOOGLE) else ""
 
@@ -75,7 +75,7 @@ def _entries(message: Message) -> Iterable[tuple[str, Message]]:
 
 
 def _time_of(message: Message) -> object:
-    seconds, nanos = (getattr(message, each) for each in ("seconds", "nanos"))
+    seconds, nanos = (getattr(message, name) for name in ("seconds", "nanos"))
     try:
         moment = _EPOCH + timedelta(seconds=seconds, microseconds=nanos // 1000)
     except OverflowError:
@@ -84,19 +84,19 @@ def _time_of(message: Message) -> object:
 
 
 def _text_of(message: Message) -> str | None:
-    """Return the text that stands for a value; None if there is none."""
+    """Return the string form of a well-known type, or None if it would not round-trip."""
     try:
-        told: Json = json_format.MessageToDict(message)
-        same = type(message)()
-        json_format.ParseDict(told, same)
+        mapped: Json = json_format.MessageToDict(message)
+        parsed = type(message)()
+        json_format.ParseDict(mapped, parsed)
     except (json_format.Error, ValueError, OverflowError):
         return None
-    return str(told) if same == message else None
+    return str(mapped) if parsed == message else None
 
 
 def _any_of(message: Message, *, for_change: bool) -> Json:
-    """Return the message in an Any; None if its type is not known here."""
-    url, data = (getattr(message, each) for each in ("type_url", "value"))
+    """Return the message inside an Any, or None if its type is unknown or it is malformed."""
+    url, data = (getattr(message, name) for name in ("type_url", "value"))
     inner = _message_named(message, url)
     if inner is None:
         return None
@@ -110,24 +110,26 @@ def _any_of(message: Message, *, for_change: bool) -> Json:
 
 
 def _message_named(near: Message, url: str) -> Message | None:
-    """Return a new message of the type that an Any names."""
+    """Create an empty message of the type that an Any's URL names."""
     try:
-        found: Json = near.DESCRIPTOR.file.pool.FindMessageTypeByName(url.rpartition("/")[2])
+        descriptor: Json = near.DESCRIPTOR.file.pool.FindMessageTypeByName(url.rpartition("/")[2])
     except KeyError:
         return None
-    return GetMessageClass(found)()
+    return GetMessageClass(descriptor)()
 
 
 def _fields_of(message: Message, *, for_change: bool) -> Json:
-    found = {}
+    values = {}
     for field in message.DESCRIPTOR.fields:
         if field.has_presence and not message.HasField(field.name):
             continue
-        found[field.name] = _field_value(field, getattr(message, field.name), for_change=for_change)
+        values[field.name] = _field_value(
+            field, getattr(message, field.name), for_change=for_change
+        )
     for field, value in message.ListFields():
         if field.is_extension:
-            found[f"[{field.full_name}]"] = _field_value(field, value, for_change=for_change)
-    return found
+            values[f"[{field.full_name}]"] = _field_value(field, value, for_change=for_change)
+    return values
 
 
 def _field_value(field: Field, value: Json, *, for_change: bool) -> Json:
@@ -135,7 +137,7 @@ def _field_value(field: Field, value: Json, *, for_change: bool) -> Json:
         kind = field.message_type.fields_by_name["value"]
         return {_key(key): _one(kind, value[key], for_change=for_change) for key in value}
     if field.is_repeated:
-        return [_one(field, each, for_change=for_change) for each in value]
+        return [_one(field, item, for_change=for_change) for item in value]
     return _one(field, value, for_change=for_change)
 
 
@@ -159,7 +161,7 @@ def _one(field: Field, value: Json, *, for_change: bool) -> Json:
     if isinstance(value, bytes):
         return b64encode(value).decode()
     if isinstance(value, float) and not isfinite(value):
-        return next((name for name, each in _ENDLESS.items() if each == value), "NaN")
+        return next((name for name, each in _NON_FINITE.items() if each == value), "NaN")
     return value
 
 
@@ -167,10 +169,10 @@ def _one(field: Field, value: Json, *, for_change: bool) -> Json:
 
 
 def fill(message: Message, value: Json, where: str = "the value") -> None:
-    """Give a new message the value that `value_of` returned, or one in Protobuf's own JSON.
+    """Fill a new message from a result of `value_of`, or from Protobuf's standard JSON.
 
     Raises:
-        ValueError: It does not fit; the text names the place.
+        ValueError: The value does not match. The error message has the location.
     """
     special = _special(message)
     if special == "Any" and isinstance(value, dict) and "@type" in value:
@@ -179,11 +181,11 @@ def fill(message: Message, value: Json, where: str = "the value") -> None:
         _parse(message, value, where)
     elif special in _WRAPPERS:
         _set(message, message.DESCRIPTOR.fields[0], value, where)
-    elif special in _TEXTS and not isinstance(value, dict):
+    elif special in _STRING_TYPES and not isinstance(value, dict):
         _parse(message, value, where)
     elif isinstance(value, dict):
-        for name, each in value.items():
-            _set(message, _field_named(message, name, where), each, f"{where}, field {name}")
+        for name, item in value.items():
+            _set(message, _field_named(message, name, where), item, f"{where}, field {name}")
     else:
         raise ValueError(f"{where}: {value!r} is not an object")
 
@@ -200,10 +202,10 @@ def _fill_any(message: Message, value: dict[str, Json], where: str) -> None:
     inner = _message_named(message, url)
     if inner is None:
         raise ValueError(f"{where}: the schema does not have the type {url!r}")
-    rest = {name: each for name, each in value.items() if name != "@type"}
+    rest = {name: item for name, item in value.items() if name != "@type"}
     fill(inner, rest.get("value") if _special(inner) else rest, where)
-    for name, each in ("type_url", url), ("value", inner.SerializeToString(deterministic=True)):
-        setattr(message, name, each)
+    for name, item in ("type_url", url), ("value", inner.SerializeToString(deterministic=True)):
+        setattr(message, name, item)
 
 
 def _field_named(message: Message, name: str, where: str) -> Field:
@@ -228,23 +230,23 @@ def _set(message: Message, field: Field, value: Json, where: str) -> None:
     if _is_map(field):
         if not isinstance(value, dict):
             raise ValueError(f"{where}: {value!r} is not an object")
-        keys, values = (field.message_type.fields_by_name[each] for each in ("key", "value"))
-        for name, each in value.items():
-            here = f"{where}, key {name}"
-            read = _scalar(keys, {"true": True, "false": False}.get(name, name), here)
+        keys, values = (field.message_type.fields_by_name[item] for item in ("key", "value"))
+        for name, item in value.items():
+            location = f"{where}, key {name}"
+            read = _scalar(keys, {"true": True, "false": False}.get(name, name), location)
             if values.message_type is None:
-                holder[key][read] = _scalar(values, each, here)
+                holder[key][read] = _scalar(values, item, location)
             else:
-                fill(holder[key][read], each, here)
+                fill(holder[key][read], item, location)
     elif field.is_repeated:
         if not isinstance(value, list):
             raise ValueError(f"{where}: {value!r} is not a list")
-        for place, each in enumerate(value):
-            here = f"{where}, item {place}"
+        for index, item in enumerate(value):
+            location = f"{where}, item {index}"
             if field.message_type is None:
-                holder[key].append(_scalar(field, each, here))
+                holder[key].append(_scalar(field, item, location))
             else:
-                fill(holder[key].add(), each, here)
+                fill(holder[key].add(), item, location)
     elif field.message_type is not None:
         holder[key].SetInParent()
         fill(holder[key], value, where)
@@ -253,7 +255,7 @@ def _set(message: Message, field: Field, value: Json, where: str) -> None:
 
 
 class _Attributes:
-    """The fields of a message by name, like its extensions."""
+    """Access to a message's fields by subscript, like its `Extensions`."""
 
     def __init__(self, message: Message) -> None:
         self._message = message
@@ -269,21 +271,21 @@ class _Attributes:
 
 
 def _scalar(field: Field, value: Json, where: str) -> Json:
-    """Return a value as Protobuf takes it."""
+    """Convert a JSON value to a scalar field's Python type."""
     read: Callable[[Json], Json]
     if field.enum_type is not None:
         names = field.enum_type.values_by_name
         read = lambda each: names[each].number if isinstance(each, str) else int(each)  # noqa: E731 -- one of four
     elif field.cpp_type in _FLOATS:
-        read = lambda each: _ENDLESS[each] if each in _ENDLESS else float(each)  # noqa: E731
+        read = lambda each: _NON_FINITE[each] if each in _NON_FINITE else float(each)  # noqa: E731
     elif field.type == FieldDescriptor.TYPE_BYTES:
         read = lambda each: b64decode(each, validate=True)  # noqa: E731
     elif field.cpp_type == FieldDescriptor.CPPTYPE_STRING:
         read = _text
     elif field.cpp_type == FieldDescriptor.CPPTYPE_BOOL:
-        read = _truth
+        read = _boolean
     else:
-        read = _whole
+        read = _integer
     try:
         return read(value)
     except (binascii.Error, KeyError, OverflowError, TypeError, ValueError) as error:
@@ -300,17 +302,17 @@ _KINDS: Final = {
 
 def _text(value: Json) -> str:
     if not isinstance(value, str):
-        raise TypeError("this is not a text")
+        raise TypeError("expected a string")
     return value
 
 
-def _truth(value: Json) -> bool:
+def _boolean(value: Json) -> bool:
     if not isinstance(value, bool):
-        raise TypeError("this is neither true nor false")
+        raise TypeError("expected a boolean")
     return value
 
 
-def _whole(value: Json) -> int:
+def _integer(value: Json) -> int:
     if isinstance(value, bool) or (isinstance(value, float) and not value.is_integer()):
-        raise ValueError("this is not a whole number")
+        raise ValueError("expected an integer")
     return int(value)

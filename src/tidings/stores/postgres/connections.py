@@ -294,7 +294,7 @@ class Connections:
 
 def _failure(error: Exception, kind: type[Unavailable | Indeterminate]) -> Exception:
     """Translate an error for the port; use `kind` if the outcome is unknown."""
-    verb = "refused" if isinstance(error, asyncpg.PostgresError) else "did not answer"
+    verb = "refused" if isinstance(error, asyncpg.PostgresError) else "did not respond"
     return (kind if _is_unsettled(error) else Unavailable)(
         f"PostgreSQL {verb}: {error_text(error)}"
     )
