@@ -1,8 +1,8 @@
-"""The ports: what the engine needs from outside. Their docstrings are the contract.
+"""The ports: the engine's interfaces to the outside world. Their docstrings are the contract.
 
-Each store sets a deadline for every call, so no call waits forever. A store object serves one
-journal, whose name is part of every key that the store uses.
-`tidings.testing.contract` tries any implementation, and quotes these sentences when one is broken.
+Each store applies a timeout to every call, so no call waits forever. A store object serves one
+journal, whose name is part of every key that the store uses. `tidings.testing.contract` tests any
+implementation, and quotes these sentences when one is violated.
 """
 
 from collections.abc import Coroutine, Sequence
@@ -13,26 +13,26 @@ from tidings.errors import Unavailable
 from tidings.types import Slot
 
 NAME_CHARACTERS_MAX = 200
-"""The longest name of a cell or blob. A name is any text without NUL, and not empty."""
+"""The longest name of a cell or blob. A name is any non-empty string without NUL."""
 
 MESSAGE_BYTES_MAX = 2 * 1024 * 1024
-"""The longest message between nodes: room for the largest entry of every store."""
+"""The maximum size of a message between nodes. It fits the largest entry of every store."""
 
 
 @dataclass(frozen=True, slots=True)
 class Appended:
-    """The slot now holds the entry, for good.
+    """The slot now holds the entry permanently.
 
-    After an unsettled append it may have held the entry before.
+    After an unsettled append, it may have held the entry already.
     """
 
 
 @dataclass(frozen=True, slots=True)
 class Occupied:
-    """The slot was filled before; nothing was changed.
+    """The slot was already filled; nothing was changed.
 
-    After an unsettled append the slot may hold this very entry. `entry` is what the slot holds,
-    where the store learns that for free.
+    After an unsettled append, the slot may hold this very entry. `entry` is the slot's content, if
+    the store learns it at no extra cost.
     """
 
     entry: bytes | None = None
@@ -40,23 +40,23 @@ class Occupied:
 
 @dataclass(frozen=True, slots=True)
 class Trimmed:
-    """The slot lies below the trim boundary: it was filled once and can never be filled again."""
+    """The slot is below the trim boundary: it was filled once and can never be filled again."""
 
 
 @dataclass(frozen=True, slots=True)
 class Unsettled:
-    """No answer in time. The slot may hold the entry, or may come to hold it still.
+    """The append timed out. The slot may hold the entry now, or may still receive it.
 
-    Never a failure: repeat the same append to the same slot until it is settled.
+    This is not a failure: repeat the same append to the same slot until it is settled.
     """
 
     reason: str = ""
 
 
 class AccessDenied(Unavailable):
-    """The store answers, but refuses this client.
+    """The store is reachable, but denies this client access.
 
-    Do not retry: an operator must fix access.
+    Do not retry: an operator must fix the credentials or permissions.
     """
 
 
@@ -74,86 +74,85 @@ class OrderStore(Protocol):
     """The largest entry that fits a slot."""
 
     can_trim: bool
-    """Whether `trim` deletes slots. If not, it does nothing, and no call says `Trimmed`."""
+    """Whether `trim` deletes slots. If not, it does nothing, and no call returns `Trimmed`."""
 
     is_exclusive: bool
     """Whether no other client writes while this one is open.
 
-    Then there is one client, which may be shared, and it knows every entry.
+    If so, there is only one client, which may be shared, and it knows every entry.
     """
 
     inline_bytes_max: int
-    """Record batches up to this size are best kept in the entry; larger ones go to a blob."""
+    """Record batches up to this size are best stored in the entry; larger ones go to a blob."""
 
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         """Fill `slot` with `entry` if it is empty: one compare-and-swap.
 
         Slot *n* may be appended to only after *n - 1* was filled, so there are no gaps. Whether *n*
-        was trimmed is decided in the same atomic step. An append without an answer may arrive at
-        any later time, also after it was repeated. Even then, a slot that is filled or was trimmed
-        stays as it is.
+        was trimmed is decided in the same atomic step. An append that timed out may arrive at any
+        later time, even after it was repeated. Even then, a filled or trimmed slot never changes.
 
         Raises:
             InvalidRequest: The entry is larger than `entry_bytes_max`, and nothing was done. A
                 store may also accept such an entry, but only as a whole.
-            Unavailable: The store refused, for example because it is full. This call did nothing
-                and will do nothing. An earlier, unsettled append may still fill the slot.
+            Unavailable: The store rejected the call, for example because it is full. This call had
+                no effect and never will. An earlier, unsettled append may still fill the slot.
         """
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         """Return the entries from `start` on, in order, up to the first empty slot.
 
-        Linearizable: an empty list means that `start` was empty at some moment of this call. So
-        every append which had been settled before the call lies below it. This holds for each slot,
-        but a store may read different slots at different moments. The answer is `Trimmed` if
-        `start` was trimmed, and has at most `count_max` entries.
+        Reads are linearizable: an empty list means that `start` was empty at some point during the
+        call, so every append that was settled before the call is below `start`. This holds for each
+        slot, but a store may read different slots at different times. The result is `Trimmed` if
+        `start` was trimmed, and otherwise has at most `count_max` entries.
 
         Raises:
-            Unavailable: No answer in time.
-            Corrupt: A slot does not hold what was written there.
+            Unavailable: The call timed out.
+            Corrupt: A slot does not hold what was written to it.
         """
 
     async def trim(self, below: Slot) -> None:
-        """Delete the slots below `below`, if the store can; never moves the boundary back.
+        """Delete the slots below `below`, if the store can. The boundary never moves back.
 
-        All of them must be filled. When this returns, each of them is trimmed for every client, and
-        the others are as they were.
+        All of these slots must be filled. When this returns, each of them is trimmed for every
+        client, and the others are unchanged.
 
         Raises:
-            Unavailable: No answer in time. Some slots may be deleted, now or later.
+            Unavailable: The call timed out. Some slots may be deleted, now or later.
         """
 
     async def read_cell(self, name: str) -> bytes | None:
-        """Return a cell's value, linearizably; None if it was never set.
+        """Return a cell's value (a linearizable read), or None if it was never set.
 
         Raises:
-            Unavailable: No answer in time.
-            Corrupt: The cell does not hold what was written there.
+            Unavailable: The call timed out.
+            Corrupt: The cell does not hold what was written to it.
         """
 
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         """Set a cell if it holds `old` (None: if it was never set); return whether it was set.
 
         Raises:
-            Indeterminate: No answer in time; the swap may still happen, once.
-            Unavailable: The store refused; the swap did not happen and will not.
+            Indeterminate: The call timed out. The swap may still happen, at most once.
+            Unavailable: The store rejected the call. The swap did not happen and never will.
         """
 
 
 class ChainedOrderStore(OrderStore, Protocol):
-    """An order store that also checks the slot before, because it may go back to an earlier state.
+    """An order store that also checks the previous slot, because the store may be rolled back.
 
-    That happens when a backup is restored, or when a replica takes over that lagged. A node that
-    knows the lost entries must not write then.
+    That happens when a backup is restored, or when a lagging replica takes over. A node that knows
+    the lost entries must not write afterwards.
     """
 
     async def append_after(self, slot: Slot, entry: bytes, before: bytes) -> AppendOutcome:
-        """Append, if the slot before was trimmed or its entry begins with `before`.
+        """Append if the previous slot was trimmed, or its entry starts with `before`.
 
-        Both are checked in the same atomic step as the slot itself.
+        Both conditions are checked in the same atomic step as the slot itself.
 
         Raises:
-            Corrupt: It holds something else, or nothing; nothing was done.
+            Corrupt: The previous slot is empty or holds another entry; nothing was done.
             InvalidRequest, Unavailable: See `append`.
         """
 
@@ -161,7 +160,7 @@ class ChainedOrderStore(OrderStore, Protocol):
 def append_after(
     store: OrderStore, slot: Slot, entry: bytes, before: bytes
 ) -> Coroutine[Any, Any, AppendOutcome]:
-    """Append; also check the entry before, if `before` is known and the store can check it."""
+    """Append, and check the previous entry if `before` is known and the store supports it."""
     if not before or not hasattr(store, "append_after"):
         return store.append(slot, entry)
     return cast("ChainedOrderStore", store).append_after(slot, entry, before)
@@ -169,31 +168,31 @@ def append_after(
 
 @runtime_checkable
 class LoadableOrderStore(OrderStore, Protocol):
-    """An order store that can take over the journal of another one."""
+    """An order store that can import the journal of another one."""
 
     async def load(self, start: Slot, entries: Sequence[bytes]) -> None:
         """Fill the slots from `start` on, in a journal to which no node appends.
 
-        If the slot before is empty, all slots below `start` count as trimmed. Does nothing to slots
-        that are filled, so repeating it is harmless; read them to see what they hold.
+        If the previous slot is empty, all slots below `start` count as trimmed. Filled slots are
+        left unchanged, so the call is idempotent. Read them to verify their contents.
 
         Raises:
-            Unavailable: No answer in time. Some slots may be filled, now or later.
+            Unavailable: The call timed out. Some slots may be filled, now or later.
         """
 
 
 class BlobsLost(NamedTuple):
-    """An entry was not appended, because the store does not hold blobs that it needs."""
+    """An entry was not appended, because blobs that it refers to are missing from the store."""
 
     names: Sequence[str]
     """The missing blobs."""
 
 
 class JointStore(ChainedOrderStore, Protocol):
-    """An order store that also holds the blobs, and may lose the newest of both.
+    """An order store that also holds the blobs, and may lose recent writes of both.
 
-    A replica that lagged may have every slot and lack a blob that was stored just before it took
-    over. Nothing may name such a blob.
+    A lagging replica may have every slot but lack a blob that was stored just before it took over.
+    No entry may refer to such a blob.
     """
 
     async def append_with_blobs(
@@ -201,8 +200,8 @@ class JointStore(ChainedOrderStore, Protocol):
     ) -> AppendOutcome | BlobsLost:
         """Append as `append_after` does, if the store holds all these blobs.
 
-        They are checked in the same atomic step. After `BlobsLost` this call did nothing, and will
-        do nothing.
+        They are checked in the same atomic step. After `BlobsLost`, this call had no effect and
+        never will.
 
         Raises:
             Corrupt, InvalidRequest, Unavailable: See `append_after`.
@@ -212,7 +211,7 @@ class JointStore(ChainedOrderStore, Protocol):
 def append_with_blobs(
     store: OrderStore, slot: Slot, entry: bytes, before: bytes, blobs: Sequence[str]
 ) -> Coroutine[Any, Any, AppendOutcome | BlobsLost]:
-    """Append as `append_after` does; also check that the blobs are stored, if the store can."""
+    """Like `append_after`, but also check that the blobs exist if the store supports it."""
     if not blobs or not hasattr(store, "append_with_blobs"):
         return append_after(store, slot, entry, before)
     return cast("JointStore", store).append_with_blobs(slot, entry, before, blobs)
@@ -220,7 +219,7 @@ def append_with_blobs(
 
 @dataclass(frozen=True, slots=True)
 class Room:
-    """The space on the disk of an order store, which the blobs share."""
+    """The disk space of an order store, which it shares with the blobs."""
 
     free_bytes: int
     total_bytes: int
@@ -230,16 +229,16 @@ class RoomyOrderStore(OrderStore, Protocol):
     """An order store that knows how much disk space is left."""
 
     async def room(self) -> Room:
-        """Return how much space there is.
+        """Return the free and total disk space.
 
         Raises:
-            Unavailable: No answer in time.
+            Unavailable: The call timed out.
         """
 
 
 async def room_of(store: OrderStore) -> Room | None:
-    """Return how much space a store has; None if it does not know."""
-    # `store` may be a wrapper that passes on every call, to a store without this method.
+    """Return a store's disk space, or None if the store does not report it."""
+    # Check the type: `store` may be a proxy that forwards any attribute, even a missing one.
     if not hasattr(type(store), "room"):
         return None
     room: Room | None = await store.room()  # type: ignore[attr-defined]  # see `RoomyOrderStore`
@@ -253,44 +252,44 @@ class BlobStore(Protocol):
     """Whether blobs can be deleted. If not, `delete` does nothing."""
 
     async def put(self, name: str, data: bytes) -> None:
-        """Store a blob; durable when this returns. Repeating it with the same data is harmless.
+        """Store a blob durably. Repeating a put with the same data is harmless.
 
-        Every get of every client that begins after this returned finds it.
+        Once a put has returned, every later get by any client finds the blob.
 
         Raises:
-            Unavailable: The blob may be stored, now or later. Put it again.
+            Unavailable: The blob may be stored, now or later. Retry the put.
         """
 
     async def get(self, name: str) -> bytes | None:
-        """Return a blob's bytes; None if it certainly was not stored when the call began.
+        """Return a blob's bytes, or None if it definitely did not exist when the call began.
 
-        Where a store's reads may be stale, the adapter makes sure before it says None. A blob that
-        one client got is there for every client from then on, until it is deleted.
+        If a store's reads can be stale, the adapter confirms a miss before it returns None. Once
+        any client has read a blob, it is visible to all clients until it is deleted.
 
         Raises:
-            Unavailable: No answer in time.
-            Corrupt: The stored bytes are not those that were put.
+            Unavailable: The call timed out.
+            Corrupt: The stored bytes differ from those that were put.
         """
 
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        """Return at most `size_bytes` of a blob's bytes, from `position` on.
+        """Return at most `size_bytes` of a blob, starting at `position`.
 
-        Fewer come only where the blob ends: `get_range` gives what the same slice of `get` gives,
-        and None where `get` gives None.
+        The result is shorter only at the end of the blob: `get_range` returns a slice of the result
+        of `get`, and None if `get` returns None.
 
         Raises:
-            Unavailable: No answer in time.
-            Corrupt: The stored bytes are not those that were put.
+            Unavailable: The call timed out.
+            Corrupt: The stored bytes differ from those that were put.
         """
 
     async def delete(self, name: str) -> None:
-        """Delete a blob, if the store can; there may be none of that name.
+        """Delete a blob, if the store can. A missing blob is not an error.
 
-        No node may need it any more. When this returns, a blob that was deleted stays gone for
-        every client; only a put of it that is still under way may bring it back.
+        The caller must ensure that no node needs the blob. When this returns, the blob stays
+        deleted for every client, unless a put that is still in flight restores it.
 
         Raises:
-            Unavailable: No answer in time. The blob may be deleted, now or later.
+            Unavailable: The call timed out. The blob may be deleted, now or later.
         """
 
 
@@ -299,35 +298,36 @@ class SearchableBlobStore(BlobStore, Protocol):
     """A blob store that knows whether it has any blobs."""
 
     async def is_empty(self) -> bool:
-        """Return whether there is no blob of this journal, whatever its name.
+        """Return whether this journal has no blobs at all.
 
         Raises:
-            Unavailable: No answer in time.
+            Unavailable: The call timed out.
         """
 
 
 class Peers(Protocol):
-    """The other nodes. Messages may be lost, delayed, doubled and reordered; never altered.
+    """The other nodes. Messages may be lost, delayed, duplicated or reordered, but never altered.
 
-    A link that loses nothing delivers everything. The program that built the node passes it each
-    message that arrives, with the sender's name.
+    A lossless link delivers every message. The program that created the node passes it each
+    incoming message with the sender's id.
     """
 
     node_id: str
-    """This node."""
+    """The id of this node."""
 
     node_ids: list[str]
-    """Every node that may exist, this one included.
+    """The ids of all nodes that may exist, including this one.
 
-    The list object stays the same. Where nodes come and go, its contents change.
+    The list is updated in place when nodes join or leave.
     """
 
     def send(self, node_id: str, message: bytes) -> None:
-        """Send a message to another node; never waits, promises nothing.
+        """Send a message to another node, without waiting and without a delivery guarantee.
 
-        It arrives whole at that node and no other, with the name of this one, or not at all. To a
-        node that is away, or that is none of `node_ids`, it is lost, and nothing is raised. Some
-        links also lose messages that are longer than `MESSAGE_BYTES_MAX`.
+        A message arrives intact, only at its target and with this node's id, or not at all. If the
+        target is down, the message is silently dropped. If the target is not in `node_ids`, the
+        message is silently dropped too. Some links also drop messages longer than
+        `MESSAGE_BYTES_MAX`.
         """
 
 
@@ -335,4 +335,4 @@ class Clock(Protocol):
     """The wall clock. Deadlines and intervals use the event loop's own time instead."""
 
     def now_ms(self) -> int:
-        """Return milliseconds since 1970, UTC. May jump."""
+        """Return milliseconds since the Unix epoch. The value may jump."""

@@ -1,4 +1,4 @@
-"""What every blob store must do: examples, and a race whose recorded calls are judged."""
+"""The contract suite for blob stores: sequential examples, and linearizability under races."""
 
 import asyncio
 import contextlib
@@ -22,17 +22,17 @@ from tidings.testing.contract.history import History, RecordingBlobStore
 from tidings.testing.contract.unreliable import Link, UnreliableBlobStore, until_answered
 
 ROUNDS = 20
-"""How many blobs go from one client to all others; a stale view does not show every time."""
+"""The number of blobs per visibility check, since a stale read does not occur every time."""
 
 DELETES_BESIDE_READERS = 50
-"""Few of them come at the one moment that matters."""
+"""The number of deletes that race with readers. Few of them hit the critical moment."""
 
 RACE_BLOBS = 12
 RACE_GETS = 40
 RANGE_CHANCE = 0.3
 
 RANGED_BYTES = 200_001
-"""Ranges are cut from a blob of this size: larger than any block a store may keep it in."""
+"""The size of the blob for range reads: larger than any block that a store may use."""
 
 MEBIBYTE = 1024 * 1024
 
@@ -40,29 +40,25 @@ MEBIBYTE = 1024 * 1024
 class BlobPromise(StrEnum):
     """Sentences of `tidings.ports.BlobStore`."""
 
-    PUT = "Every get of every client that begins after this returned finds it."
-    REPEAT = "Repeating it with the same data is harmless."
-    GET = "Return a blob's bytes; None if it certainly was not stored when the call began."
-    MISS = "Where a store's reads may be stale, the adapter makes sure before it says None."
-    LASTING = (
-        "A blob that one client got is there for every client from then on, until it is deleted."
-    )
-    RANGE = "`get_range` gives what the same slice of `get` gives,"
-    RANGE_MISS = "and None where `get` gives None."
-    DELETE = (
-        "stays gone for every client; only a put of it that is still under way may bring it back."
-    )
-    DELETE_NONE = "Delete a blob, if the store can; there may be none of that name."
+    PUT = "Once a put has returned, every later get by any client finds the blob."
+    REPEAT = "Repeating a put with the same data is harmless."
+    GET = "Return a blob's bytes, or None if it definitely did not exist when the call began."
+    MISS = "If a store's reads can be stale, the adapter confirms a miss before it returns None."
+    LASTING = "Once any client has read a blob, it is visible to all clients until it is deleted."
+    RANGE = "`get_range` returns a slice of the result of `get`,"
+    RANGE_MISS = "and None if `get` returns None."
+    DELETE = "stays deleted for every client, unless a put that is still in flight restores it."
+    DELETE_NONE = "A missing blob is not an error."
     CANNOT_DELETE = "If not, `delete` does nothing."
-    EMPTY = "Return whether there is no blob of this journal, whatever its name."
-    NAMES = "A name is any text without NUL, and not empty."
+    EMPTY = "Return whether this journal has no blobs at all."
+    NAMES = "A name is any non-empty string without NUL."
 
 
 BlobTrial = Trial[BlobStore]
 
 
 async def blob_that_was_never_put_is_missing(trial: BlobTrial) -> None:
-    """Whatever else was put, also under names that begin in the same way."""
+    """A blob is missing even if other blobs share a prefix with its name."""
     writer, *_ = trial.clients
     for name in ("x", "a", "a/b", "a/b/c/d"):
         for store in trial.clients:
@@ -74,7 +70,7 @@ async def blob_that_was_never_put_is_missing(trial: BlobTrial) -> None:
 
 
 async def blob_is_found_by_its_writer(trial: BlobTrial) -> None:
-    """A client finds what it put itself, even after it looked for it in vain."""
+    """A client reads its own put, even after an earlier miss."""
     for number, store in enumerate([*trial.clients] * ROUNDS):
         name = f"blob/{number}"
         await _require(store, name, None, BlobPromise.GET)
@@ -83,7 +79,7 @@ async def blob_is_found_by_its_writer(trial: BlobTrial) -> None:
 
 
 async def blob_is_found_by_every_other_client(trial: BlobTrial) -> None:
-    """As soon as the put has returned: by clients that only read, and that looked before."""
+    """Other clients find a blob once the put returns, even read-only ones that missed before."""
     writer, *others = trial.clients
     for number in range(ROUNDS):
         name = f"blob/{number}"
@@ -95,7 +91,7 @@ async def blob_is_found_by_every_other_client(trial: BlobTrial) -> None:
 
 
 async def blob_that_is_put_again_stays(trial: BlobTrial) -> None:
-    """By whomever: a put that got no answer is repeated, and may arrive late."""
+    """Any client may repeat a put: one that timed out is retried, and may arrive late."""
     for _ in range(3):
         for store in trial.clients:
             await store.put("x", b"same")
@@ -104,7 +100,7 @@ async def blob_that_is_put_again_stays(trial: BlobTrial) -> None:
 
 
 async def blobs_of_every_size_come_back_byte_for_byte(trial: BlobTrial) -> None:
-    """From none to a mebibyte, of every byte there is."""
+    """Blobs from 0 bytes to 1 MiB, with every byte value, are returned unchanged."""
     writer, reader, *_ = trial.clients
     rng = trial.random("data")
     blobs = [b"", b"\0", b"\xff\xfe\n\r\n ", "ü".encode(), bytes(range(256))]
@@ -116,7 +112,7 @@ async def blobs_of_every_size_come_back_byte_for_byte(trial: BlobTrial) -> None:
 
 
 async def blobs_of_different_names_are_different(trial: BlobTrial) -> None:
-    """Names with slashes, spaces and letters from everywhere; compared exactly."""
+    """Names are compared exactly, including slashes, spaces and non-ASCII characters."""
     writer, reader, *_ = trial.clients
     names = ["a", "a/b", "a/b/c", "A", "a b", "a%2Fb", "a\\b", "ü", "u\u0308", "雪/❄", "."]
     names.append("n" * NAME_CHARACTERS_MAX)
@@ -128,13 +124,13 @@ async def blobs_of_different_names_are_different(trial: BlobTrial) -> None:
 
 
 async def ranges_are_slices_of_the_blob(trial: BlobTrial) -> None:
-    """Also those that begin or end in odd places, at its end, beyond it, or take nothing."""
+    """Ranges may be unaligned or empty, and may reach or start beyond the end."""
     writer, reader, *_ = trial.clients
     data = trial.random("data").randbytes(RANGED_BYTES)
     await writer.put("x", data)
     await writer.put("empty", b"")
-    places = [0, 1, 4095, 4096, 65_535, 65_537, RANGED_BYTES - 1, RANGED_BYTES, RANGED_BYTES + 9]
-    for position in places:
+    positions = [0, 1, 4095, 4096, 65_535, 65_537, RANGED_BYTES - 1, RANGED_BYTES, RANGED_BYTES + 9]
+    for position in positions:
         for size_bytes in (0, 1, 100, 4096, 70_000, 2 * RANGED_BYTES):
             expected = data[position : position + size_bytes]
             await _require_range(reader, "x", (position, size_bytes), expected)
@@ -142,18 +138,18 @@ async def ranges_are_slices_of_the_blob(trial: BlobTrial) -> None:
 
 
 async def range_of_a_missing_blob_is_missing(trial: BlobTrial) -> None:
-    """However little of it is asked for, and whatever was asked before it was put."""
+    """Any range of a missing blob is None, even an empty one, and the miss is not cached."""
     writer, *_ = trial.clients
     for number, store in enumerate(trial.clients):
         name = f"blob/{number}"
-        for place in ((0, 0), (0, 1), (5, 10)):
-            await _require_range(store, name, place, None)
+        for span in ((0, 0), (0, 1), (5, 10)):
+            await _require_range(store, name, span, None)
         await writer.put(name, b"0123456789")
         await _require_range(store, name, (5, 10), b"56789")
 
 
 async def blob_that_is_deleted_stays_gone(trial: BlobTrial) -> None:
-    """For every client, and no other blob with it; where a store cannot delete, nothing happens."""
+    """A delete affects every client and no other blob, or nothing if it is unsupported."""
     for number, store in enumerate(trial.clients):
         name = f"blob/{number}"
         for other in (name, f"{name}/x", "blob"):
@@ -171,7 +167,7 @@ async def blob_that_is_deleted_stays_gone(trial: BlobTrial) -> None:
 
 
 async def blob_may_be_deleted_twice_or_never_have_been(trial: BlobTrial) -> None:
-    """A delete that got no answer is repeated, perhaps by another client."""
+    """A delete that timed out is retried, perhaps by another client."""
     await trial.clients[0].put("x", b"data")
     for name in ("x", "never"):
         for store in (*trial.clients, *trial.clients):
@@ -184,15 +180,13 @@ async def blob_may_be_deleted_twice_or_never_have_been(trial: BlobTrial) -> None
 
 
 async def store_with_a_blob_is_not_empty(trial: BlobTrial) -> None:
-    """A store that knows it says so, wherever the blob is."""
+    """A searchable store finds a blob under any name."""
     writer, reader, *_ = trial.clients
     if not isinstance(reader, SearchableBlobStore):
         return
     for name in ("x", "a/b/1", "data/a/1"):
         is_empty = await reader.is_empty()
-        require(
-            condition=is_empty, promise=BlobPromise.EMPTY, found="an empty store says it is not"
-        )
+        require(condition=is_empty, promise=BlobPromise.EMPTY, found="a new store is not empty")
         await writer.put(name, b"data")
         is_empty = await reader.is_empty()
         require(condition=not is_empty, promise=BlobPromise.EMPTY, found=f"{name} is not seen")
@@ -211,12 +205,12 @@ async def blob_that_is_deleted_while_it_is_read_is_whole_or_missing(trial: BlobT
         while not is_last:
             is_last = deleted.is_set()
             try:
-                found = await store.get(name)
+                result = await store.get(name)
             except Corrupt as error:
-                text = f'"{BlobPromise.GET}" is broken beside a delete: {error}'
+                text = f'"{BlobPromise.GET}" is broken during a delete: {error}'
                 raise ContractError(text) from error
-            if found is not None:
-                require_equal(found, data, BlobPromise.GET, of=f"get({name!r}) beside a delete")
+            if result is not None:
+                require_equal(result, data, BlobPromise.GET, of=f"get({name!r}) during a delete")
             await asyncio.sleep(0)
 
     for number in range(DELETES_BESIDE_READERS):
@@ -232,7 +226,7 @@ async def blob_that_is_deleted_while_it_is_read_is_whole_or_missing(trial: BlobT
 
 
 async def puts_and_gets_that_race_are_linearizable(trial: BlobTrial) -> None:
-    """Clients that put the same blobs and look for them, over links that lose and delay."""
+    """Clients put and get the same blobs over lossy, slow links."""
     history = History()
     async with asyncio.TaskGroup() as tasks:
         for number, store in enumerate(trial.clients):
@@ -265,7 +259,7 @@ async def _get_any(store: RecordingBlobStore, rng: Random) -> None:
 
 
 async def deletes_that_race_are_linearizable(trial: BlobTrial) -> None:
-    """Clients that put, look for and delete the same blobs, over links that lose and delay."""
+    """Clients put, get and delete the same blobs over lossy, slow links."""
     history = History()
     async with asyncio.TaskGroup() as tasks:
         for number, store in enumerate(trial.clients):
@@ -300,15 +294,15 @@ async def _require_range(
     promise: str | None = None,
 ) -> None:
     promise = promise or (BlobPromise.RANGE_MISS if data is None else BlobPromise.RANGE)
-    found = await store.get_range(name, *place)
-    require_equal(found, data, promise, of=f"get_range({name!r:.20}, {place[0]}, {place[1]})")
+    actual = await store.get_range(name, *place)
+    require_equal(actual, data, promise, of=f"get_range({name!r:.20}, {place[0]}, {place[1]})")
 
 
 def blob_store_checks() -> dict[str, Check[BlobStore]]:
-    """Return every check of a blob store by its name.
+    """Return all blob store checks by name.
 
-    Examples need a store that answers in time. Those that end with `linearizable` also stand
-    `Unavailable`.
+    The examples require a store that responds in time. The checks whose names end in `linearizable`
+    also tolerate `Unavailable`.
     """
     return named(
         blob_that_was_never_put_is_missing,
@@ -332,7 +326,7 @@ async def check_blob_store(make: Make[BlobStore], seed: int = 0) -> None:
     """Run every check, each on a new store.
 
     Raises:
-        ContractError: The contract is broken.
+        ContractError: The store violates the contract.
     """
     for check in blob_store_checks().values():
         await check(make, seed)

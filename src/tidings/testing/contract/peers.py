@@ -1,4 +1,4 @@
-"""What every way between nodes must do, whether it loses messages or not."""
+"""The contract suite for networks between nodes, both lossy and lossless."""
 
 import asyncio
 from collections.abc import Callable
@@ -10,59 +10,59 @@ from tidings.ports import MESSAGE_BYTES_MAX, Peers
 from tidings.testing.contract.check import Check, Make, Trial, named, require, require_equal
 
 MESSAGES = 30
-"""How many messages go each way."""
+"""The number of messages in each direction."""
 
 SIZE_MAX = 2000
 
 ARRIVAL_S_MAX = 2.0
-"""How long a message may take; over a link that may lose some, so long is waited for all."""
+"""The delivery timeout. On a lossy link, a check may wait this long in full."""
 
 TICK_S = 0.01
 
 AFTERWARDS_S = 0.1
-"""What should not arrive at all gets this much longer to do so."""
+"""The extra wait for messages that should not arrive at all."""
 
 
 class PeersPromise(StrEnum):
     """Sentences of `tidings.ports.Peers`."""
 
-    THIS = "This node."
-    ALL = "Every node that may exist, this one included."
-    UNALTERED = "Messages may be lost, delayed, doubled and reordered; never altered."
-    TARGET = "It arrives whole at that node and no other, with the name of this one, or not at all."
-    NOBODY = "that is none of `node_ids`, it is lost, and nothing is raised."
-    AWAY = "it is lost, and nothing is raised."
-    NO_LOSS = "A link that loses nothing delivers everything."
+    THIS = "The id of this node."
+    ALL = "The ids of all nodes that may exist, including this one."
+    UNALTERED = "Messages may be lost, delayed, duplicated or reordered, but never altered."
+    TARGET = "A message arrives intact, only at its target and with this node's id, or not at all."
+    NOBODY = "If the target is not in `node_ids`, the message is silently dropped too."
+    AWAY = "If the target is down, the message is silently dropped."
+    NO_LOSS = "A lossless link delivers every message."
 
 
 @dataclass(frozen=True, slots=True)
 class PeersNode:
-    """One node of a network that is tried."""
+    """One node of the network under test."""
 
     peers: Peers
     stop: Callable[[], None]
-    """Takes the node away, as a crash does."""
+    """Stops the node as if it had crashed."""
     received: list[tuple[str, bytes]] = field(default_factory=list)
-    """What arrived, with its sender; the network adds to it."""
+    """The received messages with their senders. The network appends to this list."""
 
 
 PeersTrial = Trial[PeersNode]
 
 
 class Mail:
-    """What was sent between the nodes of a trial, and whether what arrives fits it."""
+    """Records the messages sent in a trial, and compares them with the ones that arrive."""
 
     def __init__(self, trial: PeersTrial) -> None:
         self._nodes = {node.peers.node_id: node for node in trial.clients}
         self._sent: dict[tuple[str, str, bytes], None] = {}
 
     def send(self, source: str, target: str, message: bytes) -> None:
-        """Send, and remember it."""
+        """Send and record a message."""
         self._sent[source, target, message] = None
         self._nodes[source].peers.send(target, message)
 
     async def wait(self) -> None:
-        """Wait until everything has arrived, or could have, and a little longer."""
+        """Wait until all messages have arrived or timed out, and then a little longer."""
         for _ in range(round(ARRIVAL_S_MAX / TICK_S)):
             if not self.missing():
                 break
@@ -70,7 +70,7 @@ class Mail:
         await asyncio.sleep(AFTERWARDS_S)
 
     def missing(self) -> list[tuple[str, str, bytes]]:
-        """Return what has not arrived."""
+        """Return the messages that have not arrived."""
         arrived = dict.fromkeys(
             (source, target, message)
             for target, node in self._nodes.items()
@@ -79,7 +79,7 @@ class Mail:
         return [letter for letter in self._sent if letter not in arrived]
 
     def require_only_what_was_sent(self) -> None:
-        """Demand that all that arrived was sent so, from there, to there."""
+        """Assert that each received message was sent, with the same sender and target."""
         messages = dict.fromkeys(message for _, _, message in self._sent)
         for target, node in self._nodes.items():
             for source, message in node.received:
@@ -92,23 +92,23 @@ class Mail:
                 require(
                     condition=(source, target, message) in self._sent,
                     promise=PeersPromise.TARGET,
-                    found=f"{what}, which was sent by another or to another",
+                    found=f"{what}, which had a different sender or target",
                 )
 
 
 async def nodes_know_each_other(trial: PeersTrial) -> None:
-    """All names differ, and all nodes have the same list."""
+    """Node ids are unique, and all nodes have the same list."""
     names = [node.peers.node_id for node in trial.clients]
     require_equal(len(dict.fromkeys(names)), len(names), PeersPromise.THIS, of="counting names")
     for node in trial.clients:
-        found = sorted(node.peers.node_ids)
+        node_ids = sorted(node.peers.node_ids)
         require_equal(
-            found, sorted(names), PeersPromise.ALL, of=f"node_ids of {node.peers.node_id}"
+            node_ids, sorted(names), PeersPromise.ALL, of=f"node_ids of {node.peers.node_id}"
         )
 
 
 async def messages_arrive_as_they_were_sent(trial: PeersTrial) -> None:
-    """Whatever is lost: what arrives is unaltered, at the right node, from the right one."""
+    """A message that arrives is unaltered, and has the right sender and target."""
     mail = Mail(trial)
     _send_to_each_other(trial, mail)
     await mail.wait()
@@ -116,7 +116,7 @@ async def messages_arrive_as_they_were_sent(trial: PeersTrial) -> None:
 
 
 async def largest_message_is_whole_or_lost(trial: PeersTrial) -> None:
-    """No message is cut, also none that is longer than it may be."""
+    """No message is truncated, not even one that exceeds the limit."""
     mail = Mail(trial)
     source, target, *_ = (node.peers.node_id for node in trial.clients)
     rng = trial.random("message")
@@ -127,7 +127,7 @@ async def largest_message_is_whole_or_lost(trial: PeersTrial) -> None:
 
 
 async def message_to_nobody_is_lost(trial: PeersTrial) -> None:
-    """Names that no node has are no error, and whatever else is sent is not disturbed."""
+    """Sending to an unknown id is not an error, and does not affect other messages."""
     mail = Mail(trial)
     for name in ("nobody", "", "n 99", "ü"):
         _send_safely(trial.clients[0], name, PeersPromise.NOBODY)
@@ -137,7 +137,7 @@ async def message_to_nobody_is_lost(trial: PeersTrial) -> None:
 
 
 async def message_to_a_node_that_is_away_is_lost(trial: PeersTrial) -> None:
-    """The others talk on; what was on its way may still arrive."""
+    """The other nodes keep communicating. Messages in flight may still arrive."""
     first, second, away = trial.clients
     mail = Mail(Trial([first, second], trial.seed))
     away.stop()
@@ -150,7 +150,7 @@ async def message_to_a_node_that_is_away_is_lost(trial: PeersTrial) -> None:
 
 
 async def everything_arrives(trial: PeersTrial) -> None:
-    """Where no message is lost, each arrives: the empty one, the largest one, all of a burst."""
+    """A lossless link delivers the empty message, the largest one, and all of a burst."""
     mail = Mail(trial)
     _send_to_each_other(trial, mail)
     largest = trial.random("largest").randbytes(MESSAGE_BYTES_MAX)
@@ -176,21 +176,21 @@ def _send_to_each_other(trial: PeersTrial, mail: Mail) -> None:
 
 
 def _message(rng: Random, beginning: str) -> bytes:
-    """Return bytes of any kind that no other message has."""
+    """Return a unique message with random content."""
     return beginning.encode() + rng.randbytes(rng.randrange(SIZE_MAX))
 
 
 def _send_safely(node: PeersNode, target: str, promise: str) -> None:
     try:
         node.peers.send(target, b"anybody there?")
-    except Exception as error:  # noqa: BLE001 -- that nothing is raised is what is tried
+    except Exception as error:  # noqa: BLE001 -- any exception violates the contract
         require(condition=False, promise=promise, found=f"send({target!r}) raised {error!r}")
 
 
 def peers_checks(*, is_lossless: bool) -> dict[str, Check[PeersNode]]:
-    """Return every check of the way between nodes by its name.
+    """Return all network checks by name.
 
-    With `is_lossless` also that everything arrives.
+    `is_lossless` adds the check that every message arrives.
     """
     checks = named(
         nodes_know_each_other,
@@ -206,7 +206,7 @@ async def check_peers(make: Make[PeersNode], seed: int = 0, *, is_lossless: bool
     """Run every check, each on a new network.
 
     Raises:
-        ContractError: The contract is broken.
+        ContractError: The network violates the contract.
     """
     for check in peers_checks(is_lossless=is_lossless).values():
         await check(make, seed)
