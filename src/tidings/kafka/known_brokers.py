@@ -1,4 +1,4 @@
-"""The brokers that clients learn of, and the one that each partition and group prefers."""
+"""The brokers that clients are told about, and the preferred broker of each partition and group."""
 
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
@@ -15,7 +15,7 @@ class Address(NamedTuple):
 
 
 class Listener(NamedTuple):
-    """Where the clients of one of a broker's listeners connect."""
+    """The advertised address of one of a broker's listeners."""
 
     host: str
     port: int
@@ -33,15 +33,15 @@ class KnownBroker(NamedTuple):
 
 
 class KnownBrokers(Protocol):
-    """The brokers of a cluster as this one knows them; at least one is alive."""
+    """This broker's view of the cluster. At least one broker is alive."""
 
     @property
     def node_ids(self) -> Sequence[int]:
-        """The node ids of those that are alive, in order."""
+        """The node ids of the live brokers, in ascending order."""
 
     @property
     def absent_ids(self) -> Sequence[int]:
-        """Node ids of brokers that are not alive and may come back, as after a restart."""
+        """The node ids of brokers that are down but may come back, for example after a restart."""
 
     @property
     def may_count_as_dead(self) -> bool:
@@ -49,7 +49,7 @@ class KnownBrokers(Protocol):
 
     @property
     def lowest_level(self) -> int:
-        """The lowest of the highest format levels that they know."""
+        """The highest format level that all brokers support."""
 
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         """Return the live brokers that have this listener, by node id, with their addresses."""
@@ -64,15 +64,15 @@ class KnownBrokers(Protocol):
         """
 
     async def unregister(self, node_id: int) -> None:
-        """Have all brokers forget one of `absent_ids`.
+        """Remove one of `absent_ids` from the cluster.
 
         Raises:
-            Unavailable, Indeterminate: They may still expect it.
+            Unavailable, Indeterminate: The broker may still be registered.
         """
 
 
 class OneBroker:
-    """A broker that is its whole cluster."""
+    """A cluster that consists of a single broker."""
 
     absent_ids = ()
     may_count_as_dead = False
@@ -110,7 +110,7 @@ _one_broker: type[KnownBrokers] = OneBroker
 
 
 class Replicas(NamedTuple):
-    """The brokers that clients are told to have a partition."""
+    """The brokers that clients see as a partition's replicas."""
 
     alive: Sequence[int]
     """The leader comes first."""
@@ -118,10 +118,10 @@ class Replicas(NamedTuple):
 
 
 def replicas(brokers: KnownBrokers, leader_id: int, factor: int) -> Replicas:
-    """Return as many brokers as a replication factor says, or all that there are.
+    """Return `factor` brokers as replicas, or all brokers if there are fewer.
 
-    Every broker serves every partition, so that any choice is true. This one is the same on all
-    brokers, and spreads: the leader, then those that follow it by node id, in a ring.
+    Every broker serves every partition, so any choice is valid. This one is deterministic and
+    evenly spread: the leader, followed by the next node ids in a ring.
     """
     if factor == 1:
         return Replicas([leader_id], [])
@@ -132,26 +132,26 @@ def replicas(brokers: KnownBrokers, leader_id: int, factor: int) -> Replicas:
 
 
 def broker_count(brokers: KnownBrokers) -> int:
-    """Return how many brokers the cluster has, with those that may come back."""
+    """Return the number of brokers, including the ones that may come back."""
     return len(brokers.node_ids) + len(brokers.absent_ids)
 
 
 def partition_key(topic: str, partition: int) -> TopicPartition:
-    """Return the name of a partition for `KnownBrokers.preferred`."""
+    """Return the key of a partition for `KnownBrokers.preferred`."""
     return TopicPartition(topic, partition)
 
 
 def group_key(group_id: str) -> str:
-    """Return the name of a consumer group for `KnownBrokers.preferred`."""
+    """Return the key of a consumer group for `KnownBrokers.preferred`."""
     return f"group/{group_id}"
 
 
 def transaction_key(transactional_id: str) -> str:
-    """Return what names a transactional id to `KnownBrokers.preferred`."""
+    """Return the key of a transactional id for `KnownBrokers.preferred`."""
     return f"transaction/{transactional_id}"
 
 
 def preferred_broker(brokers: KnownBrokers, listener: Listener, thing: str) -> KnownBroker | None:
-    """Return the broker that all clients should use for a thing; None if it lacks the listener."""
+    """Return the preferred broker for a key, or None if it lacks the listener."""
     node_id = brokers.preferred(thing)
-    return next((each for each in brokers.live(listener) if each.node_id == node_id), None)
+    return next((broker for broker in brokers.live(listener) if broker.node_id == node_id), None)

@@ -9,7 +9,7 @@ from tidings.protocol.security.settings import ClientAuth, LoginSettings, TlsSet
 
 @dataclass(frozen=True, slots=True)
 class ListenerSettings:
-    """An address where the broker listens, and the address that Metadata gives to its clients."""
+    """A listener's bind address, and the address that Metadata advertises for it."""
 
     name: str
     """All brokers use the same names. Empty for the unnamed listener."""
@@ -20,9 +20,9 @@ class ListenerSettings:
     """None for the address that the client used."""
     protocol: SecurityProtocol = SecurityProtocol.PLAINTEXT
     tls: TlsSettings | None = None
-    """The certificate of this listener, and whether clients need one. None for the broker's."""
+    """The listener's certificate and client authentication. None for the broker's."""
     login: LoginSettings | None = None
-    """How clients log in here. None for the broker's settings, which also name the first users."""
+    """The listener's SASL settings. None for the broker's, which also list the initial users."""
 
     def reached_at(self, address: Address) -> Listener:
         """Return the listener's address for a client that connected to `address`."""
@@ -35,7 +35,7 @@ class BrokerSettings:
     """The settings of a broker; docs/settings.md has their options."""
 
     node_id: int = 1
-    """The broker's number in responses to clients."""
+    """The broker's id in responses to clients."""
 
     host: str = "127.0.0.1"
     """The address to listen on."""
@@ -50,19 +50,19 @@ class BrokerSettings:
     """The port that clients connect to; None for the port that they used first."""
 
     listeners: tuple[ListenerSettings, ...] = ()
-    """Further listeners; each has a name."""
+    """Additional, named listeners."""
 
     has_unnamed_listener: bool = True
-    """Whether the broker listens on `host` and `port`, for clients without TLS and login."""
+    """Whether the broker has a plaintext listener on `host` and `port`."""
 
     tls: TlsSettings | None = None
-    """The certificate for all listeners with TLS that do not name another one.
+    """The certificate of all TLS listeners that do not have their own.
 
-    Where clients log in, they need no certificate, even if `client_auth` requires one.
+    SASL clients need no certificate, even if `client_auth` requires one.
     """
 
     login: LoginSettings = field(default_factory=LoginSettings)
-    """How clients log in, on all listeners with a login."""
+    """The default SASL settings of all listeners."""
 
     metrics_port: int | None = None
     """The port for `/metrics`, `/healthz` and `/readyz`; 0 for any free port, None for no port."""
@@ -71,7 +71,7 @@ class BrokerSettings:
     """The address for the metrics. None for `host`, or for 127.0.0.1 if the broker is secure."""
 
     auto_create_topics: bool = True
-    """Whether a topic is created when a client asks for its metadata."""
+    """Whether a missing topic is created when a client requests its metadata."""
 
     num_partitions: int = 1
     """The partition count of topics that are created without one."""
@@ -86,10 +86,10 @@ class BrokerSettings:
     """Defaults of other topic configs, as pairs of the topic config's name and a valid value."""
 
     retention_check_interval_ms: int = 5 * 60 * 1000
-    """How often the broker looks for records to delete."""
+    """How often the broker checks for records to delete."""
 
     compaction_interval_ms: int = 15 * 1000
-    """How often the broker looks for topics to compact."""
+    """How often the broker checks for topics to compact."""
 
     request_bytes_max: int = 100 * 1024 * 1024
     """The largest Produce request."""
@@ -98,16 +98,16 @@ class BrokerSettings:
     """The largest request of any other kind."""
 
     pipelined_requests_max: int = 16
-    """Requests of one connection in progress. At this limit the broker stops reading from it."""
+    """The maximum number of in-flight requests per connection. At the limit, reading pauses."""
 
     pipelined_bytes_max: int = 16 * 1024 * 1024
     """The same limit in bytes. The request that reaches it is still accepted."""
 
     memory_bytes_max: int = 256 * 1024 * 1024
-    """Bytes of requests in progress and of unsent responses, of all connections together."""
+    """The memory limit for in-flight requests and unsent responses, across all connections."""
 
     cache_bytes_max: int = 144 * 1024 * 1024
-    """Bytes for the caches of entries and blobs, and a ninth of it for index pages."""
+    """The size of the entry and blob caches, including one ninth for index pages."""
 
     idle_patience_s: float = 600.0
     """An idle connection is closed after this time."""
@@ -119,10 +119,10 @@ class BrokerSettings:
     """
 
     stall_bytes_per_s: int = 50_000
-    """A client gets one more second for each of these many bytes."""
+    """The minimum transfer rate: a client gets one extra second per this many bytes."""
 
     connections_max: int = 20_000
-    """Open connections. The broker closes further ones at once."""
+    """The maximum number of open connections. Further ones are closed immediately."""
 
     shutdown_patience_s: float = 0.7
     """How long requests in progress may take when the broker stops."""
@@ -131,13 +131,13 @@ class BrokerSettings:
     """How long the first generation of a group waits for more members."""
 
     group_session_timeout_min_ms: int = 6_000
-    """The shortest session time-out that a member may ask for."""
+    """The minimum session timeout that a member may request."""
 
     group_session_timeout_max_ms: int = 1_800_000
-    """The longest session time-out that a member may ask for."""
+    """The maximum session timeout that a member may request."""
 
     group_size_max: int = 1_000
-    """The most members of a group."""
+    """The maximum number of members in a group."""
 
     group_consumer_session_timeout_ms: int = 45_000
     """How long a group waits for the next heartbeat of a member of the new protocol."""
@@ -185,16 +185,16 @@ class BrokerSettings:
     """The highest values that clients may set for a group, unless the default is higher."""
 
     transaction_timeout_max_ms: int = 15 * 60 * 1000
-    """The longest transaction timeout that a producer may ask for."""
+    """The maximum transaction timeout that a producer may request."""
 
     transactional_id_expiration_ms: int = 7 * 24 * 60 * 60 * 1000
     """Transactional ids that are idle for this time are forgotten."""
 
     super_users: tuple[str, ...] = ()
-    """Principals that may do everything. If there are any, all other clients need ACLs."""
+    """Principals with all permissions. If there are any, all other clients need ACLs."""
 
     allow_everyone_if_no_acl_found: bool = False
-    """Whether all clients may use resources that no ACL names. Also switches ACLs on."""
+    """Whether resources without an ACL are open to all clients. Also enables ACLs."""
 
     offsets_retention_minutes: int = 7 * 24 * 60
     """How long a group without members keeps its committed offsets."""
@@ -202,19 +202,24 @@ class BrokerSettings:
     @property
     def is_secure(self) -> bool:
         """Whether a listener has TLS or a login."""
-        return any(each.protocol is not SecurityProtocol.PLAINTEXT for each in self.every_listener)
+        return any(
+            listener.protocol is not SecurityProtocol.PLAINTEXT for listener in self.every_listener
+        )
 
     @property
     def is_closed(self) -> bool:
         """Whether all clients must authenticate, by certificate or login."""
         return all(
-            each.protocol.has_login
-            or ((tls := self.tls_of(each)) is not None and tls.client_auth is ClientAuth.REQUIRED)
-            for each in self.every_listener
+            listener.protocol.has_login
+            or (
+                (tls := self.tls_of(listener)) is not None
+                and tls.client_auth is ClientAuth.REQUIRED
+            )
+            for listener in self.every_listener
         )
 
     def tls_of(self, listener: ListenerSettings) -> TlsSettings | None:
-        """Return a listener's certificate and its demands on clients; None if it has no TLS."""
+        """Return a listener's TLS settings, or None if it does not use TLS."""
         if not listener.protocol.is_encrypted:
             return None
         if listener.tls is None and self.tls is not None and listener.protocol.has_login:
@@ -228,9 +233,9 @@ class BrokerSettings:
     @property
     def own_tls(self) -> TlsSettings | None:
         """The certificate for other brokers and for the broker's web pages, if it has one."""
-        known = [self.tls, *(each.tls for each in self.every_listener)]
-        found = next((each for each in known if each is not None), None)
-        return None if found is None else replace(found, client_auth=ClientAuth.NONE)
+        candidates = [self.tls, *(item.tls for item in self.every_listener)]
+        first = next((item for item in candidates if item is not None), None)
+        return None if first is None else replace(first, client_auth=ClientAuth.NONE)
 
     @property
     def every_listener(self) -> tuple[ListenerSettings, ...]:

@@ -63,4 +63,4 @@ def decode_identity(cell: bytes) -> Identity:
     try:
         return msgspec.msgpack.decode(cell, type=Identity)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Corrupt(f"the cell {CELL} holds no identity of a cluster: {error}") from error
+        raise Corrupt(f"the cell {CELL} holds no valid cluster identity: {error}") from error

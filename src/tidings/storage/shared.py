@@ -101,7 +101,7 @@ async def open_shared(order_url: str, blobs_url: str) -> AsyncIterator[SharedSto
                 yield SharedStorage(order, blobs, identity, engine_on(order_url))
                 return
         if loop.time() >= say_at:
-            logger.warning("the broker waits for its stores: %s", reason)
+            logger.warning("the broker is waiting for its stores: %s", reason)
             say_at = loop.time() + SAY_AGAIN_S
         await asyncio.sleep(PAUSE_S)
 

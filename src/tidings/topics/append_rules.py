@@ -1,7 +1,7 @@
-"""Applies a topic's configs to a batch that is appended, like Kafka's LogValidator.
+"""Applies a topic's configs to an incoming batch, like Kafka's LogValidator.
 
-A batch is stored as its producer sent it, unless something in it has to change: its compression,
-its timestamps, a max timestamp that no record has, or offsets that are not 0, 1, 2 and so on.
+A batch is stored as its producer sent it, unless something must change: its compression, its
+timestamps, a wrong max timestamp, or offset deltas that are not consecutive.
 """
 
 from collections.abc import Mapping, Sequence
@@ -67,9 +67,9 @@ class AppendRules(NamedTuple):
     needs_keys: bool = False
     """Whether every record needs a key, as in compacted topics."""
     compression: Compression | None = None
-    """The compression of stored batches; None: that of the producer."""
+    """The compression of stored batches, or None to keep the producer's."""
     compression_level: int | None = None
-    """None: the default of the compression."""
+    """None for the codec's default."""
     decompressed_record_bytes_max: int = 2147483639
     """The largest record in a compressed batch, without its length prefix."""
 
@@ -92,36 +92,36 @@ class Accepted(NamedTuple):
     """The header that the producer sent."""
     max_timestamp_ms: int
     log_append_time_ms: int
-    """-1 if the records keep the time of their producer."""
+    """-1 if the records keep their producer's timestamps."""
 
 
 class TakesLong(Exception):
-    """A batch would hold the event loop for too long; accept it on another thread."""
+    """A batch would block the event loop for too long, and must be handled on another thread."""
 
 
 COMPRESSED_ON_LOOP_BYTES_MAX = 256 * 1024
-"""More compressed records would hold the event loop for too long, by what records usually have."""
+"""Above this compressed size, typical records would block the event loop for too long."""
 
 
 class Room:
-    """What the batches of one request may take, all together."""
+    """The decompression budget that all batches of one request share."""
 
     __slots__ = ("bytes_left", "is_on_loop")
 
     def __init__(
         self, decompressed_bytes_max: int = DECOMPRESSED_BYTES_MAX, *, is_on_loop: bool = False
     ) -> None:
-        """With `is_on_loop`, what takes longer raises `TakesLong`."""
+        """With `is_on_loop`, work that is too slow for the event loop raises `TakesLong`."""
         self.bytes_left = decompressed_bytes_max
         self.is_on_loop = is_on_loop
 
     def decompress(self, code: int, data: bytes, record_count: int) -> memoryview:
-        """Return the records of a batch; `code` is one of `Compression`.
+        """Return the decompressed records of a batch. `code` is a `Compression` value.
 
         Raises:
-            InvalidRequest: They are not compressed in that way.
-            TooManyBytes: There is no room for them.
-            TakesLong: There is none on the event loop.
+            InvalidRequest: The data is not valid for that codec.
+            TooManyBytes: The records exceed the budget.
+            TakesLong: The work is too slow for the event loop.
         """
         if self.is_on_loop and code and len(data) > COMPRESSED_ON_LOOP_BYTES_MAX:
             raise TakesLong
@@ -141,7 +141,7 @@ _DEFAULT = AppendRules()
 
 
 def rules_of(configs: Mapping[str, str]) -> AppendRules:
-    """Return the rules of a topic with these configs, all of which are well-formed."""
+    """Return the rules for a topic's configs, which must be valid."""
     if not configs:
         return _DEFAULT
     compression_type = configs.get("compression.type", "producer")
@@ -153,7 +153,7 @@ def rules_of(configs: Mapping[str, str]) -> AppendRules:
         int(configs.get("message.timestamp.after.max.ms", _DEFAULT.after_max_ms)),
         "compact" in configs.get("cleanup.policy", "").split(","),
         _COMPRESSIONS.get(compression_type),
-        # gzip calls its default -1; the levels of zstd may be negative.
+        # For gzip, -1 means the default. Negative levels are valid for zstd.
         None if level is None or (compression_type, level) == ("gzip", "-1") else int(level),
         int(configs.get("max.decompressed.message.bytes", _DEFAULT.decompressed_record_bytes_max)),
     )
@@ -167,10 +167,10 @@ def accept(
     now_ms: int,
     room: Room | None = None,
 ) -> Accepted | Refusal:
-    """Return the batch to store, or why the topic refuses it.
+    """Return the batch to store, or why the topic rejects it.
 
     Raises:
-        TakesLong: It does not fit `room`, which is that of the event loop.
+        TakesLong: `room` is for the event loop, and the batch needs too much work.
     """
     room = room or Room()
     header = check(data, produce_version=produce_version, size_bytes_max=rules.max_message_bytes)
@@ -180,13 +180,13 @@ def accept(
     if header.has_log_append_time and (
         rules.log_append_time or header.max_timestamp_ms == NO_TIMESTAMP_MS
     ):
-        # In other topics the records have their own timestamps.
+        # In other topics, the records' own timestamps apply.
         text = "producers may not set log-append time"
         return Refusal(ErrorCode.invalid_timestamp, text)
     try:
         records = room.decompress(header.compression_code, data, header.record_count)
     except TooManyBytes as error:
-        # Java's producer splits the batch then, and sends it again.
+        # The Java producer then splits the batch and retries.
         return Refusal(ErrorCode.message_too_large, str(error))
     except InvalidRequest as error:
         return Refusal(ErrorCode.invalid_record, str(error))
@@ -224,9 +224,9 @@ def accept_plain(
     joins: bool = False,
     room: Room | None = None,
 ) -> NewBatch | None:
-    """Return a batch that `accept` would store unchanged; None if `accept` must decide.
+    """The fast path: return a batch that `accept` would store unchanged, or None if unsure.
 
-    With a transactional id only a batch of a transaction is accepted; `joins` as in
+    With a transactional id, only transactional batches are accepted. For `joins`, see
     `InTransaction`.
 
     Raises:
@@ -265,9 +265,9 @@ def accept_plain(
 
 
 def find_malformed(data: bytes) -> str:
-    """Return why the records of a stored batch are malformed; empty if they are not.
+    """Return why the records of a stored batch are malformed, or "" if they are not.
 
-    Limits that only concern new batches are left out.
+    Limits that apply only to new batches are not checked.
     """
     header = read_header(data)
     try:
@@ -325,7 +325,7 @@ def _refuse(
                 code = ErrorCode.invalid_timestamp
                 config, side = ("before", "past") if time_ms < oldest_ms else ("after", "future")
                 text = (
-                    f"its timestamp {time_ms} lies farther in the {side} than "
+                    f"its timestamp {time_ms} is further in the {side} than "
                     f"message.timestamp.{config}.max.ms allows"
                 )
         errors.append(RecordError(place, text))
@@ -343,7 +343,7 @@ def _as_stored(
     *,
     is_changed: bool,
 ) -> bytes:
-    """Return the batch after the changes by the topic's configs; `records` are not compressed."""
+    """Return the batch with the topic's configs applied. `records` are decompressed."""
     code = header.compression_code if rules.compression is None else rules.compression
     attributes = header.attributes & ~(COMPRESSION_MASK | LOG_APPEND_TIME_BIT) | code
     if rules.log_append_time:

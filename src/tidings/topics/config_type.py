@@ -19,11 +19,11 @@ VALUE_CHARACTERS_MAX = 10_000
 
 
 class InvalidConfig(ValueError):
-    """A config is refused; the message says why."""
+    """A config is invalid. The message says why."""
 
 
 class ConfigType(IntEnum):
-    """The types of values, numbered as DescribeConfigs numbers them."""
+    """Value types, with the numbers that DescribeConfigs uses."""
 
     BOOLEAN = 1
     STRING = 2
@@ -59,19 +59,19 @@ class Config:
     """An integer between the limits that is invalid."""
     choices: tuple[str, ...] = ()
     is_duration: bool = False
-    """Whether the text is a duration, such as 10s, whose limits are in seconds."""
+    """Whether the value is a duration, such as 10s. Its limits are then in seconds."""
     check: Callable[[str], object] | None = None
     """Raises InvalidRequest for a string that is invalid."""
 
     def parse(self, value: str) -> str:
-        """Return the stored form of a value.
+        """Validate a value, and return its stored form.
 
         Raises:
-            InvalidConfig: The value is malformed or refused here.
+            InvalidConfig: The value is malformed or unsupported.
         """
         if len(value) > VALUE_CHARACTERS_MAX:
             raise InvalidConfig(
-                f"{self.name} has more than {VALUE_CHARACTERS_MAX} characters; give a shorter value"
+                f"{self.name} has more than {VALUE_CHARACTERS_MAX} characters; use a shorter value"
             )
         parsed = _PARSERS[self.type](self, value.strip())
         if self.treatment is Treatment.DEFAULT_ONLY and parsed != self.default:
@@ -95,10 +95,10 @@ def _boolean(config: Config, value: str) -> str:
 
 
 def duration_ms(value: str) -> int:
-    """Return the milliseconds of a duration: a number without a unit, as in other configs, or 10s.
+    """Parse a duration such as 10s into milliseconds. A plain number is in milliseconds.
 
     Raises:
-        InvalidRequest: It is none.
+        InvalidRequest: The value is not a duration.
     """
     seconds = read_duration(value)
     if seconds is not None:
@@ -138,12 +138,12 @@ def _string(config: Config, value: str) -> str:
 def _limits(config: Config, highest: int) -> str:
     most = highest if config.maximum is None else config.maximum
     least = "" if config.minimum is None else f" of at least {config.minimum}"
-    return f"number{least}, at most {most}"
+    return f"{least}, at most {most}"
 
 
-def _whole_number(config: Config, value: str) -> str:
+def _integer(config: Config, value: str) -> str:
     highest = _INT_MAX if config.type is ConfigType.INT else _LONG_MAX
-    wanted = "a whole " + _limits(config, highest)
+    wanted = "an integer" + _limits(config, highest)
     if config.excluded is not None:
         wanted += f", other than {config.excluded}"
     if not _NUMBER.fullmatch(value) or int(value) == config.excluded:
@@ -159,9 +159,9 @@ def _decimal(config: Config, value: str) -> str:
     try:
         number = float(value)
     except ValueError:
-        raise _refuse(config, value, "a " + _limits(config, _LONG_MAX)) from None
+        raise _refuse(config, value, "a number" + _limits(config, _LONG_MAX)) from None
     if not (config.minimum or 0) <= number <= (config.maximum or _LONG_MAX):
-        raise _refuse(config, value, "a " + _limits(config, _LONG_MAX))
+        raise _refuse(config, value, "a number" + _limits(config, _LONG_MAX))
     return str(number)
 
 
@@ -181,13 +181,13 @@ def _list(config: Config, value: str) -> str:
 _PARSERS = {
     ConfigType.BOOLEAN: _boolean,
     ConfigType.STRING: _string,
-    ConfigType.INT: _whole_number,
-    ConfigType.LONG: _whole_number,
+    ConfigType.INT: _integer,
+    ConfigType.LONG: _integer,
     ConfigType.DOUBLE: _decimal,
     ConfigType.LIST: _list,
 }
 
 
 def split_list(value: str) -> list[str]:
-    """Return the items of a list's value, each once, in order."""
+    """Split a comma-separated list, and remove duplicates."""
     return list(dict.fromkeys(item for part in value.split(",") if (item := part.strip())))

@@ -1,10 +1,9 @@
-"""Every topic config of Kafka 4, and its treatment here; then our own.
+"""Every topic config of Kafka 4 with its treatment in Tidings, followed by Tidings' own.
 
-Some configs take effect. Others are accepted without an effect, because their promise holds anyway.
-Of the rest only the default is accepted, because another value would promise something untrue.
-Lower bounds are easy to keep ("a tombstone stays at least this long"), so they are accepted where
-upper bounds are refused. Names, types, defaults and limits are those in DescribeConfigs of Apache
-Kafka 4.4.
+Some configs take effect. Others are accepted without effect, because the behavior that they request
+holds anyway. The rest accept only their default, because another value could not be honored. Lower
+bounds are easy to honor ("a tombstone stays at least this long"), so they are accepted where upper
+bounds are rejected. Names, types, defaults and limits match DescribeConfigs of Apache Kafka 4.4.
 """
 
 from collections.abc import Mapping
@@ -22,7 +21,7 @@ _ROWS = (
         broker_name="log.cleanup.policy",
         meaning=(
             "With 'delete', retention removes old records. With 'compact', the latest record of"
-            " each key stays, and records without a key are refused. Both together do both."
+            " each key is kept, and records without a key are rejected. They can be combined."
         ),
         choices=("compact", "delete"),
     ),
@@ -55,7 +54,7 @@ _ROWS = (
         broker_name="compression.type",
         meaning=(
             "How batches are stored. With 'producer' they stay as their producer compressed them;"
-            " otherwise the broker compresses those again that differ."
+            " otherwise the broker recompresses batches that use another codec."
         ),
         choices=("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"),
     ),
@@ -76,7 +75,7 @@ _ROWS = (
         treatment=Treatment.OBEYED,
         broker_name="log.cleaner.delete.retention.ms",
         meaning=(
-            "How long a record without value stays after its first compaction. The"
+            "How long a tombstone is kept after its first compaction. The"
             " next compaction after that removes it."
         ),
         minimum=0,
@@ -165,7 +164,7 @@ _ROWS = (
         default="9223372036854775807",
         treatment=Treatment.OBEYED,
         broker_name="log.cleaner.max.compaction.lag.ms",
-        meaning="A partition is compacted when its oldest new record is as old as this.",
+        meaning="A partition is compacted when its oldest new record reaches this age.",
         minimum=1,
     ),
     Config(
@@ -184,7 +183,7 @@ _ROWS = (
         default="1048588",
         treatment=Treatment.OBEYED,
         broker_name="message.max.bytes",
-        meaning="The largest record batch that a producer may send, compressed.",
+        meaning="The largest record batch that a producer may send, after compression.",
         minimum=0,
     ),
     Config(
@@ -239,7 +238,7 @@ _ROWS = (
         default="1",
         treatment=Treatment.ACCEPTED,
         broker_name="min.insync.replicas",
-        meaning=("The stores keep the copies. The value can be at most the number of brokers."),
+        meaning=("The stores provide replication. The value can be at most the number of brokers."),
         minimum=1,
     ),
     Config(
@@ -317,8 +316,8 @@ _ROWS = (
         treatment=Treatment.OBEYED,
         broker_name="log.segment.bytes",
         meaning=(
-            "Compaction takes records that so many bytes follow, or whose index page has ended."
-            " Partitions have no segment files."
+            "Records can be compacted once this many bytes follow them, or their index page is"
+            " complete. Partitions have no segment files."
         ),
         minimum=1048576,
     ),
@@ -347,7 +346,7 @@ _ROWS = (
         treatment=Treatment.OBEYED,
         broker_name="log.roll.ms",
         meaning=(
-            "Compaction takes records that are as old as this, or whose index page has ended."
+            "Records can be compacted once they reach this age, or their index page is complete."
             " Partitions have no segment files."
         ),
         minimum=1,
@@ -395,8 +394,8 @@ _OWN_ROWS = (
         treatment=Treatment.OBEYED,
         broker_name=None,
         meaning=(
-            "How long the table keeps records, such as 30d; -1 for no limit. Files are dropped"
-            " whole, once their newest record is older."
+            "How long the table keeps records, such as 30d; -1 for no limit. A file is dropped"
+            " once its newest record has expired."
         ),
         minimum=3600,
         maximum=36_500 * 86_400,
@@ -441,20 +440,20 @@ Kafka has no such config, so clients neither see nor change it.
 """
 
 OWN_CONFIGS: dict[str, Config] = {config.name: config for config in _OWN_ROWS}
-"""Those that Kafka does not have, by name."""
+"""The configs that Kafka does not have, by name."""
 
 TOPIC_CONFIGS: dict[str, Config] = {config.name: config for config in _ROWS} | OWN_CONFIGS
 """Every topic config, by name."""
 
 
 def parse_configs(configs: Mapping[str, str | None], *, broker_count: int = 1) -> dict[str, str]:
-    """Return the stored form of a topic's configs.
+    """Validate a topic's configs, and return their stored form.
 
-    Errors begin with Kafka's texts, which tools look for. `broker_count` is the number of brokers
-    in the cluster.
+    Errors start with Kafka's wording, which tools match. `broker_count` is the number of brokers in
+    the cluster.
 
     Raises:
-        InvalidConfig: A name is unknown, or a value is missing, malformed or refused here.
+        InvalidConfig: A name is unknown, or a value is missing, malformed or unsupported.
     """
     missing = [name for name, value in configs.items() if value is None]
     if missing:
@@ -478,10 +477,10 @@ def parse_configs(configs: Mapping[str, str | None], *, broker_count: int = 1) -
 
 
 def check_lags(configs: Mapping[str, str]) -> None:
-    """Check that the least compaction lag is not above the largest one.
+    """Check that the compaction lags are consistent.
 
     Raises:
-        InvalidConfig: They do.
+        InvalidConfig: The minimum lag exceeds the maximum.
     """
     least, most = (
         int(configs.get(name, TOPIC_CONFIGS[name].default))

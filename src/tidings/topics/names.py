@@ -20,13 +20,13 @@ _NAME = re.compile(r"[A-Za-z0-9._-]+")
 
 
 def name_refusal(name: str) -> str | None:
-    """Return why a topic cannot have this name; None if it can."""
+    """Return why a topic name is invalid, or None if it is valid."""
     if not name:
         return "a topic needs a name"
     if name in (".", ".."):
         return f"{name!r} cannot be the name of a topic"
     if len(name) > NAME_CHARACTERS_MAX:
-        return f"the name of a topic has at most {NAME_CHARACTERS_MAX} characters, not {len(name)}"
+        return f"a topic name may have at most {NAME_CHARACTERS_MAX} characters, not {len(name)}"
     if not _NAME.fullmatch(name):
         return f"{name!r} has characters other than ASCII letters, digits, '.', '_' and '-'"
     return None
@@ -36,9 +36,9 @@ class Names:
     """Finds topics whose names differ only in '.' and '_', which Kafka treats as equal."""
 
     def __init__(self, existing: Iterable[str]) -> None:
-        """Know the topics that exist."""
+        """`existing` are the names of the existing topics."""
         self._existing = existing
-        # By the name with '_' only. Most names have neither, so it is made when one has.
+        # Names by their form with '_' only. Built lazily, since most names have neither character.
         self._known: dict[str, str] | None = None
 
     def colliding(self, name: str) -> str | None:
@@ -52,7 +52,7 @@ class Names:
         return None if other == name else other
 
     def add(self, name: str) -> None:
-        """Note a topic that will exist."""
+        """Add the name of a topic that is about to be created."""
         if self._known is not None:
             self._known[name.replace(".", "_")] = name
 

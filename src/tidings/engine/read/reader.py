@@ -1,7 +1,7 @@
 """Reads record batches.
 
-The partition's index says where a batch is. Its newest part is in memory, the rest in index pages.
-The bytes come from caches or from the stores. Reading does not change the state.
+A partition's index locates each batch. Its newest part is in memory, and the rest is in index
+pages. The bytes come from caches or from the stores. Reading does not change the state.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ from tidings.types import Offset, TopicPartition
 T = TypeVar("T")
 
 MOVES_MAX = 100
-"""How often a read is repeated because its records were moved to a segment or a rewritten page."""
+"""The maximum number of attempts for a read whose records move to a segment or a rewritten page."""
 
 _timestamp = attrgetter("max_timestamp_ms")
 
@@ -55,7 +55,7 @@ class RecordBatch(msgspec.Struct, frozen=True, gc=False):
     base_offset: Offset
     last_offset: Offset
     appended_ms: int
-    """The publisher's wall clock at the append, in milliseconds since 1970."""
+    """The publisher's wall-clock time of the append, in milliseconds since the Unix epoch."""
     data: bytes
     max_timestamp_ms: int = -1
     """The highest timestamp of its records."""
@@ -85,20 +85,20 @@ class Reader:
     async def fetch(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int
     ) -> list[RecordBatch]:
-        """Return the batches that this node knows, in order, starting with the one with `offset`.
+        """Return consecutive batches known to this node, starting with the one containing `offset`.
 
-        Returns at least one batch, if there is any, and more while they fit `size_bytes_max`.
+        Returns at least one batch if there is any, and more while they fit `size_bytes_max`.
 
         Raises:
-            UnknownTopicOrPartition: This node knows of no such partition.
+            UnknownTopicOrPartition: This node does not know the partition.
             OffsetOutOfRange: The offset is below the log start offset, or beyond the known end.
-            Unavailable: A store gave no answer.
+            Unavailable: A store did not respond.
             Corrupt: Stored data is damaged or lost.
         """
         held = self.held(name, offset, size_bytes_max)
         if held is not None:
             return held
-        # Among many batches, another may be moved during each try. So the last try reads only one.
+        # With many batches, a different one may move during each attempt, so retries read only one.
         limits = chain((size_bytes_max,), repeat(0))
 
         async def read() -> list[RecordBatch]:
@@ -114,14 +114,14 @@ class Reader:
                 raise Missing(f"offset {offset} of topic {topic_id} was deleted while it was read")
             return found
 
-        return await self._surely(name, read)
+        return await self._with_retries(name, read)
 
     def held(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int
     ) -> list[RecordBatch] | None:
-        """Return what `fetch` would return, if index and bytes are in memory; else None.
+        """Return the result of `fetch` if the index and bytes are in memory, otherwise None.
 
-        So readers at the end of a partition await nothing, and nothing can move meanwhile.
+        Readers at the end of a partition then never await, so nothing can move meanwhile.
         """
         state = self._journal.state
         partition = state.partitions.get(name)
@@ -132,7 +132,7 @@ class Reader:
             return None
         newest, chosen = partition.entries[-1], []
         if newest.base_offset <= offset:
-            # So it is for most consumers, and a search takes longer.
+            # The common case for consumers, which avoids a search.
             chosen.append(newest)
         else:
             for entry in partition.locate(covers(offset), self._settings.fetch_batches_max):
@@ -143,8 +143,8 @@ class Reader:
         data = self._bytes.held(chosen)
         return None if data is None else _batches(chosen, data)
 
-    async def _surely(self, name: TopicPartition, read: Callable[[], Awaitable[T]]) -> T:
-        """Return the result of `read`; repeat it if the records were moved meanwhile.
+    async def _with_retries(self, name: TopicPartition, read: Callable[[], Awaitable[T]]) -> T:
+        """Return the result of `read`, retrying if the records moved meanwhile.
 
         A blob that is deleted during a read may look damaged. If the same read fails again after a
         barrier, the records are lost.
@@ -160,18 +160,20 @@ class Reader:
             await self._journal.barrier()
             self._journal.state.forget_places(name)
         raise Unavailable(
-            f"the records of {name} were moved {MOVES_MAX} times during the read: read again"
+            f"the records of {name} were moved {MOVES_MAX} times during the read: try again"
         )
 
     async def batch_for_time(
         self, name: TopicPartition, timestamp_ms: int, start: int = 0
     ) -> RecordBatch | None:
-        """Return the first batch from offset `start` on that the index dates at or after a time.
+        """Return the first batch from offset `start` with a max timestamp at or after a time.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
         """
-        return await self._surely(name, lambda: self._batch_for_time(name, timestamp_ms, start))
+        return await self._with_retries(
+            name, lambda: self._batch_for_time(name, timestamp_ms, start)
+        )
 
     async def _batch_for_time(
         self, name: TopicPartition, timestamp_ms: int, from_offset: int
@@ -182,7 +184,7 @@ class Reader:
             found = await self.find(name, _later(start, timestamp_ms), count_max)
             if not found:
                 return None
-            # The highest timestamp so far may be that of a batch that is gone.
+            # The running maximum may belong to a deleted batch.
             for entry in found:
                 if entry.max_timestamp_ms >= timestamp_ms:
                     return (await self._read_all([entry]))[0]
@@ -196,14 +198,14 @@ class Reader:
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
         """
-        return await self._surely(name, lambda: self._newest_batch_by_time(name, start))
+        return await self._with_retries(name, lambda: self._newest_batch_by_time(name, start))
 
     async def _newest_batch_by_time(self, name: TopicPartition, start: int) -> RecordBatch | None:
         partition = self._partition(name)
-        found = await self._batch_for_time(name, partition.highest_ms, start)
-        if found is not None:
-            return found
-        # It belonged to a deleted batch: search all that are left.
+        batch = await self._batch_for_time(name, partition.highest_ms, start)
+        if batch is not None:
+            return batch
+        # The highest timestamp belonged to a deleted batch, so scan all remaining ones.
         newest: IndexEntry | None = None
         offset = Offset(max(start, partition.log_start_offset))
         while index := await self.find(name, covers(offset), self._settings.fetch_batches_max):
@@ -211,7 +213,7 @@ class Reader:
             offset = Offset(index[-1].last_offset + 1)
         return (await self._read_all([newest]))[0] if newest else None
 
-    # Where ---------------------------------------------------------------------------------------
+    # Locating ------------------------------------------------------------------------------------
 
     def _partition(self, name: TopicPartition) -> Partition:
         """Return a partition from the state."""
@@ -223,8 +225,8 @@ class Reader:
         partition = self._partition(name)
         if not partition.log_start_offset <= offset <= partition.end_offset:
             raise OffsetOutOfRange(
-                f"offset {offset} does not exist: there are {partition.log_start_offset} to "
-                f"{partition.end_offset - 1}"
+                f"offset {offset} does not exist: the valid offsets are "
+                f"{partition.log_start_offset} to {partition.end_offset - 1}"
             )
         return partition
 
@@ -240,12 +242,12 @@ class Reader:
                 break
             if offset == self._readable(name, offset).end_offset:
                 break
-            found = await self.find(name, covers(offset), count_max - len(chosen))
+            entries = await self.find(name, covers(offset), count_max - len(chosen))
             if chosen and not self._is_still_there(name, topic, offset):
                 break
-            if not found:
+            if not entries:
                 raise Missing(f"offset {offset} of {name} is in no index entry")
-            for entry in found[: count_max - len(chosen)]:
+            for entry in entries[: count_max - len(chosen)]:
                 size_bytes_max -= entry.where.size_bytes
                 if chosen and size_bytes_max < 0:
                     return chosen
@@ -266,16 +268,16 @@ class Reader:
     async def find(
         self, name: TopicPartition, reaches: Reaches, count_max: int = 1
     ) -> list[IndexEntry]:
-        """Return some index entries, from the first one for which `reaches` is true.
+        """Return up to `count_max` index entries, starting at the first for which `reaches` holds.
 
-        There are at most `count_max`, and perhaps more follow. None: no entry reaches.
+        More entries may follow them. The list is empty if no entry matches.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
         """
-        found = await self._find_in_extents(name, reaches, count_max)
-        if found:
-            return found
+        in_extents = await self._find_in_extents(name, reaches, count_max)
+        if in_extents:
+            return in_extents
         partition = self._partition(name)
         held = partition.locate(reaches, count_max)
         compacted = partition.compacted_offset
@@ -285,33 +287,33 @@ class Reader:
         def reaches_left(part: IndexEnd) -> bool:
             return part.last_offset >= compacted and reaches(part)
 
-        # Entries that have left memory may reach before the first one here.
-        place = await self.find_section(name, partition.spine, reaches_left)
-        if place is None:
+        # An entry that was pruned from memory may match before the first one here.
+        located = await self.find_section(name, partition.spine, reaches_left)
+        if located is None:
             return held
-        _, section = place
+        _, section = located
         first = bisect_left(section.entries, 1, key=reaches_left)
         return section.entries[first : first + count_max]
 
     async def _find_in_extents(
         self, name: TopicPartition, reaches: Reaches, count_max: int
     ) -> list[IndexEntry]:
-        """Do what `find` does, in the extents of the partition."""
-        looked_into: Extent | None = None
+        """Like `find`, but search only the partition's extents."""
+        searched: Extent | None = None
         while True:
             extents = self._partition(name).extents
-            # An extent may reach only because of records that were removed from it.
-            after = -1 if looked_into is None else looked_into.last_offset
+            # An extent may match only because of records that compaction removed.
+            after = -1 if searched is None else searched.last_offset
             extent = next((x for x in extents if x.last_offset > after and reaches(x)), None)
             if extent is None:
                 return []
             document = extent.document
             async with self._reads:
                 stored = (await self._pages.fetch((EXTENT_PAGE, document)))[name]
-            found = find_in_extent(decode_section(stored), extent, reaches, count_max)
-            if found:
-                return found
-            looked_into = extent
+            entries = find_in_extent(decode_section(stored), extent, reaches, count_max)
+            if entries:
+                return entries
+            searched = extent
 
     async def bytes_before(self, name: TopicPartition, offset: Offset) -> int:
         """Return the bytes of all batches before the one with `offset`, deleted ones included.
@@ -319,19 +321,19 @@ class Reader:
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
         """
-        found = await self._surely(name, lambda: self.find(name, covers(offset)))
-        if found:
-            return found[0].end_bytes - found[0].where.size_bytes
+        entries = await self._with_retries(name, lambda: self.find(name, covers(offset)))
+        if entries:
+            return entries[0].end_bytes - entries[0].where.size_bytes
         return self._partition(name).end_bytes
 
     async def find_section(
         self, name: TopicPartition, spine: Spine, reaches: Reaches
     ) -> tuple[int, Section] | None:
-        """Return the first section with an entry that reaches, and its page; None if none has.
+        """Return the page number and section of the first matching entry, or None.
 
         Raises:
-            UnreadableSection: A page on the way cannot be read, or does not exist any more.
-            Unavailable: A store gave no answer.
+            UnreadableSection: A page on the path is unreadable or no longer exists.
+            Unavailable: A store did not respond.
         """
         tree = find_tree(spine, reaches)
         while tree is not None:
@@ -382,7 +384,7 @@ class Reader:
         section = decode_section(stored)
         return call_own_blob(section, document.name) if document else section
 
-    # What ----------------------------------------------------------------------------------------
+    # Loading -------------------------------------------------------------------------------------
 
     async def _read_all(self, index: list[IndexEntry]) -> list[RecordBatch]:
         return _batches(index, await self.load(index))

@@ -1,9 +1,8 @@
-"""The registration of a broker: it takes a node id, beats, watches the others, and leaves.
+"""A broker's presence in the cluster: it claims a node id, beats, watches the others, and leaves.
 
-A broker considers another one dead if it misses beats that it would have seen. While the order
-store does not answer or this process is stopped, it cannot see any, so that time does not count.
-While the store refuses writes, as a full etcd does, no broker can beat. Then brokers that are
-connected to each other stay listed.
+A broker considers another one dead if it misses beats that it could have seen. Time does not count
+while the order store is unreachable or this process is suspended. While the store rejects writes,
+as a full etcd does, no broker can beat, so brokers that are connected to each other stay listed.
 """
 
 import asyncio
@@ -48,28 +47,28 @@ async def register(
     node_id: int | None,
     settings: PresenceSettings,
 ) -> Registration:
-    """Register with the requested node id or a free one; return `own` with it.
+    """Register with the requested node id or a free one, and return the updated `own`.
 
-    A broker that starts again at its former address gets its former node id.
+    A broker that restarts at the same address gets its previous node id.
 
     Raises:
         InvalidRequest: Another live broker has the requested node id.
-        Unavailable: The order store gave no answer, or there are too many brokers.
-        Corrupt: The cell holds something else.
+        Unavailable: The order store did not respond, or there are too many brokers.
+        Corrupt: The cell's contents are invalid.
     """
     for _ in range(SWAP_TRIES_MAX):
         cell = await order.read_cell(CELL)
         brokers = decode_brokers(cell)
-        wished = _free_node_id(brokers, own) if node_id is None else node_id
-        own = msgspec.structs.replace(own, node_id=wished)
-        holder = next((broker for broker in brokers if broker.node_id == wished), None)
+        wanted_id = _free_node_id(brokers, own) if node_id is None else node_id
+        own = msgspec.structs.replace(own, node_id=wanted_id)
+        holder = next((broker for broker in brokers if broker.node_id == wanted_id), None)
         is_taken = holder is not None and not holder.is_unregistered
         if holder is not None and is_taken and _address(holder) != _address(own):
-            await _see_it_silent(order, holder, settings)
+            await _verify_dead(order, holder, settings)
         if await _swapped(order, cell, registered(brokers, own), own):
             return own
         await asyncio.sleep(rng.uniform(0, SWAP_PAUSE_S_MAX))
-    raise Unavailable("other brokers keep changing their registrations; start this one again")
+    raise Unavailable("other brokers keep changing their registrations; restart this one")
 
 
 def _free_node_id(brokers: Sequence[Registration], own: Registration) -> int:
@@ -84,13 +83,11 @@ def _free_node_id(brokers: Sequence[Registration], own: Registration) -> int:
     )
 
 
-async def _see_it_silent(
-    order: OrderStore, holder: Registration, settings: PresenceSettings
-) -> None:
-    """Check that a broker is dead. Beats that it may have written before its end do not count.
+async def _verify_dead(order: OrderStore, holder: Registration, settings: PresenceSettings) -> None:
+    """Wait one session to verify that a broker is dead. Its last in-flight beats are ignored.
 
     Raises:
-        InvalidRequest: It is alive.
+        InvalidRequest: The broker is alive.
     """
     loop = asyncio.get_running_loop()
     until = loop.time() + settings.session_s
@@ -103,7 +100,7 @@ async def _see_it_silent(
             if is_another or broker.beat > holder.beat + LATE_BEATS_MAX:
                 raise InvalidRequest(
                     f"The broker at {broker.host}:{broker.port} has node id {broker.node_id} and is"
-                    " alive. Choose another with --node-id, or leave that out."
+                    " alive. Choose another with --node-id, or omit the option."
                 )
 
 
@@ -114,8 +111,8 @@ async def _swapped(
     try:
         return await order.swap_cell(CELL, cell, encode_brokers(brokers, cell))
     except Indeterminate:
-        found = decode_brokers(await order.read_cell(CELL))
-        return any(broker.incarnation == own.incarnation for broker in found)
+        current = decode_brokers(await order.read_cell(CELL))
+        return any(broker.incarnation == own.incarnation for broker in current)
 
 
 def _address(broker: Registration) -> tuple[str, int]:
@@ -134,9 +131,9 @@ class Presence:
         settings: PresenceSettings,
         is_linked: Callable[[int], bool],
     ) -> None:
-        """Start without other brokers.
+        """Start with no other brokers.
 
-        `is_linked` returns whether one is connected to this broker.
+        `is_linked` returns whether the broker with a node id is connected to this one.
         """
         self._order = order
         self.own = own
@@ -151,23 +148,23 @@ class Presence:
         self._can_beat = True
         # Live brokers by node id, this one included.
         self._live: tuple[Registration, ...] = (own,)
-        # Each broker's last registration and when it was in the cell, for those that may come back.
+        # Each broker's last registration and when it was last seen, in case it comes back.
         self._listed: dict[int, tuple[Registration, float]] = {}
         self._preferences = Preferences(self._node_ids_on)
-        # Brokers that may not have seen yet that this one serves, with their beat at that time.
+        # Brokers that may not know yet that this one is serving, with their beat at that time.
         self._unaware: dict[str, int] | None = None
         self._is_away = False
         self._is_leaving = False
         self._beaten_at = self._noted_at
         self.agreed_level = AgreedLevel(own.newest_level, settings.forget_s)
-        # Called when other brokers came, moved or died.
+        # Called when another broker joins, moves or dies.
         self.observers: list[Callable[[], None]] = []
 
     # What is known ------------------------------------------------------------------------------
 
     @property
     def registrations(self) -> Sequence[Registration]:
-        """The live brokers that serve; this one if there are no others."""
+        """The live brokers that are serving, or only this one if there are no others."""
         return self._live
 
     @property
@@ -182,7 +179,7 @@ class Presence:
 
     @property
     def beat_age_s(self) -> float:
-        """The time since this broker's newest beat that the others can have seen."""
+        """The time since this broker's latest stored beat."""
         return asyncio.get_running_loop().time() - self._beaten_at
 
     @property
@@ -196,12 +193,12 @@ class Presence:
         return self.agreed_level.lowest_level
 
     def _is_overdue(self) -> bool:
-        """Whether others may have missed so many beats that they list this broker no more."""
+        """Whether others may have missed enough beats to stop listing this broker."""
         settings = self._settings
         now = asyncio.get_running_loop().time()
         if now - self._beaten_at <= settings.unlinked_session_s:
             return False
-        others = [each.node_id for each in self._live if each.node_id != self.own.node_id]
+        others = [broker.node_id for broker in self._live if broker.node_id != self.own.node_id]
         if not all(self._is_linked(node_id) for node_id in others):
             return True
         # While the store refuses all writes, connected brokers count no missing beats.
@@ -221,14 +218,14 @@ class Presence:
         return self._preferences.of(thing, listener)
 
     def follow(self, log: Log) -> None:
-        """Note that this broker has read the journal, whose state says more from now on."""
+        """Start using the journal's state, now that this broker has read it."""
         self._preferences.follow(log)
         self.agreed_level.note_journal(lambda: log.state.level, is_empty=log.state.next_slot == 0)
 
     def _node_ids_on(self, listener: Listener | None) -> Sequence[int]:
         if listener is None:
             return self.node_ids
-        return [each.node_id for each in self.live(listener)] or [self.own.node_id]
+        return [broker.node_id for broker in self.live(listener)] or [self.own.node_id]
 
     # Beating ------------------------------------------------------------------------------------
 
@@ -237,7 +234,7 @@ class Presence:
 
         Raises:
             Fenced: Another broker has taken the node id.
-            Corrupt: The cell holds something else.
+            Corrupt: The cell's contents are invalid.
         """
         while not self._is_leaving:
             try:
@@ -264,7 +261,7 @@ class Presence:
         minutes.
 
         Raises:
-            Corrupt: The cell holds something else.
+            Corrupt: The cell's contents are invalid.
         """
         try:
             async with asyncio.timeout(self._settings.introduction_s):
@@ -284,24 +281,26 @@ class Presence:
             if self._is_leaving:
                 return
             own = msgspec.structs.replace(self.own, beat=self._next_beat(brokers), is_serving=True)
-            kept = registered([each for each in brokers if not self._is_forgotten(each)], own)
+            kept = registered([broker for broker in brokers if not self._is_forgotten(broker)], own)
             could_beat, self._can_beat = self._can_beat, False
             beaten_at = self._noted_at
             if await self._order.swap_cell(CELL, cell, encode_brokers(kept, cell)):
                 self._can_beat = True
                 self.own = own
                 if self._unaware is None or self._is_overdue():
-                    self._unaware = {each.incarnation: each.beat for each in kept if each != own}
+                    self._unaware = {
+                        broker.incarnation: broker.beat for broker in kept if broker != own
+                    }
                 self._note(kept)
                 self._beaten_at = beaten_at
                 return
-            # Another broker was faster, so the store does write.
+            # Another broker won the swap, so the store does accept writes.
             self._can_beat = could_beat
             await asyncio.sleep(self._rng.uniform(0, SWAP_PAUSE_S_MAX))
 
     def _next_beat(self, brokers: Sequence[Registration]) -> int:
-        """Return a new beat, also after one whose outcome is unknown."""
-        stored = (each.beat for each in brokers if each.incarnation == self.own.incarnation)
+        """Return the next beat number, even after a beat with an unknown outcome."""
+        stored = (broker.beat for broker in brokers if broker.incarnation == self.own.incarnation)
         return max(self.own.beat, *stored, 0) + 1
 
     def _check_own(self, brokers: Sequence[Registration]) -> None:
@@ -309,7 +308,7 @@ class Presence:
             if broker.node_id != self.own.node_id or broker.incarnation == self.own.incarnation:
                 continue
             if broker.is_unregistered:
-                # Too early: this broker has only been silent.
+                # It was unregistered prematurely: this broker was only silent.
                 continue
             if _address(broker) == _address(self.own):
                 raise Fenced(
@@ -319,13 +318,13 @@ class Presence:
                 )
             raise Fenced(
                 f"the broker at {broker.host}:{broker.port} has taken node id {broker.node_id}."
-                " Give each broker a different --node-id, or leave that out"
+                " Give each broker a different --node-id, or omit the option"
             )
 
     def note_ended(self, node_id: int) -> None:
         """Consider a broker dead, because its process has ended, until it beats again."""
         self._sightings.note_ended(node_id)
-        live = [each for each in self._live if self._is_alive(each)]
+        live = [broker for broker in self._live if self._is_alive(broker)]
         self._replace(live or [self.own])
 
     def _note_answers(self, error: Exception | None) -> None:
@@ -354,13 +353,13 @@ class Presence:
             if at >= absent_since and node_id not in gone
         }
         if not self._can_beat:
-            # A connection counts as beats, so that a broken one has time to be opened again.
+            # A connection counts as a beat, so that a broken one has time to reconnect.
             for broker in filter(lambda each: self._is_linked(each.node_id), brokers):
                 self._sightings.note_linked(broker.node_id, self._now)
         self.agreed_level.note([*brokers, self.own], self._now.readable_s)
         live = [broker for broker in brokers if broker.is_serving and self._is_alive(broker)]
         if self._unaware:
-            # A broker whose beat has gone up has read this one's registration.
+            # A broker whose beat has increased has read this one's registration.
             beats = {broker.incarnation: broker.beat for broker in live}
             still = {each for each in self._unaware.items() if beats.get(each[0]) == each[1]}
             self._unaware = dict(still)
@@ -382,8 +381,8 @@ class Presence:
         return silence.writable_s > self._settings.forget_s
 
     def _replace(self, live: Sequence[Registration]) -> None:
-        former, self._live = self._live, tuple(live)
-        if _lives(former) == _lives(self._live):
+        previous, self._live = self._live, tuple(live)
+        if _lives(previous) == _lives(self._live):
             return
         self._preferences.clear()
         fields = {"brokers": [broker.node_id for broker in self._live]}
@@ -402,7 +401,7 @@ class Presence:
                 self._note(kept)
                 return
             await asyncio.sleep(self._rng.uniform(0, SWAP_PAUSE_S_MAX))
-        raise Unavailable("other brokers change the registrations all the time; try again")
+        raise Unavailable("the registrations are being changed concurrently; try again")
 
     # Leaving ------------------------------------------------------------------------------------
 
@@ -416,20 +415,20 @@ class Presence:
             logger.warning("cannot remove the registration of this broker: %s", error)
 
     async def _leave(self) -> None:
-        is_left = False
-        while not is_left:
+        has_left = False
+        while not has_left:
             cell = await self._order.read_cell(CELL)
             brokers = decode_brokers(cell)
             self._note(brokers)
-            others = [each for each in brokers if each.incarnation != self.own.incarnation]
-            is_left = len(others) == len(brokers) or await self._order.swap_cell(
+            others = [broker for broker in brokers if broker.incarnation != self.own.incarnation]
+            has_left = len(others) == len(brokers) or await self._order.swap_cell(
                 CELL, cell, encode_brokers(others, cell)
             )
 
 
 def _lives(brokers: Sequence[Registration]) -> list[Registration]:
     """Return registrations without their beats."""
-    return [msgspec.structs.replace(each, beat=0, is_serving=True) for each in brokers]
+    return [msgspec.structs.replace(broker, beat=0, is_serving=True) for broker in brokers]
 
 
 def _listed(brokers: Sequence[Registration]) -> str:

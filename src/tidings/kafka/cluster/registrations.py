@@ -115,7 +115,7 @@ def _stored(cell: bytes | None) -> dict[Registration, msgspec.Raw]:
     try:
         return {_with_surviving(_decode(raw)): raw for raw in _decode_cell(cell)}
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Corrupt(f"the cell {CELL} holds no registrations of brokers: {error}") from error
+        raise Corrupt(f"the cell {CELL} holds no valid broker registrations: {error}") from error
 
 
 def _encoded(broker: Registration) -> msgspec.Raw:

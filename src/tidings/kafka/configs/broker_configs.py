@@ -1,10 +1,10 @@
-"""THE table: every config of a broker, by Kafka's name.
+"""The table of all broker configs, by Kafka's names.
 
-The options of `tidings serve`, the answer to DescribeConfigs, what clients can change while the
-cluster runs, and docs/configs.md follow from it. To add a config that has a setting, add a field to
-`BrokerSettings`, a row here, and the option to `tidings.cli.settings.serve`.
+It defines the options of `tidings serve`, the DescribeConfigs response, the dynamic configs, and
+docs/configs.md. To add a config that has a setting, add a field to `BrokerSettings`, a row here,
+and the option to `tidings.cli.settings.serve`.
 
-Kafka has hundreds more. They are missing here, instead of having made-up values.
+Kafka has hundreds more. They are omitted rather than given made-up values.
 """
 
 import sys
@@ -30,7 +30,7 @@ from tidings.topics.config_type import Config, ConfigType, Treatment
 from tidings.topics.configs import TOPIC_CONFIGS
 
 PARTITION_COUNT_MAX = 10_000
-"""The most partitions of a topic, and the most that one request may create."""
+"""The maximum number of partitions in a topic, and of partitions that one request creates."""
 
 NUM_PARTITIONS = "num.partitions"
 AUTO_CREATE_TOPICS = "auto.create.topics.enable"
@@ -42,7 +42,7 @@ _DEFAULTS = BrokerSettings()
 
 
 class Unit(Enum):
-    """What a number counts, so that settings can be written as `7d` or `64MiB`."""
+    """The unit of a numeric config, so that settings can be written as `7d` or `64MiB`."""
 
     NONE = "none"
     BYTES = "bytes"
@@ -53,11 +53,11 @@ class Unit(Enum):
 
 
 class Start(NamedTuple):
-    """What the configs of a broker follow from, unless clients changed them."""
+    """The inputs that determine a broker's static configs."""
 
     settings: BrokerSettings
     listener: Listener
-    """The one that the client uses who asks."""
+    """The listener of the requesting client."""
     rack: str | None = None
 
 
@@ -66,10 +66,10 @@ Value = Callable[[Start], str | None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerConfig(Config):
-    """One config of brokers."""
+    """One broker config."""
 
     at_start: Value
-    """Returns the value that a broker was started with; None if it has none."""
+    """Returns the value that the broker was started with, or None."""
     is_changeable: bool = False
     """Whether clients can change it while the cluster runs."""
     field: str = ""
@@ -135,25 +135,29 @@ def _computed(
 
 
 def _advertised(start: Start) -> str:
-    found = []
-    for each in start.settings.every_listener:
-        host, port = each.advertised_host or each.host, each.advertised_port or each.port
-        if each.name == start.listener.name:
+    addresses = []
+    for listener in start.settings.every_listener:
+        host, port = (
+            listener.advertised_host or listener.host,
+            listener.advertised_port or listener.port,
+        )
+        if listener.name == start.listener.name:
             host, port, _ = start.listener
-        found.append(f"{each.name or 'PLAINTEXT'}://{write_address(host, port)}")
-    return ",".join(found)
+        addresses.append(f"{listener.name or 'PLAINTEXT'}://{write_address(host, port)}")
+    return ",".join(addresses)
 
 
 def _listeners(start: Start) -> str:
     listeners = start.settings.every_listener
     return ",".join(
-        f"{each.name or 'PLAINTEXT'}://{write_address(each.host, each.port)}" for each in listeners
+        f"{listener.name or 'PLAINTEXT'}://{write_address(listener.host, listener.port)}"
+        for listener in listeners
     )
 
 
 def _protocols(start: Start) -> str:
     listeners = start.settings.every_listener
-    return ",".join(f"{each.name or 'PLAINTEXT'}:{each.protocol}" for each in listeners)
+    return ",".join(f"{listener.name or 'PLAINTEXT'}:{listener.protocol}" for listener in listeners)
 
 
 def _mechanisms(start: Start) -> str:
@@ -175,12 +179,14 @@ def _mapping_rules(start: Start) -> str:
 # The rows -----------------------------------------------------------------------------------------
 
 _ROWS = (
-    _computed("advertised.listeners", ConfigType.LIST, "", "Where clients connect.", _advertised),
+    _computed(
+        "advertised.listeners", ConfigType.LIST, "", "The addresses that clients get.", _advertised
+    ),
     _of_setting(
         AUTO_CREATE_TOPICS,
         "auto_create_topics",
         ConfigType.BOOLEAN,
-        "Create a topic when a client asks for one that does not exist.",
+        "Create a missing topic when a client requests it.",
         is_changeable=True,
     ),
     _computed(
@@ -208,7 +214,7 @@ _ROWS = (
         "connections.max.reauth.ms",
         ConfigType.LONG,
         "0",
-        "Clients have to log in again after this time. 0: only when their token expires.",
+        "Clients must re-authenticate after this time. 0: only when their token expires.",
         lambda start: str(start.settings.login.reauth_ms_max),
     ),
     BrokerConfig(
@@ -227,7 +233,7 @@ _ROWS = (
         "group.consumer.assignors",
         ConfigType.LIST,
         ",".join(ASSIGNORS),
-        "How the broker can assign partitions; the first is the default.",
+        "The server-side assignors; the first is the default.",
     ),
     _of_setting(
         "group.consumer.migration.policy",
@@ -249,7 +255,7 @@ _ROWS = (
         "group.max.session.timeout.ms",
         "group_session_timeout_max_ms",
         ConfigType.INT,
-        "The longest session timeout that a consumer may ask for.",
+        "The longest session timeout that a consumer may request.",
         unit=Unit.MILLISECONDS,
     ),
     _of_setting(
@@ -262,22 +268,22 @@ _ROWS = (
         "group.min.session.timeout.ms",
         "group_session_timeout_min_ms",
         ConfigType.INT,
-        "The shortest session timeout that a consumer may ask for.",
+        "The shortest session timeout that a consumer may request.",
         unit=Unit.MILLISECONDS,
     ),
-    _computed("listeners", ConfigType.LIST, "", "Where the broker listens.", _listeners),
+    _computed("listeners", ConfigType.LIST, "", "The addresses that the broker binds.", _listeners),
     _computed(
         "listener.security.protocol.map",
         ConfigType.STRING,
         "",
-        "How clients of each listener speak to the broker.",
+        "The security protocol of each listener.",
         _protocols,
     ),
     _of_setting(
         "log.cleaner.backoff.ms",
         "compaction_interval_ms",
         ConfigType.LONG,
-        "Time between two searches for topics to compact.",
+        "Interval between checks for topics to compact.",
         unit=Unit.MILLISECONDS,
         is_changeable=True,
         treatment=Treatment.ACCEPTED,
@@ -286,7 +292,7 @@ _ROWS = (
         "log.retention.check.interval.ms",
         "retention_check_interval_ms",
         ConfigType.LONG,
-        "Time between two searches for expired records.",
+        "Interval between checks for expired records.",
         unit=Unit.MILLISECONDS,
     ),
     _of_setting(
@@ -321,7 +327,7 @@ _ROWS = (
         "sasl.enabled.mechanisms",
         ConfigType.LIST,
         ",".join(MECHANISMS),
-        "How users can log in on SASL_PLAINTEXT and SASL_SSL listeners.",
+        "The mechanisms of SASL_PLAINTEXT and SASL_SSL listeners.",
         _mechanisms,
     ),
     _of_setting(
@@ -336,22 +342,22 @@ _ROWS = (
         "ssl.client.auth",
         ConfigType.STRING,
         ClientAuth.NONE.value,
-        "Whether clients of SSL listeners must show a certificate. Those of SASL_SSL listeners "
-        "need none.",
+        "Whether clients of SSL listeners must present a certificate. Clients of SASL_SSL "
+        "listeners need none.",
         _client_auth,
     ),
     _computed(
         "ssl.principal.mapping.rules",
         ConfigType.STRING,
         DEFAULT_RULES,
-        "How the name in a client's certificate becomes that of a user.",
+        "Rules that map the subject of a client certificate to a user name.",
         _mapping_rules,
     ),
     _of_setting(
         "transaction.max.timeout.ms",
         "transaction_timeout_max_ms",
         ConfigType.INT,
-        "The longest transaction timeout that a producer may ask for.",
+        "The longest transaction timeout that a producer may request.",
         unit=Unit.MILLISECONDS,
     ),
     _of_setting(
@@ -366,8 +372,8 @@ _ROWS = (
 _LONG, _INT, _DOUBLE = ConfigType.LONG, ConfigType.INT, ConfigType.DOUBLE
 
 _WITHOUT_EFFECT: dict[str, dict[str, tuple[ConfigType, str]]] = {
-    # What `kafka-reassign-partitions --throttle` sets.
-    "Brokers copy nothing to each other, so no rate is exceeded.": {
+    # `kafka-reassign-partitions --throttle` sets these.
+    "Brokers do not replicate to each other, so no rate is exceeded.": {
         "follower.replication.throttled.rate": (_LONG, str(_LONG_MAX)),
         "leader.replication.throttled.rate": (_LONG, str(_LONG_MAX)),
         "replica.alter.log.dirs.io.max.bytes.per.second": (_LONG, str(_LONG_MAX)),
@@ -379,17 +385,17 @@ _WITHOUT_EFFECT: dict[str, dict[str, tuple[ConfigType, str]]] = {
         "num.recovery.threads.per.data.dir": (_INT, "2"),
         "num.replica.fetchers": (_INT, "1"),
     },
-    "Compaction bounds its memory and its speed itself.": {
+    "Compaction limits its own memory and speed.": {
         "log.cleaner.dedupe.buffer.size": (_LONG, "134217728"),
         "log.cleaner.io.buffer.load.factor": (_DOUBLE, "0.9"),
         "log.cleaner.io.buffer.size": (_INT, "524288"),
         "log.cleaner.io.max.bytes.per.second": (_DOUBLE, "1.7976931348623157E308"),
         "log.cleaner.threads": (_INT, "1"),
     },
-    "The broker itself bounds how many idle producers it remembers.": {
+    "The broker limits the number of idle producers that it remembers.": {
         "producer.id.expiration.ms": (_INT, "86400000"),
     },
-    "A transaction always takes only what belongs to it.": {
+    "Transactional batches are always verified.": {
         "transaction.partition.verification.enable": (ConfigType.BOOLEAN, "true"),
     },
     "There is no tiered storage.": {
@@ -404,7 +410,7 @@ _WITHOUT_EFFECT: dict[str, dict[str, tuple[ConfigType, str]]] = {
         "remote.log.reader.threads": (_INT, "10"),
     },
 }
-"""Configs that clients of Kafka can change and that change nothing here, by the reason."""
+"""Dynamic Kafka configs that are accepted but have no effect, grouped by reason."""
 
 
 def _without_effect(name: str, kind: ConfigType, default: str, reason: str) -> BrokerConfig:
@@ -423,7 +429,7 @@ def _without_effect(name: str, kind: ConfigType, default: str, reason: str) -> B
 
 
 _TOPIC_FIELDS = {"retention.bytes": "retention_bytes", "retention.ms": "retention_ms"}
-"""The fields of `BrokerSettings` that hold defaults of topics, by the topic config."""
+"""The `BrokerSettings` fields that hold topic defaults, by topic config."""
 
 
 def _default_of_topics(config: Config) -> BrokerConfig:
@@ -465,7 +471,7 @@ def _default_of_groups(config: Config) -> BrokerConfig:
     return replace(
         row,
         meaning=f"{config.meaning} Default: {fallback}." if fallback else config.meaning,
-        # An operator may choose shorter times than clients, for tests.
+        # For tests, an operator may choose shorter times than clients can.
         minimum=1 if minimum and unit is Unit.MILLISECONDS else minimum,
         maximum=config.maximum or _INT_MAX,
         field=field_of(config.broker_name),
@@ -532,7 +538,7 @@ BROKER_CONFIGS: dict[str, BrokerConfig] = {
 """Every config, by name."""
 
 CLUSTER_CONFIGS = {name: row for name, row in BROKER_CONFIGS.items() if row.is_changeable}
-"""Those that clients can change while the cluster runs."""
+"""The dynamic configs, which clients can change while the cluster runs."""
 
 
 def topic_defaults(settings: BrokerSettings) -> dict[str, str]:

@@ -17,7 +17,7 @@ LEVELS = {
     "ERROR": logging.ERROR,
     "FATAL": logging.CRITICAL,
 }
-"""Kafka's names of levels."""
+"""Python's levels by Kafka's level names."""
 
 _NAMES = {level: name for name, level in reversed(LEVELS.items()) if name != "TRACE"}
 
@@ -32,7 +32,9 @@ def logger_levels() -> dict[str, str]:
 
 def _level(logger: logging.Logger) -> str:
     level = logger.getEffectiveLevel()
-    return next(name for known, name in sorted(_NAMES.items()) if known >= min(level, max(_NAMES)))
+    return next(
+        name for threshold, name in sorted(_NAMES.items()) if threshold >= min(level, max(_NAMES))
+    )
 
 
 def check_levels(changes: Mapping[str, str | None]) -> None:
@@ -41,12 +43,12 @@ def check_levels(changes: Mapping[str, str | None]) -> None:
     Raises:
         InvalidConfig: There is no such logger or level.
     """
-    known = logger_levels()
+    loggers = logger_levels()
     for name, level in changes.items():
-        if name not in known:
-            raise InvalidConfig(f"there is no logger {name}; {_OURS} is that of the whole broker")
+        if name not in loggers:
+            raise InvalidConfig(f"there is no logger {name}; use {_OURS} for the whole broker")
         if level is None and name == ROOT:
-            raise InvalidConfig(f"{ROOT} always has a level; set another")
+            raise InvalidConfig(f"{ROOT} must have a level; set a different one instead")
         if level is not None and level.upper() not in LEVELS:
             raise InvalidConfig(f"{level!r} is not a level; use one of {', '.join(LEVELS)}")
 

@@ -1,11 +1,11 @@
-"""Broker configs that clients change while the cluster runs (KIP-226).
+"""Dynamic broker configs, which clients change while the cluster runs (KIP-226).
 
-The cluster has one set of them for all brokers, whichever broker the client named. In Kafka each
-broker can have its own values. Here any broker serves any partition, so a topic's behaviour would
-depend on the broker that a client happened to reach.
+All brokers share one set, whichever broker the client named. In Kafka each broker can have its own
+values. Here any broker serves any partition, so a topic's behavior would depend on the broker that
+a client happened to reach.
 
-The set is one document in the order store, so it survives restarts. It only holds changed configs;
-all others come from the settings of each broker.
+The set is one document in the order store, so it survives restarts. It holds only changed configs.
+All others come from each broker's settings.
 """
 
 import asyncio
@@ -29,10 +29,10 @@ from tidings.storage.cells import CONFIGS_CELL
 from tidings.topics.config_type import InvalidConfig
 
 REFRESH_S = 2.0
-"""The time between two reads of the configs, which other brokers may have changed."""
+"""The interval for rereading the configs, which other brokers may have changed."""
 
 SWAP_TRIES_MAX = 20
-"""How often a change is tried if other brokers change the configs, too."""
+"""The maximum number of attempts when other brokers change the configs concurrently."""
 
 logger = logging.getLogger(__name__)
 
@@ -59,7 +59,7 @@ _decoder = msgspec.msgpack.Decoder(_Document)
 
 
 class ClusterConfigs:
-    """The set as this broker knows it."""
+    """This broker's view of the dynamic configs."""
 
     def __init__(
         self,
@@ -67,7 +67,7 @@ class ClusterConfigs:
         settings: BrokerSettings,
         on_change: Callable[["ClusterConfigs"], None],
     ) -> None:
-        """Begin with no changes; `on_change` is called whenever there are others than before."""
+        """Start with no changed configs. `on_change` is called whenever the set changes."""
         self._order = order
         self._settings = settings
         self._on_change = on_change
@@ -86,7 +86,7 @@ class ClusterConfigs:
 
     @property
     def auto_create_topics(self) -> bool:
-        """Whether a topic is created when a client asks for its metadata."""
+        """Whether a missing topic is created when a client requests its metadata."""
         changed = self.changed.get(AUTO_CREATE_TOPICS)
         return self._settings.auto_create_topics if changed is None else changed == "true"
 
@@ -96,23 +96,23 @@ class ClusterConfigs:
         return int(self.changed.get(REPLICATION_FACTOR, "1"))
 
     def of_topic(self, configs: Mapping[str, str]) -> Mapping[str, str]:
-        """Return the effective configs of a topic with these configs of its own."""
+        """Return a topic's effective configs, given its overrides."""
         return {**self.topic_defaults, **configs} if self.topic_defaults else configs
 
     async def refresh(self) -> None:
         """Read the set from the order store.
 
         Raises:
-            Unavailable: The order store gave no answer.
-            Corrupt: The cell holds something else.
+            Unavailable: The order store did not respond.
+            Corrupt: The cell's contents are invalid.
         """
         self._take(_decode(await self._order.read_cell(CONFIGS_CELL)))
 
     async def load(self) -> None:
-        """Read the set before clients connect; if the order store is away, `run` reads it later.
+        """Read the set before clients connect. If the order store is down, `run` reads it later.
 
         Raises:
-            Corrupt: The cell holds something else.
+            Corrupt: The cell's contents are invalid.
         """
         try:
             await self.refresh()
@@ -120,7 +120,7 @@ class ClusterConfigs:
             logger.warning("the cluster's configs are not known yet: %s", error)
 
     async def run(self) -> None:
-        """Follow changes of other brokers until cancelled; return at once if there are none."""
+        """Follow other brokers' changes until cancelled. A single broker reads the set once."""
         while not (self._is_read and self._order.is_exclusive):
             await asyncio.sleep(REFRESH_S)
             try:
@@ -132,9 +132,8 @@ class ClusterConfigs:
         """Change the set. `plan` computes the changes from the current one; None removes a config.
 
         Raises:
-            Unavailable: The order store gave no answer, or changes of other brokers always came
-                first.
-            Corrupt: The cell holds something else.
+            Unavailable: The order store did not respond, or every attempt lost to another broker.
+            Corrupt: The cell's contents are invalid.
         """
         for _ in range(SWAP_TRIES_MAX):
             cell = await self._order.read_cell(CONFIGS_CELL)
@@ -145,7 +144,7 @@ class ClusterConfigs:
             if configs == present:
                 self._take(configs)
                 return
-            # The next read shows whether it happened.
+            # The next read shows whether the swap happened.
             with suppress(Indeterminate):
                 await self._order.swap_cell(
                     CONFIGS_CELL, cell, msgspec.msgpack.encode(_Document(configs))

@@ -1,4 +1,4 @@
-"""docs/configs.md, written from the topic configs: `make docs`."""
+"""Generates docs/configs.md from the config tables, for `make docs`."""
 
 import sys
 from collections.abc import Iterable, Iterator, Sequence
@@ -11,35 +11,35 @@ from tidings.topics.configs import TOPIC_CONFIGS
 _PAGE = """\
 # Topic configs
 
-`make docs` writes this page from the code that applies the configs. All topic configs of Apache
-Kafka 4 are known, in one of three ways.
+`make docs` generates this page from the code that applies the configs. Tidings recognizes all topic
+configs of Apache Kafka 4, and treats each in one of three ways.
 
 ## Obeyed
 
 | config | type | default | meaning |
 |---|---|---|---|
 {obeyed}
-[Settings](settings.md) of the broker give the defaults of retention.
+The retention defaults come from the broker's [settings](settings.md).
 
 ## Accepted without effect
 
-What these values promise is true here anyway.
+The behavior that these configs request holds with any value.
 
 | configs | why |
 |---|---|
 {accepted}
 ## Accepted only with their default
 
-Any other value would promise something untrue, and is refused with the reason.
+Tidings cannot honor any other value, so it rejects it and gives the reason.
 
 | config | default | why |
 |---|---|---|
 {default_only}
 ## Broker configs that clients can change
 
-IncrementalAlterConfigs and AlterConfigs change these at run time. All brokers obey a change within
-seconds, and also after a restart. It replaces the setting that a broker was started with, and a
-topic's own config replaces it.
+IncrementalAlterConfigs and AlterConfigs change these at run time. All brokers apply a change within
+seconds, and it survives restarts. It overrides the setting that a broker was started with, and a
+topic's own config overrides both.
 
 ```sh
 kafka-configs --bootstrap-server 127.0.0.1:9092 --alter --entity-type brokers \\
@@ -49,30 +49,30 @@ kafka-configs --bootstrap-server 127.0.0.1:9092 --alter --entity-type brokers \\
 | config | meaning |
 |---|---|
 {brokers}
-These hold the default of a topic config with another name:
+These set the default of a topic config with a different name:
 
 | broker config | topic config |
 |---|---|
 {defaults}
-And these that of the topic config with the same name: {same_names}.
+These set the default of the topic config with the same name: {same_names}.
 
-These can be changed, too, and change nothing:
+These can be changed too, but have no effect:
 
 | configs | why |
 |---|---|
 {accepted_of_brokers}
 ## Broker configs that are set at the start
 
-DescribeConfigs returns these as well, and the default of each group config, whose name there begins
-with `group.`. Most are [settings](settings.md). Clients cannot change them, except for
-`log.cleaner.backoff.ms`, and that has no effect.
+DescribeConfigs returns these as well, and the default of each group config, under its name with the
+prefix `group.`. Most are [settings](settings.md). Clients cannot change them, except for
+`log.cleaner.backoff.ms`, where a change has no effect.
 
 | config | meaning |
 |---|---|
 {fixed}
 ## Group configs
 
-A group can have these before it exists. A change takes effect with the next heartbeats. Most
+These can be set before a group exists. A change takes effect with the next heartbeats. Most
 defaults and upper limits are [settings](settings.md), such as `group.share.session.timeout.ms` and
 `group.share.max.session.timeout.ms`.
 
@@ -137,7 +137,7 @@ def _treated(treatment: Treatment) -> list[Config]:
 
 
 def _reasons(accepted: Iterable[Config]) -> Iterator[tuple[str, str]]:
-    """Yield configs with the same reason, and the reason."""
+    """Group configs by the reason why they have no effect, and yield each group with it."""
     names: dict[str, list[str]] = {}
     for config in accepted:
         names.setdefault(_sentence(config), []).append(f"`{config.name}`")

@@ -1,4 +1,4 @@
-"""The configs of groups, which clients set for single groups, also before these exist (KIP-848).
+"""Per-group configs, which clients may set even before the group exists (KIP-848).
 
 The journal holds a small document for each group with configs. Other values come from the broker's
 settings.
@@ -20,7 +20,7 @@ DOCUMENTS = "group-configs/"
 """The prefix of the documents' names. Each holds the configs of one group."""
 
 TRIES_MAX = 20
-"""How often a change is tried if others change the same group."""
+"""The maximum number of attempts when the same group's configs change concurrently."""
 
 _SESSION = "consumer.session.timeout.ms"
 _HEARTBEAT = "consumer.heartbeat.interval.ms"
@@ -47,7 +47,7 @@ BY_DURATION = "by_duration:"
 _DURATION = re.compile(
     r"P(?:([0-9]{1,9})D)?(?:T(?:([0-9]{1,9})H)?(?:([0-9]{1,9})M)?(?:([0-9]{1,9})(?:\.[0-9]+)?S)?)?"
 )
-"""Durations of ISO 8601, as in Kafka."""
+"""An ISO 8601 duration, as in Kafka."""
 
 
 def _config(
@@ -177,7 +177,7 @@ GROUP_CONFIGS: dict[str, Config] = {
         ),
     )
 }
-"""All configs of groups."""
+"""All group configs."""
 
 
 DEFAULT_SETTINGS: dict[str, str | None] = {
@@ -221,7 +221,7 @@ def field_of(broker_config: str) -> str:
 
 
 def defaults_of_groups(settings: BrokerSettings) -> dict[str, str]:
-    """Return the configs of groups that have none of their own."""
+    """Return the default group configs."""
     defaults = {name: config.default for name, config in GROUP_CONFIGS.items()}
     for name, fallback in DEFAULT_SETTINGS.items():
         value = getattr(settings, field_of(f"group.{name}"))
@@ -246,7 +246,7 @@ class GroupSettings(NamedTuple):
     streams_initial_delay_ms: int
     sharing: SharingRules
     share_looks_back_ms: int | None
-    """The age of the first records that a new share group reads; None for all."""
+    """How far back a new share group starts reading; None for the earliest offset."""
     share_reads_committed: bool
     share_may_renew: bool
 
@@ -298,11 +298,11 @@ class GroupConfigs:
         return parsed
 
     async def change(self, group_id: str, plan: Plan) -> None:
-        """Change a group's configs; `plan` computes the changes.
+        """Change a group's configs. `plan` computes the changes.
 
         Raises:
-            InvalidConfig: As `plan` raises it, or the configs contradict each other. Conflict,
-            Unavailable, Indeterminate: It was not stored, or may not have been.
+            InvalidConfig: `plan` raised it, or the configs contradict each other.
+            Conflict, Unavailable, Indeterminate: The change was not stored, or may not have been.
         """
         name = DOCUMENTS + group_id
         for _ in range(TRIES_MAX):
@@ -328,12 +328,13 @@ class GroupConfigs:
         Raises:
             InvalidConfig: A heartbeat interval is not below its session timeout.
         """
-        found = {**self.defaults, **configs}
+        effective = {**self.defaults, **configs}
         for session, heartbeat in SESSION_CONFIGS:
             is_chosen = session in configs or heartbeat in configs
-            if is_chosen and int(found[session]) <= int(found[heartbeat]):
+            if is_chosen and int(effective[session]) <= int(effective[heartbeat]):
                 raise InvalidConfig(
-                    f"{session} ({found[session]}) must be above {heartbeat} ({found[heartbeat]})"
+                    f"{session} ({effective[session]}) must be above "
+                    f"{heartbeat} ({effective[heartbeat]})"
                 )
 
 
@@ -362,10 +363,10 @@ def _looks_back_ms(reset: str) -> int | None:
     """
     if not reset.startswith(BY_DURATION):
         return 0 if reset == LATEST else None
-    found = _DURATION.fullmatch(reset.removeprefix(BY_DURATION))
-    if found is None or not any(found.groups()):
+    duration = _DURATION.fullmatch(reset.removeprefix(BY_DURATION))
+    if duration is None or not any(duration.groups()):
         raise InvalidConfig(f"{_RESET}={reset}: write a duration as in {BY_DURATION}P1DT2H30M")
-    days, hours, minutes, seconds = (int(each or 0) for each in found.groups())
+    days, hours, minutes, seconds = (int(digits or 0) for digits in duration.groups())
     return 1000 * (seconds + 60 * (minutes + 60 * (hours + 24 * days)))
 
 

@@ -1,4 +1,4 @@
-"""The group coordinator: one method for each request of a group.
+"""The group coordinator, with one method for each group request.
 
 `live_groups` keeps the groups that have members, and `live_group` runs the state machine of each.
 Other groups are only in the journal.
@@ -55,7 +55,7 @@ from tidings.topics.workers import NO_THREADS, Workers
 from tidings.types import Offset, TopicPartition
 
 Event: TypeAlias = Callable[[LiveGroup, Ticket, int], list[Effect]]
-"""What a request does to a group, at a time in ms."""
+"""The effect of a request on a group, given the time in ms."""
 
 H = TypeVar("H", ConsumerAnswer, StreamsAnswer)
 
@@ -68,7 +68,7 @@ class Description(NamedTuple):
 
 
 class Expired(NamedTuple):
-    """What was not used for too long."""
+    """The expired parts of a group."""
 
     is_whole_group: bool
     partitions: Sequence[TopicPartition] = ()
@@ -100,7 +100,7 @@ class GroupCoordinator:
         await self._groups.run()
 
     def look_again(self) -> None:
-        """Check again which groups this broker coordinates."""
+        """Re-evaluate which groups this broker coordinates."""
         self._groups.look_again()
 
     def new_member_id(self, client_id: str) -> str:
@@ -155,7 +155,7 @@ class GroupCoordinator:
         return refusal
 
     async def consumer_heartbeat(self, group_id: str, request: ConsumerHeartbeat) -> ConsumerAnswer:
-        """Add a member of the new protocol, move it closer to its target, or remove it."""
+        """Handle a ConsumerGroupHeartbeat: add, reconcile or remove a member."""
 
         def event(live: LiveGroup, ticket: Ticket, now_ms: int) -> list[Effect]:
             group = self._groups.for_consumers(live)
@@ -183,14 +183,14 @@ class GroupCoordinator:
         return await self._heartbeat(group_id, request, ConsumerAnswer, event)
 
     async def begin_share_group(self, group_id: str) -> ConsumerAnswer:
-        """Have a share group exist before it has members."""
+        """Create a share group that has no members yet."""
         event = self._in_share_group(
             lambda group, ticket, _: [Save(group.document), Answer(ticket, ConsumerAnswer())]
         )
         return await self._ask(group_id, ConsumerAnswer, _unless_closed(ConsumerAnswer, event))
 
     def _in_share_group(self, event: Callable[[ShareGroup, Ticket, int], list[Effect]]) -> Event:
-        """Return an event for a group that may be new; one of another kind refuses it."""
+        """Wrap an event for a possibly new share group. A group of another type rejects it."""
 
         def happens(live: LiveGroup, ticket: Ticket, now_ms: int) -> list[Effect]:
             group = self._groups.for_sharing(live)
@@ -205,7 +205,7 @@ class GroupCoordinator:
         return happens
 
     async def streams_heartbeat(self, group_id: str, request: StreamsHeartbeat) -> StreamsAnswer:
-        """Add a member of a streams group, move it closer to its target, or remove it."""
+        """Handle a StreamsGroupHeartbeat: add, reconcile or remove a member."""
 
         def event(live: LiveGroup, ticket: Ticket, now_ms: int) -> list[Effect]:
             group = self._groups.for_streams(live)
@@ -242,19 +242,19 @@ class GroupCoordinator:
         transaction: InTransaction | None = None,
         may_attempt: Callable[[], bool] | None = None,
     ) -> GroupError:
-        """Commit offsets, which may go back, if the generation is the current one.
+        """Commit offsets, which may move backwards, if the generation is current.
 
-        Offsets of a transaction take effect when it is committed. Others take effect together if
-        they fit one entry of the journal, as some 10,000 do; if not, one part after the other.
+        Transactional offsets take effect when the transaction commits. Others take effect
+        atomically if they fit one journal entry (about 10,000 do), and otherwise in parts.
 
         If they fit one entry, `may_attempt` is called right before each attempt is queued in the
         log. If it returns False, nothing is committed and the error is retriable.
 
         Raises:
             UnknownProducer, ProducerFenced, NoTransaction: The transaction is not open.
-            UnknownTopicOrPartition, InvalidRequest, Unavailable, Indeterminate: As `Log` does.
+            UnknownTopicOrPartition, InvalidRequest, Unavailable, Indeterminate: See `Log`.
         """
-        # A topic of the same name may be made while this waits.
+        # Resolve the ids now, since a topic may be recreated while this waits.
         topic_ids = await self._ids_of(offsets)
         if not offsets:
             return await self._check_settled(
@@ -277,8 +277,8 @@ class GroupCoordinator:
 
     async def _ids_of(self, names: Iterable[TopicPartition]) -> dict[str, bytes]:
         ids: dict[str, bytes] = {}
-        async for some in slices(names):
-            ids |= self._log.ids_of(some)
+        async for chunk in slices(names):
+            ids |= self._log.ids_of(chunk)
         return ids
 
     async def _commit(
@@ -377,7 +377,7 @@ class GroupCoordinator:
         return member is not None and not (isinstance(member, ConsumerMember) and member.is_classic)
 
     async def check_fetch(self, group_id: str, member_id: str, epoch: int) -> GroupError:
-        """Check whether a member may fetch committed offsets now, if the broker assigns.
+        """Check whether a member of a consumer or streams group may fetch offsets now.
 
         Other brokers have the offsets, but not the members.
         """
@@ -394,7 +394,7 @@ class GroupCoordinator:
     async def delete_offsets(
         self, group_id: str, partitions: Sequence[TopicPartition]
     ) -> dict[TopicPartition, GroupError] | GroupError:
-        """Delete committed offsets of topics that no member reads; return the outcome of each.
+        """Delete committed offsets of unsubscribed topics, and return each partition's result.
 
         Raises:
             Unavailable, Indeterminate: As `Log` does.
@@ -411,21 +411,21 @@ class GroupCoordinator:
         if live is not None and not live.group.is_idle and not live.group.has_consumers:
             return GroupError.NON_EMPTY_GROUP
         outcomes: dict[TopicPartition, GroupError] = {}
-        free: list[TopicPartition] = []
+        deletable: list[TopicPartition] = []
         async for names in slices(partitions):
             for name in names:
                 if live is not None and live.group.is_subscribed(name.topic):
                     outcomes[name] = GroupError.GROUP_SUBSCRIBED_TO_TOPIC
                 else:
                     outcomes[name] = GroupError.NONE
-                    free.append(name)
-        async for some in in_parts(free):
+                    deletable.append(name)
+        async for chunk in in_parts(deletable):
             try:
                 await self._log.delete_offsets(
                     group_id,
-                    some,
+                    chunk,
                     version=self._groups.version(group_id),
-                    topic_ids={name.topic: topic_ids[name.topic] for name in some},
+                    topic_ids={name.topic: topic_ids[name.topic] for name in chunk},
                 )
             except Fenced:
                 return self._groups.fenced(group_id)
@@ -451,13 +451,13 @@ class GroupCoordinator:
     async def list_groups(self, *, with_others: bool = False) -> dict[str, Description]:
         """Return the groups of this coordinator, or also those of others."""
         await self._groups.catch_up()
-        found = {}
+        descriptions = {}
         async for group_id in Pace().over([*self._log.state.groups, *self._groups]):
             if with_others or self._groups.is_own(group_id):
                 description = await self.describe(group_id)
                 if description is not None:
-                    found[group_id] = description
-        return found
+                    descriptions[group_id] = description
+        return descriptions
 
     async def delete(self, group_id: str) -> GroupError:
         """Delete a group that has no members.
@@ -474,7 +474,7 @@ class GroupCoordinator:
             return GroupError.NON_EMPTY_GROUP
         if live is None and group_id not in self._log.state.groups:
             return GroupError.GROUP_ID_NOT_FOUND
-        # Clients that join meanwhile are refused, and try again.
+        # Clients that join meanwhile are rejected, and retry.
         closed = self._groups.close(group_id)
         try:
             await self._log.delete_group(group_id, version=closed.version)
@@ -487,13 +487,13 @@ class GroupCoordinator:
     async def expire(
         self, group_id: str, find_expired: Callable[[StoredGroup], Expired | None]
     ) -> None:
-        """Delete what has expired of a group without members.
+        """Delete the expired parts of an empty group.
 
-        `find_expired` is asked again once no commit is on its way any more: an idle group may come
-        back at this moment.
+        `find_expired` is called again once no commit is in flight, because an idle group may become
+        active at this moment.
 
         Raises:
-            Unavailable, Indeterminate: As `Log` does.
+            Unavailable, Indeterminate: See `Log`.
         """
         if not await self._is_coordinator_of(group_id):
             return
@@ -511,8 +511,8 @@ class GroupCoordinator:
                 if expired.is_whole_group:
                     await self._log.delete_group(group_id, version=fenced.version)
                 else:
-                    async for some in in_parts(expired.partitions):
-                        await self._log.delete_offsets(group_id, some, version=fenced.version)
+                    async for chunk in in_parts(expired.partitions):
+                        await self._log.delete_offsets(group_id, chunk, version=fenced.version)
             finally:
                 fenced.drop()
 
@@ -528,7 +528,7 @@ class GroupCoordinator:
 
 
 def _unless_closed(kind: type[H], event: Event) -> Event:
-    """Return an event that does nothing while its group is deleted: the client tries again."""
+    """Wrap an event so that it fails with a retriable error while its group is being deleted."""
 
     def happens(live: LiveGroup, ticket: Ticket, now_ms: int) -> list[Effect]:
         if live.group.state is GroupState.DEAD:

@@ -51,16 +51,16 @@ from tidings.ports import Clock
 from tidings.topics.workers import NO_THREADS, Workers
 
 LIVE_GROUPS_MAX = 50_000
-"""Groups with members. Each takes some 4 KB, and more with more members."""
+"""The maximum number of groups with members. Each takes about 4 KB, plus its members."""
 
 WAITING_MAX = 50_000
-"""Requests that wait for other members of their groups, or for the journal."""
+"""The maximum number of requests that wait for other members or for the journal."""
 
 TAKEN_UP_MAX = 100_000
-"""Groups that a coordinator remembers to have saved last. Others are saved again."""
+"""The number of groups for which a coordinator remembers its last save. Others are saved again."""
 
 RETRY_S = 0.5
-"""The pause between two tries to read the journal."""
+"""The pause between attempts to read the journal."""
 
 B = TypeVar("B", JoinAnswer, SyncAnswer, LeaveAnswer, ConsumerAnswer, StreamsAnswer)
 
@@ -68,7 +68,7 @@ logger = logging.getLogger(__name__)
 
 
 class LiveGroups:
-    """The groups with members that this coordinator has."""
+    """This coordinator's groups that have members."""
 
     def __init__(
         self,
@@ -97,7 +97,7 @@ class LiveGroups:
         self._turnstile = Turnstile()
         # The version that this coordinator gave the document of each group that it saved.
         self._taken_up: dict[str, int] = {}
-        # Runs the saves; None unless `run` runs.
+        # Runs the saves. None unless `run` is running.
         self._tasks: asyncio.TaskGroup | None = None
         self._has_begun = asyncio.Event()
         # Set when the groups of this coordinator may have changed.
@@ -111,7 +111,7 @@ class LiveGroups:
             async with asyncio.TaskGroup() as self._tasks:
                 while True:
                     self._has_moved.clear()
-                    await self._surely_barrier()
+                    await self._barrier_with_retries()
                     for live in list(self._live.values()):
                         if not self.is_own(live.group_id):
                             self._give_up(live)
@@ -125,17 +125,17 @@ class LiveGroups:
                 self._give_up(live)
 
     def look_again(self) -> None:
-        """Drop groups that have another coordinator now, and load those that have this one."""
+        """Drop the groups that moved to another coordinator, and load the ones that moved here."""
         self._has_moved.set()
 
     async def is_coordinated_here(self, group_id: str, *, trusts_own_save: bool = False) -> bool:
-        """Return whether a request is for this coordinator, after reading what others have saved.
+        """Catch up with other coordinators' saves, and return whether this one owns the group.
 
-        Of many requests, only some get that far in one turn of the event loop. With
-        `trusts_own_save`, nothing is read if the newest known document is this coordinator's.
+        Only a limited number of requests pass per event loop iteration. With `trusts_own_save`, the
+        read is skipped if this coordinator saved the latest known document.
 
         Raises:
-            Unavailable: The order store gave no answer.
+            Unavailable: The order store did not respond.
         """
         await self._turnstile.enter()
         await self._has_begun.wait()
@@ -148,24 +148,24 @@ class LiveGroups:
         """Read all groups that existed when the call began.
 
         Raises:
-            Unavailable: The order store gave no answer.
+            Unavailable: The order store did not respond.
         """
         await self._has_begun.wait()
         if self._has_rivals:
             await self._log.barrier()
 
-    async def _surely_barrier(self) -> None:
+    async def _barrier_with_retries(self) -> None:
         while True:
             try:
                 await self._log.barrier()
             except Unavailable as error:
-                logger.warning("groups wait for the order store: %s", error)
+                logger.warning("groups are waiting for the order store: %s", error)
                 await asyncio.sleep(RETRY_S)
             else:
                 return
 
     def _load_groups_with_members(self) -> None:
-        """Begin the sessions of all members in the journal."""
+        """Start the sessions of all members that the journal lists."""
         for group_id, stored in list(self._log.state.groups.items()):
             try:
                 if self.is_own(group_id) and document_of(stored).members:
@@ -176,7 +176,7 @@ class LiveGroups:
     # Groups in memory ---------------------------------------------------------------------------
 
     def __iter__(self) -> Iterator[str]:
-        """Iterate over the groups in memory as they are now."""
+        """Iterate over a snapshot of the ids of the groups in memory."""
         return iter(list(self._live))
 
     def find(self, group_id: str) -> LiveGroup | None:
@@ -226,14 +226,14 @@ class LiveGroups:
         return self._log.state
 
     def for_classic(self, live: LiveGroup) -> AnyGroup:
-        """Return a group for a request of the classic protocol. An empty group changes to it."""
+        """Return a group for a classic request. An empty group is converted to that protocol."""
         self._leave_streams(live)
         if isinstance(live.group, MixedGroup) and not live.group.has_consumers:
             live.group = live.group.as_classic(loop_now_ms())
         return live.group
 
     def for_consumers(self, live: LiveGroup) -> MixedGroup | None:
-        """Return a group for a heartbeat of the new protocol; None if there cannot be one.
+        """Return a group for a ConsumerGroupHeartbeat, or None if it cannot be converted.
 
         A classic group stays as it is until `after_heartbeat`.
         """
@@ -270,7 +270,7 @@ class LiveGroups:
         return live.group if isinstance(live.group, StreamsGroup) else None
 
     def _leave_streams(self, live: LiveGroup) -> None:
-        """Let a streams group without members be one of consumers."""
+        """Convert an empty streams group to a classic group."""
         if isinstance(live.group, StreamsGroup) and live.group.is_idle:
             document = msgspec.structs.replace(
                 NO_DOCUMENT, generation=generation_of(live.group.document)
@@ -294,7 +294,7 @@ class LiveGroups:
             live.do([Save(live.group.document)])
 
     def _saved_last(self, group_id: str) -> bool:
-        """Whether this coordinator saved the newest document of a group that it knows of."""
+        """Whether this coordinator saved the latest known document of a group."""
         version = self._stored_version(group_id)
         return version > 0 and (not self._has_rivals or self._taken_up.get(group_id) == version)
 
@@ -336,7 +336,7 @@ class LiveGroups:
         return GroupError.COORDINATOR_NOT_AVAILABLE
 
     def close(self, group_id: str) -> LiveGroup:
-        """Drop a group, and refuse requests for it until the returned group is dropped."""
+        """Drop a group, and reject its requests until the returned placeholder is dropped."""
         live = self._live.get(group_id)
         if live is not None:
             self._give_up(live)
@@ -348,12 +348,12 @@ class LiveGroups:
     async def fence(self, group_id: str) -> LiveGroup:
         """Close a group as `close` does, and save its document again.
 
-        So commits that are on their way are refused: they name the document before. They and all
-        later ones wait until the returned group is dropped, and are tried again.
+        In-flight commits then fail, because they refer to the previous version. They and all later
+        commits wait until the returned group is dropped, and are retried.
 
         Raises:
             Fenced: Another coordinator has saved the group.
-            Unavailable, Indeterminate: As `Log` does.
+            Unavailable, Indeterminate: See `Log`.
         """
         closed = self.close(group_id)
         closed.is_saving = True
@@ -370,7 +370,7 @@ class LiveGroups:
         return closed
 
     def _give_up(self, live: LiveGroup) -> None:
-        """Drop a group from memory. Its clients look for the coordinator and try again."""
+        """Drop a group from memory. Its clients rediscover the coordinator and retry."""
         is_own = self.is_own(live.group_id)
         live.give_up(GroupError.COORDINATOR_NOT_AVAILABLE if is_own else GroupError.NOT_COORDINATOR)
 
@@ -385,12 +385,12 @@ class LiveGroups:
         """Pass a request to a group, and wait for its response."""
         refusal = ""
         if group_id not in self._live and len(self._live) >= LIVE_GROUPS_MAX:
-            refusal = f"{LIVE_GROUPS_MAX} groups have members, and a broker takes no more"
+            refusal = f"{LIVE_GROUPS_MAX} groups have members, which is a broker's limit"
         elif len(self._waiting) >= WAITING_MAX:
-            refusal = f"{WAITING_MAX} requests wait for other members of their groups"
+            refusal = f"{WAITING_MAX} requests are waiting for other members of their groups"
         if refusal:
             self._refusals.say(refusal)
-            # Only newer protocols have a place for the reason.
+            # Only the newer protocols have a field for the reason.
             has_reason = issubclass(kind, ConsumerAnswer | StreamsAnswer)
             more: dict[str, Any] = {"reason": refusal} if has_reason else {}
             return kind(error=GroupError.COORDINATOR_NOT_AVAILABLE, **more)
@@ -405,7 +405,7 @@ class LiveGroups:
             self._waiting.pop(ticket, None)
 
     def respond(self, ticket: Ticket, body: Body) -> None:
-        """See `Keeper`. The client may have gone."""
+        """See `Keeper`. The client may have disconnected."""
         response = self._waiting.pop(ticket, None)
         if response is not None and not response.done():
             response.set_result(body)
@@ -453,7 +453,7 @@ _LEVELS: dict[type[AnyGroupDocument], int] = {
     GroupDocument: FIRST_LEVEL,
     StreamsGroupDocument: STREAMS_LEVEL,
 }
-"""The format levels of documents that are not of `SHARED_LEVEL`."""
+"""The format levels of the documents that do not use `SHARED_LEVEL`."""
 
 NO_DOCUMENT = GroupDocument(0, "", None, None, is_assigned=False, members=[])
 """The document of a group that has only committed offsets."""

@@ -1,6 +1,6 @@
 """DescribeAcls, CreateAcls, DeleteAcls, v0 to v3 (KIP-11, KIP-290).
 
-If the broker does not check ACLs, all three answer SECURITY_DISABLED, as user interfaces and
+If the broker does not check ACLs, all three return SECURITY_DISABLED, as user interfaces and
 MirrorMaker expect. v1 adds pattern types; v0 creates and matches only literal ones. v2 is
 the first flexible version; v3 adds resources of the type USER.
 """
@@ -35,10 +35,10 @@ from tidings.protocol.wire.schema import Entity
 logger = logging.getLogger(__name__)
 
 ACLS_MAX = 10_000
-"""The most ACLs that one request creates or deletes; the same as in Kafka."""
+"""The maximum number of ACLs that one request creates or deletes, as in Kafka."""
 
 SAVED_TOGETHER = 1_000
-"""ACLs that are saved with one operation."""
+"""The number of ACLs that one operation saves."""
 
 Values = dict[str, Any]
 
@@ -52,9 +52,9 @@ async def describe_acls(broker: Broker, context: Context, request: Entity) -> Va
         await _check(broker, context, DESCRIBE_CLUSTER)
     except (Refused, TidingsError) as refusal:
         return {**error_fields(refusal), "resources": []}
-    found = (await _matching(broker, [wanted], Pace()))[wanted]
+    matching = (await _matching(broker, [wanted], Pace()))[wanted]
     by_resource = itertools.groupby(
-        found, lambda acl: (acl.resource_type, acl.resource_name, acl.pattern_type)
+        matching, lambda acl: (acl.resource_type, acl.resource_name, acl.pattern_type)
     )
     return {
         **_DONE,
@@ -71,7 +71,7 @@ async def describe_acls(broker: Broker, context: Context, request: Entity) -> Va
 
 
 async def create_acls(broker: Broker, context: Context, request: Entity) -> Values:
-    """Add ACLs. One that exists already is a success."""
+    """Add ACLs. Adding an existing one succeeds."""
     count = len(request.creations)
     try:
         await _check(broker, context, ALTER_CLUSTER)
@@ -80,17 +80,17 @@ async def create_acls(broker: Broker, context: Context, request: Entity) -> Valu
         return {"results": [error_fields(refusal)] * count}
     pace = Pace()
     results: list[Values] = []
-    good: dict[Acl, None] = {}
+    valid: dict[Acl, None] = {}
     async for creation in pace.over(request.creations):
         acl = _acl(creation)
         results.append(_checked(acl))
         if results[-1] is _DONE:
-            good[acl] = None
+            valid[acl] = None
     try:
-        await _save(broker, {document(acl)[0]: document(acl)[1] async for acl in pace.over(good)})
+        await _save(broker, {document(acl)[0]: document(acl)[1] async for acl in pace.over(valid)})
     except TidingsError as error:
         return {"results": [error_fields(error)] * count}
-    async for acl in pace.over(good):
+    async for acl in pace.over(valid):
         logger.info("%r added %s", context.client.principal, acl)
         if not is_host(acl.host):
             logger.warning(
@@ -102,12 +102,12 @@ async def create_acls(broker: Broker, context: Context, request: Entity) -> Valu
 async def delete_acls(broker: Broker, context: Context, request: Entity) -> Values:
     """Delete the ACLs that each filter matches, and return them."""
     pace = Pace()
-    filters = [_filter(each) async for each in pace.over(request.filters)]
+    filters = [_filter(acl_filter) async for acl_filter in pace.over(request.filters)]
     try:
         await _check(broker, context, ALTER_CLUSTER)
-        found = await _matching(broker, filters, pace)
+        by_filter = await _matching(broker, filters, pace)
         # An ACL that several filters match is deleted once, and returned for each.
-        matched = dict.fromkeys(itertools.chain.from_iterable(found.values()))
+        matched = dict.fromkeys(itertools.chain.from_iterable(by_filter.values()))
         _check_count(len(matched))
         await _save(broker, {document(acl)[0]: None async for acl in pace.over(matched)})
     except (Refused, TidingsError) as refusal:
@@ -120,10 +120,10 @@ async def delete_acls(broker: Broker, context: Context, request: Entity) -> Valu
             {
                 **_DONE,
                 "matching_acls": (
-                    {**_DONE, **_resource(acl), **_entry(acl)} for acl in found[each]
+                    {**_DONE, **_resource(acl), **_entry(acl)} for acl in by_filter[acl_filter]
                 ),
             }
-            for each in filters
+            for acl_filter in filters
         )
     }
 
@@ -132,19 +132,21 @@ async def _matching(
     broker: Broker, filters: Iterable[AclFilter], pace: Pace
 ) -> dict[AclFilter, list[Acl]]:
     """Return the ACLs that each filter matches, in order."""
-    known = dict.fromkeys(broker.authorizer.acls)
-    found: dict[AclFilter, list[Acl]] = {}
-    async for each in pace.over(dict.fromkeys(filters)):
-        alone = _only_match(each)
-        if alone in known:
-            found[each] = [alone]
+    existing = dict.fromkeys(broker.authorizer.acls)
+    by_filter: dict[AclFilter, list[Acl]] = {}
+    async for acl_filter in pace.over(dict.fromkeys(filters)):
+        exact = _only_match(acl_filter)
+        if exact in existing:
+            by_filter[acl_filter] = [exact]
         else:
-            found[each] = sorted([acl async for acl in pace.over(known) if each.matches(acl)])
-    return found
+            by_filter[acl_filter] = sorted(
+                [acl async for acl in pace.over(existing) if acl_filter.matches(acl)]
+            )
+    return by_filter
 
 
 def _only_match(wanted: AclFilter) -> Acl | None:
-    """Return the only ACL that a filter could match, as tools send them; None if there are more."""
+    """Return the single ACL that an exact filter matches, or None for a broader filter."""
     name, principal, host = wanted.resource_name, wanted.principal, wanted.host
     if name is None or principal is None or host is None:
         return None
@@ -155,10 +157,10 @@ def _only_match(wanted: AclFilter) -> Acl | None:
 
 
 async def _check(broker: Broker, context: Context, right: Right) -> None:
-    """Check the client's right, and read changes of other brokers.
+    """Authorize the client, and catch up with other brokers' changes.
 
     Raises:
-        Refused: It lacks the right, or ACLs are switched off.
+        Refused: The client is not authorized, or ACLs are disabled.
         TidingsError: The journal cannot be read.
     """
     if not broker.authorizer.is_on:
@@ -171,13 +173,13 @@ async def _check(broker: Broker, context: Context, right: Right) -> None:
 
 def _check_count(count: int) -> None:
     if count > ACLS_MAX:
-        raise InvalidRequest(f"a request changes at most {ACLS_MAX} ACLs, not {count}")
+        raise InvalidRequest(f"a request may change at most {ACLS_MAX} ACLs, not {count}")
 
 
 async def _save(broker: Broker, documents: Mapping[str, bytes | None]) -> None:
-    left = iter(documents.items())
-    while some := dict(itertools.islice(left, SAVED_TOGETHER)):
-        await broker.log.save_documents(some)
+    remaining = iter(documents.items())
+    while chunk := dict(itertools.islice(remaining, SAVED_TOGETHER)):
+        await broker.log.save_documents(chunk)
 
 
 def _checked(acl: Acl) -> Values:
@@ -189,10 +191,10 @@ def _checked(acl: Acl) -> Values:
 
 
 def _acl(creation: Entity) -> Acl:
-    """Return the ACL in a request.
+    """Decode the ACL of a creation.
 
     Raises:
-        InvalidRequest: It has an unknown number. The connection is closed, as in Kafka.
+        InvalidRequest: It has an unknown enum value. The connection is closed, as in Kafka.
     """
     try:
         return Acl(
@@ -205,14 +207,14 @@ def _acl(creation: Entity) -> Acl:
             Permission(creation.permission_type),
         )
     except ValueError as error:
-        raise InvalidRequest(f"an ACL cannot be read: {error}") from error
+        raise InvalidRequest(f"invalid ACL: {error}") from error
 
 
 def _filter(wanted: Entity) -> AclFilter:
-    """Return the filter of a request.
+    """Decode the filter of a request.
 
     Raises:
-        InvalidRequest: It has a number that means nothing.
+        InvalidRequest: It has an unknown enum value.
     """
     try:
         return AclFilter(
@@ -225,7 +227,7 @@ def _filter(wanted: Entity) -> AclFilter:
             Permission(wanted.permission_type),
         )
     except ValueError as error:
-        raise InvalidRequest(f"a filter for ACLs cannot be read: {error}") from error
+        raise InvalidRequest(f"invalid ACL filter: {error}") from error
 
 
 def _resource(acl: Acl) -> Values:

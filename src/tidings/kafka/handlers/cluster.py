@@ -27,7 +27,7 @@ from tidings.protocol.wire.schema import Entity
 from tidings.topics.names import INTERNAL_TOPICS, name_refusal
 
 PARTITIONS_PER_ANSWER_MAX = 2000
-"""The most partitions in one answer to DescribeTopicPartitions; clients may ask for fewer."""
+"""The maximum page size of DescribeTopicPartitions. Clients may request fewer partitions."""
 
 _ENDPOINT_BROKER = 1
 _ENDPOINT_CONTROLLER = 2
@@ -60,12 +60,14 @@ async def describe_cluster(broker: Broker, context: Context, request: Entity) ->
 
 
 def _wrong_endpoint(endpoint_type: int) -> Values:
-    known = endpoint_type == _ENDPOINT_CONTROLLER
+    is_controller = endpoint_type == _ENDPOINT_CONTROLLER
     return {
         "error_code": (
-            ErrorCode.mismatched_endpoint_type if known else ErrorCode.unsupported_endpoint_type
+            ErrorCode.mismatched_endpoint_type
+            if is_controller
+            else ErrorCode.unsupported_endpoint_type
         ),
-        "error_message": "this is a broker; ask for endpoint type 1",
+        "error_message": "this is a broker; request endpoint type 1",
         "endpoint_type": _ENDPOINT_BROKER,
         "controller_id": -1,
         "cluster_authorized_operations": OPERATIONS_NOT_ASKED,
@@ -80,7 +82,7 @@ class _Place(NamedTuple):
 
 
 async def describe_topic_partitions(broker: Broker, context: Context, request: Entity) -> Values:
-    """Return the partitions of all topics, or of those that are named, from the cursor on."""
+    """Return one page of the partitions of the requested topics, or of all topics."""
     await broker.catch_up()
     names = sorted({topic.name for topic in request.topics}) or [
         name for name in sorted(broker.log.state.topics) if context.shows(DESCRIBE_TOPIC, name)

@@ -1,15 +1,14 @@
 """DescribeConfigs v0 to v4, IncrementalAlterConfigs v0 to v1, AlterConfigs v0 to v2.
 
-Topics, groups and brokers have configs. Most configs of a broker are settings of its start and
-read-only. `tidings.kafka.configs.cluster_configs` has those that clients can change, for the whole
-cluster.
+Topics, groups and brokers have configs. Most broker configs are static and read-only.
+`tidings.kafka.configs.cluster_configs` has the dynamic ones, which apply to the whole cluster.
 
 DescribeConfigs
     v1  the source of a value instead of `is_default`, and synonyms: all of its sources (KIP-226)
-    v3  types and, if the client asks, documentation (KIP-569)
+    v3  types and, on request, documentation (KIP-569)
 
-The flexible versions (DescribeConfigs v4, IncrementalAlterConfigs v1, AlterConfigs v2) change the
-encoding only.
+The flexible versions (DescribeConfigs v4, IncrementalAlterConfigs v1, AlterConfigs v2) change only
+the encoding.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -104,7 +103,7 @@ class _Operation(IntEnum):
 
 
 class _Value(NamedTuple):
-    """A value of a config, with its source and its name there."""
+    """A config value, with its source and the name that it has in that source."""
 
     name: str | None
     value: str | None
@@ -115,31 +114,32 @@ class _Value(NamedTuple):
 
 
 async def describe_configs(broker: Broker, context: Context, request: Entity) -> Values:
-    """Describe the configs of topics, groups, this broker, and those changed for the cluster."""
+    """Describe the configs of topics, groups, this broker, or the cluster's dynamic defaults."""
     await broker.log.barrier()
     if any(wanted.resource_type == Resource.BROKER for wanted in request.resources):
         await broker.configs.refresh()
     # A resource that is named twice is described once.
     distinct = {
-        (each.resource_type, each.resource_name, each.configuration_keys): each
-        for each in request.resources
+        (resource.resource_type, resource.resource_name, resource.configuration_keys): resource
+        for resource in request.resources
     }
-    known: _KnownConfigs = {}
+    cache: _KnownConfigs = {}
     return {
         "results": (
-            await _describe(broker, context, request, each, known) for each in distinct.values()
+            await _describe(broker, context, request, resource, cache)
+            for resource in distinct.values()
         )
     }
 
 
 _KnownConfigs = dict[tuple[frozenset[tuple[str, str]], frozenset[str]], EncodedItems]
-"""How the configs of topics are encoded, by those that were set, and by the names in the request.
+"""A cache of encoded topic configs, keyed by the topic's overrides and the requested names.
 
-Most topics have the same.
+Most topics have the same configs.
 """
 
 KNOWN_CONFIGS_MAX = 100
-"""The most that one request keeps."""
+"""The maximum size of that cache, which lives for one request."""
 
 
 async def _describe(
@@ -314,14 +314,14 @@ def describe_topic_configs(
 
 def _described(config: Config, values: Sequence[_Value]) -> Values:
     """Return a config with the first of these values that is set."""
-    given = [each for each in values if each.value is not None]
+    given = [value for value in values if value.value is not None]
     return {
         "name": config.name,
         "value": given[0].value,
         "read_only": False,
         "config_source": given[0].source,
         "is_sensitive": False,
-        "synonyms": [each._asdict() for each in given if each.name is not None],
+        "synonyms": [value._asdict() for value in given if value.name is not None],
         "config_type": config.type,
         "documentation": _documentation(config),
     }
@@ -338,7 +338,7 @@ def _broker_config(config: BrokerConfig, start: Start, changed: str | None) -> V
         _Value(config.name, at_start, _Source.DEFAULT if is_default else _Source.BROKER_START)
     ]
     if changed is not None:
-        # `kafka-configs` removes a broker's config only if that has this source.
+        # `kafka-configs` removes a broker config only if it has this source.
         values.insert(0, _Value(config.name, changed, _Source.BROKER))
     return {
         "name": config.name,
@@ -347,7 +347,7 @@ def _broker_config(config: BrokerConfig, start: Start, changed: str | None) -> V
         "config_source": values[0].source,
         "is_default": is_default and changed is None,
         "is_sensitive": False,
-        "synonyms": [each._asdict() for each in values],
+        "synonyms": [value._asdict() for value in values],
         "config_type": config.type,
         "documentation": _documentation(config),
     }
@@ -382,12 +382,12 @@ async def alter_configs(broker: Broker, context: Context, request: Entity) -> Va
 
 async def _alter_all(broker: Broker, context: Context, request: Entity, plan: _Plan) -> Values:
     await broker.log.barrier()
-    twice = await repeated(
+    duplicates = await repeated(
         (wanted.resource_type, wanted.resource_name) for wanted in request.resources
     )
 
     async def alter(wanted: Entity) -> None:
-        if (wanted.resource_type, wanted.resource_name) in twice:
+        if (wanted.resource_type, wanted.resource_name) in duplicates:
             raise Refused(
                 ErrorCode.invalid_request, f"{wanted.resource_name!r} is named more than once"
             )
@@ -501,14 +501,14 @@ def _plan_replacement(
         _check_value(config)
     parsed = table.parse({config.name: config.value for config in wanted})
     removed: _Changes = dict.fromkeys(present)
-    return _without_what_is_so(present, {**removed, **parsed})
+    return _without_unchanged(present, {**removed, **parsed})
 
 
 def _plan_increments(
     table: _Table, present: Mapping[str, str], wanted: Sequence[Entity]
 ) -> _Changes:
     changes = {config.name: _increment(table, present, config) for config in wanted}
-    return _without_what_is_so(present, changes)
+    return _without_unchanged(present, changes)
 
 
 def _increment(table: _Table, present: Mapping[str, str], config: Entity) -> str | None:
@@ -547,5 +547,5 @@ def _check_value(config: Entity) -> None:
         raise Refused(ErrorCode.invalid_request, f"{config.name} needs a value")
 
 
-def _without_what_is_so(present: Mapping[str, str], changes: _Changes) -> _Changes:
+def _without_unchanged(present: Mapping[str, str], changes: _Changes) -> _Changes:
     return {name: value for name, value in changes.items() if present.get(name) != value}

@@ -1,14 +1,14 @@
-"""ListOffsets: the offsets at which a partition begins, ends, or reaches a time.
+"""ListOffsets: a partition's start offset, end offset, or offset for a timestamp.
 
-Negative timestamps have a meaning: -1 the end, -2 the beginning, -3 the record with the highest
-timestamp, -4 the beginning of the local log (here: the whole log), -5 and -6 the end of the part in
-remote storage, and of the part to be copied there (here: none).
+Negative timestamps are special: -1 is the end, -2 the start, -3 the record with the highest
+timestamp, and -4 the start of the local log (here: the whole log). -5 is the end of the tiered
+data, and -6 the first offset pending upload (here: none).
 
-v0 returns a list of offsets from which no record since the timestamp is missed. Kafka lists the
-starts of segments; here the list has the exact offset, or the end if all records are older.
+v0 returns a list of offsets from which no record since the timestamp is missed. Kafka lists segment
+starts. Here the list has the exact offset, or the end if all records are older.
 
-From v2 on a request has the isolation level. For `read_committed` a partition ends at the last
-stable offset.
+Since v2 a request has an isolation level. For `read_committed`, a partition ends at the last stable
+offset.
 """
 
 from collections.abc import AsyncIterator, Container, Iterable
@@ -48,11 +48,11 @@ _VERSION_MIN = {
     LATEST_TIERED: 9,
     EARLIEST_PENDING_UPLOAD: 11,
 }
-"""The lowest version with each negative timestamp."""
+"""The first version that supports each special timestamp."""
 
 
 async def list_offsets(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Return an offset for each partition of the request; one that is named twice is refused."""
+    """Return an offset for each requested partition. Duplicate partitions are rejected."""
     outage = await _barrier_error(broker.log)
     is_committed = field(request, "isolation_level", 0) == _READ_COMMITTED
     twice = await _named_twice(request.topics)
@@ -70,21 +70,23 @@ async def list_offsets(broker: Broker, context: Context, request: Entity) -> dic
 
 async def _named_twice(topics: Iterable[Entity]) -> set[tuple[str, int]]:
     seen: dict[str, set[int]] = {}
-    twice: set[tuple[str, int]] = set()
+    duplicates: set[tuple[str, int]] = set()
     partitions = (
-        (topic.name, each.partition_index) for topic in topics for each in topic.partitions
+        (topic.name, partition.partition_index)
+        for topic in topics
+        for partition in topic.partitions
     )
-    async for some in slices(partitions):
-        for name, index in some:
-            known = seen.setdefault(name, set())
-            if index in known:
-                twice.add((name, index))
-            known.add(index)
-    return twice
+    async for chunk in slices(partitions):
+        for name, index in chunk:
+            indexes = seen.setdefault(name, set())
+            if index in indexes:
+                duplicates.add((name, index))
+            indexes.add(index)
+    return duplicates
 
 
 class _Asked(NamedTuple):
-    """What holds for all partitions of a request."""
+    """The state that all partitions of a request share."""
 
     broker: Broker
     context: Context
@@ -99,7 +101,7 @@ async def _answers(asked: _Asked, topic: Entity) -> AsyncIterator[dict[str, Any]
 
 
 async def _barrier_error(log: Log) -> TidingsError | None:
-    """Do a barrier for the whole request; return the error if it fails."""
+    """Run one barrier for the whole request, and return its error, if any."""
     try:
         await log.barrier()
     except TidingsError as error:
@@ -109,23 +111,27 @@ async def _barrier_error(log: Log) -> TidingsError | None:
 
 async def _answer(asked: _Asked, topic: str, partition: Entity) -> dict[str, Any]:
     try:
-        error_code, found = await _find(asked, topic, partition)
+        error_code, result = await _find(asked, topic, partition)
         stable = asked.broker.log.state.stable_offset(
             TopicPartition(topic, partition.partition_index)
         )
-        # The beginning does not depend on whether later records are committed.
-        if asked.is_committed and found.offset >= stable and partition.timestamp not in _BEGINNINGS:
-            found = Found(stable) if partition.timestamp == LATEST else NOTHING
+        # The start offset does not depend on whether later records are committed.
+        if (
+            asked.is_committed
+            and result.offset >= stable
+            and partition.timestamp not in _BEGINNINGS
+        ):
+            result = Found(stable) if partition.timestamp == LATEST else NOTHING
     except TidingsError as error:
-        error_code, found = code_of(error), NOTHING
+        error_code, result = code_of(error), NOTHING
     wants_list = field(partition, "max_num_offsets", 0) > 0
     return {
         "partition_index": partition.partition_index,
         "error_code": error_code,
-        "timestamp": found.timestamp_ms,
-        "offset": found.offset,
-        "old_style_offsets": [found.offset] if found != NOTHING and wants_list else [],
-        "leader_epoch": NO_LEADER_EPOCH if found == NOTHING else LEADER_EPOCH,
+        "timestamp": result.timestamp_ms,
+        "offset": result.offset,
+        "old_style_offsets": [result.offset] if result != NOTHING and wants_list else [],
+        "leader_epoch": NO_LEADER_EPOCH if result == NOTHING else LEADER_EPOCH,
     }
 
 
@@ -150,8 +156,8 @@ async def _find(asked: _Asked, topic: str, partition: Entity) -> tuple[ErrorCode
         return epoch_code, NOTHING
     # Taken before the search, so that v0 skips no record that arrives during it.
     end = Found(log.state.end_offset(name))
-    found = await _offset(asked.broker, name, timestamp_ms)
-    return ErrorCode.none, end if version == 0 and found == NOTHING else found
+    result = await _offset(asked.broker, name, timestamp_ms)
+    return ErrorCode.none, end if version == 0 and result == NOTHING else result
 
 
 async def _offset(broker: Broker, name: TopicPartition, timestamp_ms: int) -> Found:

@@ -23,7 +23,7 @@ from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
 
 LOG_DIR = "tidings"
-"""A name instead of a path, which clients need not know."""
+"""A placeholder, since clients do not need the real path."""
 
 _UNKNOWN = -1
 
@@ -50,8 +50,8 @@ async def describe_log_dirs(broker: Broker, context: Context, request: Entity) -
 
 
 async def alter_replica_log_dirs(broker: Broker, context: Context, request: Entity) -> Values:
-    """Return for each partition an error, unless it is in the requested log dir."""
-    may = context.allows(ALTER_CLUSTER)
+    """Accept moves to the only log dir, and reject all others."""
+    is_allowed = context.allows(ALTER_CLUSTER)
     await broker.log.barrier()
     return {
         "results": (
@@ -61,7 +61,7 @@ async def alter_replica_log_dirs(broker: Broker, context: Context, request: Enti
                     {
                         "partition_index": partition,
                         "error_code": _move(broker, wanted.path, topic.name, partition)
-                        if may
+                        if is_allowed
                         else ALTER_CLUSTER.refusal,
                     }
                     for partition in topic.partitions
@@ -93,8 +93,8 @@ async def _topics(broker: Broker, context: Context, request: Entity) -> AsyncIte
             continue
         partitions = [
             index
-            async for some in slices(range(topic.partition_count) if indexes is None else indexes)
-            for index in some
+            async for chunk in slices(range(topic.partition_count) if indexes is None else indexes)
+            for index in chunk
             if 0 <= index < topic.partition_count
             and _is_replica(broker, context, name, topic, index)
         ]
@@ -107,7 +107,7 @@ def _topic(broker: Broker, name: str, partitions: list[int]) -> Values:
 
 
 def _is_replica(broker: Broker, context: Context, name: str, topic: Topic, index: int) -> bool:
-    """Whether to list a partition. Tools add up the brokers, so it must match Metadata."""
+    """Whether to list a partition. Tools sum over all brokers, so this must match Metadata."""
     if context.is_only_asked or broker_count(broker.brokers) == 1:
         return True
     replicas = partition_row(broker, context, name, topic, index)["replica_nodes"]

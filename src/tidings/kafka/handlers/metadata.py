@@ -8,7 +8,7 @@ leader, which spreads them over the brokers.
     v5   offline replicas
     v7   leader epochs
     v8   the client's authorized operations on topics; up to v10, also on the cluster
-    v10  topic ids in answers
+    v10  topic ids in responses
     v12  topics by id in requests
 """
 
@@ -42,11 +42,11 @@ LEADER_EPOCH = 0
 """Constant, because every broker can append to every partition."""
 
 OPERATIONS_NOT_ASKED = -(2**31)
-"""The value of authorized operations if the request does not ask for them."""
+"""The value of the authorized operations if they were not requested."""
 
 
 Row = dict[str, Any] | bytes
-"""A topic in the answer, encoded or not."""
+"""A topic in the response, possibly already encoded."""
 
 
 async def metadata(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
@@ -54,7 +54,7 @@ async def metadata(broker: Broker, context: Context, request: Entity) -> dict[st
     await broker.catch_up()
     wants_cluster = field(request, "include_cluster_authorized_operations", default=False)
     return {
-        "brokers": [each._asdict() for each in broker.brokers.live(context.listener)],
+        "brokers": [node._asdict() for node in broker.brokers.live(context.listener)],
         "cluster_id": broker.cluster_id,
         "controller_id": broker.settings.node_id,
         "topics": _topics(broker, context, request),
@@ -65,7 +65,7 @@ async def metadata(broker: Broker, context: Context, request: Entity) -> dict[st
 
 
 def topic_operations(context: Context, name: str) -> int:
-    """Return the client's authorized operations on a topic, as a number."""
+    """Return the client's authorized operations on a topic, as a bit field."""
     return context.authorizer.operations(context.client, ResourceType.TOPIC, name)
 
 
@@ -81,18 +81,18 @@ async def _topics(broker: Broker, context: Context, request: Entity) -> AsyncIte
     if request.topics is None or (context.api_version == 0 and not request.topics):
         for name in sorted(broker.log.state.topics):
             # It may have been deleted since.
-            known = broker.log.state.topics.get(name)
-            if known is not None and context.shows(DESCRIBE_TOPIC, name):
-                yield await topics.row(name, known)
+            stored = broker.log.state.topics.get(name)
+            if stored is not None and context.shows(DESCRIBE_TOPIC, name):
+                yield await topics.row(name, stored)
         return
     # A topic that is requested twice is returned once.
     wanted: dict[tuple[Any, Any], None] = {}
-    async for some in slices(request.topics):
+    async for chunk in slices(request.topics):
         wanted.update(
-            {(topic.name, field(topic, "topic_id", default=None)): None for topic in some}
+            {(topic.name, field(topic, "topic_id", default=None)): None for topic in chunk}
         )
     for name, topic_id in wanted:
-        # Java consumers that subscribe to a pattern send an empty name beside the id.
+        # Java consumers with a pattern subscription send an empty name along with the id.
         if name is None or topic_id is not None:
             yield await topics.by_id(topic_id)
         else:
@@ -100,7 +100,7 @@ async def _topics(broker: Broker, context: Context, request: Entity) -> AsyncIte
 
 
 class _Topics:
-    """The topics in the answer to one request."""
+    """Builds the topics of one response."""
 
     def __init__(self, broker: Broker, context: Context, request: Entity) -> None:
         self._broker = broker
@@ -119,9 +119,9 @@ class _Topics:
         if self._wants_operations:
             operations = topic_operations(self._context, name)
             return {**self._values(name, topic), **_operations(operations)}
-        known = self._known.get(name)
-        if known is not None and known[0] is topic:
-            return known[1]
+        cached = self._known.get(name)
+        if cached is not None and cached[0] is topic:
+            return cached[1]
         values = {**self._values(name, topic), **_operations(OPERATIONS_NOT_ASKED)}
         # The view may have changed since the request began, and may change meanwhile.
         view, version = self._view(), self._context.api_version
@@ -131,13 +131,13 @@ class _Topics:
         return data
 
     def _view(self) -> object:
-        """Return all that a topic's row depends on beside the topic."""
+        """Return everything besides the topic that its row depends on."""
         broker, context = self._broker, self._context
         state, brokers = broker.log.state, broker.brokers
         return (
             context.api_version,
             context.listener.name,
-            tuple(each.node_id for each in brokers.live(context.listener)),
+            tuple(node.node_id for node in brokers.live(context.listener)),
             tuple(brokers.node_ids),
             tuple(brokers.absent_ids),
             state.shared,
@@ -157,7 +157,7 @@ class _Topics:
         }
 
     async def by_id(self, topic_id: uuid.UUID | None) -> Row:
-        """Return the topic with an id, or why there is none."""
+        """Return the row of the topic with this id, or an error row."""
         state = self._broker.log.state
         name = state.topic_ids.get(topic_id.bytes) if topic_id else None
         no_name = None if self._context.api_version >= 12 else ""
@@ -168,10 +168,10 @@ class _Topics:
         return await self.row(name, state.topics[name])
 
     async def by_name(self, name: str) -> Row:
-        """Return the topic with a name, which may be created, or why there is none."""
+        """Return the row of the named topic, creating it if allowed, or an error row."""
         context, log = self._context, self._broker.log
         if not context.allows(DESCRIBE_TOPIC, name):
-            # The answer must not show whether the topic exists.
+            # The response must not reveal whether the topic exists.
             return _missing(DESCRIBE_TOPIC.refusal, name)
         if name_refusal(name):
             return _missing(ErrorCode.invalid_topic_exception, name)
@@ -224,7 +224,7 @@ def partition_row(
         nodes = list(assigned)
         alive = [node_id for node_id in nodes if node_id in broker.brokers.node_ids]
         offline = [node_id for node_id in nodes if node_id not in alive]
-        reachable = [each.node_id for each in broker.brokers.live(context.listener)]
+        reachable = [node.node_id for node in broker.brokers.live(context.listener)]
         leader_id = next((node_id for node_id in nodes if node_id in reachable), leader_id)
     return {
         "error_code": ErrorCode.none,

@@ -1,7 +1,7 @@
 """OffsetCommit v1 to v10, OffsetFetch v1 to v10, OffsetDelete v0: committed offsets.
 
-A committed offset is the next one to read. It may go back, when a client seeks back. A negative one
-has a meaning for clients only: kafkajs commits -1 for the end and -2 for the beginning. An offset
+A committed offset is the next one to read. It moves back when a client seeks back. A negative one
+is meaningful only to clients: kafkajs commits -1 for the end and -2 for the beginning. An offset
 in an open transaction is not stable yet.
 
 OffsetCommit
@@ -13,7 +13,7 @@ OffsetCommit
     v10  topics by id
 
 OffsetFetch
-    v2   without topics, the offsets of all topics; an error code for the whole answer
+    v2   without topics, the offsets of all topics; an error code for the whole group
     v5   leader epochs
     v7   clients may request stable offsets only (KIP-447)
     v8   several groups in one request
@@ -48,8 +48,9 @@ from tidings.protocol.wire.schema import Entity
 from tidings.types import Offset, TopicPartition
 
 METADATA_CHARACTERS_MAX = 4096
-"""The longest metadata of a committed offset. Kafka's offset.metadata.max.bytes counts the UTF-16
-code units of a Java string, despite its name."""
+"""The maximum length of a committed offset's metadata. Despite its name, Kafka's
+offset.metadata.max.bytes counts the UTF-16 code units of a Java string.
+"""
 
 NO_OFFSET = {"committed_offset": -1, "committed_leader_epoch": -1, "metadata": ""}
 """The offset in the response for a partition without a committed one."""
@@ -67,7 +68,7 @@ Codes = dict[TopicPartition, ErrorCode]
 
 
 def _name_of(broker: Broker, topic: Entity) -> str | None:
-    """Return the name of a topic that a request may name by its id; None for an unknown id."""
+    """Resolve a topic's name or id to its name. Return None for an unknown id."""
     topic_id: uuid.UUID | None = field(topic, "topic_id", None)
     name: str | None = field(topic, "name", None)
     if name is None and topic_id is not None:
@@ -99,9 +100,9 @@ class OffsetsToCommit(NamedTuple):
     refused: Codes
     """The errors of partitions, each checked individually."""
     offsets: dict[TopicPartition, Offset]
-    """The offsets of the others."""
+    """The offsets of the valid partitions."""
     details: dict[TopicPartition, tuple[int, str]]
-    """Leader epoch and metadata of each of them."""
+    """Their leader epochs and metadata."""
 
 
 async def offsets_to_commit(
@@ -111,20 +112,20 @@ async def offsets_to_commit(
 
     `refusal` is the error of the whole request, if there is one.
     """
-    found = OffsetsToCommit({}, {}, {})
-    async for some in slices(_partitions_of(broker, request)):
-        for name, partition in some:
+    result = OffsetsToCommit({}, {}, {})
+    async for chunk in slices(_partitions_of(broker, request)):
+        for name, partition in chunk:
             if refusal is None and not context.allows(READ_TOPIC, name.topic):
-                found.refused[name] = READ_TOPIC.refusal
+                result.refused[name] = READ_TOPIC.refusal
                 continue
             code = refusal or _check_commit(broker, name, partition)
             if code is not ErrorCode.none:
-                found.refused[name] = code
+                result.refused[name] = code
             else:
-                found.offsets[name] = Offset(partition.committed_offset)
+                result.offsets[name] = Offset(partition.committed_offset)
                 leader_epoch = field(partition, "committed_leader_epoch", -1)
-                found.details[name] = (leader_epoch, partition.committed_metadata or "")
-    return found
+                result.details[name] = (leader_epoch, partition.committed_metadata or "")
+    return result
 
 
 def _partitions_of(broker: Broker, request: Entity) -> Iterator[tuple[TopicPartition, Entity]]:
@@ -226,7 +227,7 @@ def _not_fetched(context: Context, request: Entity, code: ErrorCode) -> dict[str
 
 
 def _failed(context: Context, group: Entity, code: ErrorCode) -> dict[str, Any]:
-    """Return the error of a group. v1 has no field for it, so there each partition has it."""
+    """Return a group's error. v1 has no group-level field, so it is set on each partition."""
     topics = group.topics if context.api_version < 2 else ()
     return {
         "group_id": group.group_id,
@@ -248,10 +249,10 @@ def _fetch(
     if not context.allows(DESCRIBE_GROUP, group.group_id):
         return _failed(context, group, DESCRIBE_GROUP.refusal)
     stored = broker.log.state.groups.get(group.group_id)
-    # A large answer is encoded in steps, between which the group may commit.
+    # Copy them: a large response is encoded in steps, and the group may commit in between.
     committed: dict[TopicPartition, Committed | None] = {**stored.committed} if stored else {}
     if stored and must_be_stable:
-        # A null means that a transaction may still change the offset.
+        # None means that a transaction may still change the offset.
         committed |= {name: None for pending in stored.pending.values() for name in pending}
     topics = (
         _all_topics(broker, context, committed)
@@ -265,11 +266,11 @@ def _all_topics(
     broker: Broker, context: Context, committed: Mapping[TopicPartition, Committed | None]
 ) -> Iterator[dict[str, Any]]:
     for topic, names in groupby(sorted(committed), attrgetter("topic")):
-        known = broker.log.state.topics.get(topic)
-        if (known or context.api_version < 10) and context.shows(DESCRIBE_TOPIC, topic):
+        stored = broker.log.state.topics.get(topic)
+        if (stored or context.api_version < 10) and context.shows(DESCRIBE_TOPIC, topic):
             yield {
                 "name": topic,
-                "topic_id": known.topic_id if known else None,
+                "topic_id": stored.topic_id if stored else None,
                 "partitions": (_offset_of(name, committed) for name in names),
             }
 
@@ -299,21 +300,21 @@ def _topic_to_fetch(
 def _offset_of(
     name: TopicPartition, committed: Mapping[TopicPartition, Committed | None]
 ) -> dict[str, Any]:
-    found = committed.get(name)
-    is_unstable = found is None and name in committed
+    commit = committed.get(name)
+    is_unstable = commit is None and name in committed
     code = ErrorCode.unstable_offset_commit if is_unstable else ErrorCode.none
-    return _offset(name.partition, found, code)
+    return _offset(name.partition, commit, code)
 
 
 def _offset(partition: int, committed: Committed | None, code: ErrorCode) -> dict[str, Any]:
-    found = NO_OFFSET
+    fields = NO_OFFSET
     if committed is not None:
-        found = {
+        fields = {
             "committed_offset": committed.offset,
             "committed_leader_epoch": committed.leader_epoch,
             "metadata": committed.metadata,
         }
-    return {"partition_index": partition, "error_code": code, **found}
+    return {"partition_index": partition, "error_code": code, **fields}
 
 
 # Deleting ---------------------------------------------------------------------------------------
@@ -326,17 +327,17 @@ async def offset_delete(broker: Broker, context: Context, request: Entity) -> di
     if not request.group_id:
         return {"error_code": ErrorCode.invalid_group_id, "topics": []}
     codes: Codes = {}
-    known: list[TopicPartition] = []
-    async for some in slices(_partitions_of(broker, request)):
-        for name, _ in some:
+    existing: list[TopicPartition] = []
+    async for chunk in slices(_partitions_of(broker, request)):
+        for name, _ in chunk:
             if not context.allows(READ_TOPIC, name.topic):
                 codes[name] = READ_TOPIC.refusal
             elif not broker.log.state.has_partition(name):
                 codes[name] = ErrorCode.unknown_topic_or_partition
             else:
-                known.append(name)
+                existing.append(name)
     try:
-        outcomes = await broker.coordinator.delete_offsets(request.group_id, known)
+        outcomes = await broker.coordinator.delete_offsets(request.group_id, existing)
     except TidingsError as error:
         return {"error_code": code_of_failure(error), "topics": []}
     if isinstance(outcomes, GroupError):

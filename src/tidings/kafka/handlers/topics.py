@@ -2,21 +2,21 @@
 
 The topics of one request are independent: one may be refused while others are created.
 
-The stores keep the copies of every record, and any broker serves any partition. The replication
+The stores replicate every record, and any broker serves any partition. The replication
 factor is the number of brokers that clients see for each partition. Its limits are those of a Kafka
 cluster with as many brokers.
 
 CreateTopics
     v1  requests that only validate, and error messages
     v4  -1 stands for the default partition count and replication factor (KIP-464)
-    v5  the answer has partition count, replication factor and configs (KIP-525)
-    v7  the answer has the topic's id
+    v5  the response has partition count, replication factor and configs (KIP-525)
+    v7  the response has the topic's id
 
 DeleteTopics
-    v5  the answer has a text for each error
+    v5  error messages
     v6  topics by id
 
-CreatePartitions is the same in all versions but for its encoding.
+CreatePartitions differs between versions only in its encoding.
 """
 
 import logging
@@ -80,7 +80,7 @@ class _NewTopic(NamedTuple):
 
 
 async def create_topics(broker: Broker, context: Context, request: Entity) -> Values:
-    """Create topics, or only check them."""
+    """Create topics, or only validate the request."""
     await broker.log.barrier()
     refusals, plans = await _create_all(
         broker,
@@ -101,9 +101,9 @@ async def create_topics(broker: Broker, context: Context, request: Entity) -> Va
 async def create_internal_topics(
     broker: Broker, context: Context, topics: Sequence[InternalTopic]
 ) -> dict[str, str]:
-    """Create the topics that a client's application needs; return why those were refused that were.
+    """Create an application's internal topics, and return the error messages by topic.
 
-    Others may have created them meanwhile.
+    A topic that already exists is not an error: another client may have created it.
     """
     wanted = [
         SimpleNamespace(
@@ -126,9 +126,9 @@ async def create_internal_topics(
 async def _create_all(
     broker: Broker, context: Context, topics: Sequence[Entity], *, validate_only: bool
 ) -> tuple[dict[str, Refusal], dict[str, _NewTopic]]:
-    """Create topics; return the refusals, and the plans of those that were created, by name."""
-    twice = await repeated(topic.name for topic in topics)
-    refusals: dict[str, Refusal] = dict.fromkeys(twice, _NAMED_TWICE)
+    """Create topics, and return the errors and the plans by topic name."""
+    duplicates = await repeated(topic.name for topic in topics)
+    refusals: dict[str, Refusal] = dict.fromkeys(duplicates, _NAMED_TWICE)
     plans = _Plans(broker.log.state.topics)
     async for topic in Pace().over(topics):
         if topic.name not in refusals:
@@ -138,8 +138,8 @@ async def _create_all(
                 refusals[topic.name] = refusal
     create = partial(_create, broker, context, validate_only=validate_only)
     outcomes = await together(create, plans.by_name.values())
-    found = zip(plans.by_name, outcomes, strict=True)
-    refusals |= {name: refusal for name, refusal in found if refusal is not None}
+    results = zip(plans.by_name, outcomes, strict=True)
+    refusals |= {name: refusal for name, refusal in results if refusal is not None}
     return refusals, plans.by_name
 
 
@@ -186,9 +186,11 @@ def _plan_topic(broker: Broker, context: Context, topic: Entity, planned: _Plans
     if count + planned.partition_count > PARTITION_COUNT_MAX:
         raise Refused(
             ErrorCode.policy_violation,
-            f"a request may create at most {PARTITION_COUNT_MAX} partitions; ask for fewer",
+            f"a request may create at most {PARTITION_COUNT_MAX} partitions; request fewer",
         )
-    assigned = {each.partition_index: each.broker_ids for each in topic.assignments}
+    assigned = {
+        assignment.partition_index: assignment.broker_ids for assignment in topic.assignments
+    }
     return _NewTopic(topic.name, count, factor, configs, assigned)
 
 
@@ -208,7 +210,7 @@ def _check_name(broker: Broker, context: Context, name: str, names: Names) -> No
 
 
 def _already_exists(name: str) -> Refused:
-    # Kafka's text, which scripts search for in the output of kafka-topics.
+    # Kafka's wording, which scripts match in the output of kafka-topics.
     return Refused(ErrorCode.topic_already_exists, f"Topic '{name}' already exists.")
 
 
@@ -218,14 +220,14 @@ def _partition_count(broker: Broker, topic: Entity) -> int:
     if topic.num_partitions < 1:
         raise Refused(
             ErrorCode.invalid_partitions,
-            f"a topic has at least 1 partition, or -1 for the default, not {topic.num_partitions}",
+            f"the partition count must be at least 1 (-1: default), not {topic.num_partitions}",
         )
     count: int = topic.num_partitions
     return count
 
 
 def _replication_factor(broker: Broker, topic: Entity) -> int:
-    """Return the replication factor; errors are Kafka's."""
+    """Return the replication factor. The error messages are Kafka's."""
     factor: int = topic.replication_factor
     if factor == _DEFAULT:
         factor = broker.configs.replication_factor
@@ -264,7 +266,7 @@ def _assigned(broker: Broker, topic: Entity) -> tuple[int, int]:
 
 
 def _check_assignment(broker: Broker, broker_ids: Sequence[int], factor: int) -> None:
-    """Check that an assignment names existing brokers, and as many as the others."""
+    """Check that an assignment lists existing brokers, and matches the replication factor."""
     check_brokers(broker, broker_ids)
     if len(broker_ids) != factor:
         raise Refused(
@@ -276,7 +278,7 @@ def _check_assignment(broker: Broker, broker_ids: Sequence[int], factor: int) ->
 async def _create(
     broker: Broker, context: Context, plan: _NewTopic, *, validate_only: bool
 ) -> Refusal | None:
-    """Create a topic, or only check it; return why it was refused, if it was."""
+    """Create or only validate a topic, and return the error, if any."""
     if validate_only:
         return None
     name = plan.name
@@ -312,10 +314,10 @@ def _created(broker: Broker, context: Context, plan: _NewTopic) -> Values:
 
 
 def _spend_partitions(broker: Broker, context: Context, count: int, *, strict_from: int) -> None:
-    """Count partitions that are created or deleted (KIP-599).
+    """Charge created or deleted partitions to the client's quota (KIP-599).
 
     Raises:
-        Refused: The client has used up its quota, and knows that error from this version on.
+        Refused: The quota is exhausted, and the request's version is at least `strict_from`.
     """
 
     def spend(count: int) -> float:
@@ -325,20 +327,20 @@ def _spend_partitions(broker: Broker, context: Context, count: int, *, strict_fr
     if delay_s and context.api_version >= strict_from:
         raise Refused(
             ErrorCode.throttling_quota_exceeded,
-            f"your quota of partitions is used up; try again in {delay_s:.1f} s",
+            f"your partition quota is exhausted; try again in {delay_s:.1f} s",
         )
     spend(count)
 
 
 async def _assign(broker: Broker, topic: Topic, assigned: Mapping[int, Sequence[int]]) -> None:
-    """Store the brokers that a client has chosen for new partitions, if there are several."""
+    """Store the client's assignment of new partitions, if the cluster has several brokers."""
     if not assigned or broker_count(broker.brokers) == 1:
         return
     try:
         await broker.assignments.assign(topic, assigned)
     except TidingsError as error:
-        # The partitions exist, and other brokers serve them as well.
-        logger.warning("the chosen brokers of new partitions are not kept: %s", error)
+        # The partitions exist, and any other broker can serve them.
+        logger.warning("the assignment of new partitions was not saved: %s", error)
 
 
 async def delete_topics(broker: Broker, context: Context, request: Entity) -> Values:
@@ -346,19 +348,23 @@ async def delete_topics(broker: Broker, context: Context, request: Entity) -> Va
     await broker.log.barrier()
     wanted = [(topic.name, _id(topic)) for topic in field(request, "topics", _NOTHING)]
     wanted += [(name, None) for name in field(request, "topic_names", _NOTHING)]
-    twice = await repeated(wanted)
-    answers = [_named_twice(_answer_key(*who)) for who in twice if who != (None, None)]
+    duplicates = await repeated(wanted)
+    responses = [
+        _named_twice(_answer_key(*reference))
+        for reference in duplicates
+        if reference != (None, None)
+    ]
     resolved: dict[str, Topic] = {}
-    async for who in Pace().over(wanted):
-        if who in twice and who != (None, None):
+    async for reference in Pace().over(wanted):
+        if reference in duplicates and reference != (None, None):
             continue
         try:
-            name = _resolve(broker, context, *who, resolved)
+            name = _resolve(broker, context, *reference, resolved)
             resolved[name] = broker.log.state.topics[name]
         except REFUSALS as refusal:
-            answers.append({**_answer_key(*who), **error_fields(refusal)})
+            responses.append({**_answer_key(*reference), **error_fields(refusal)})
     delete = partial(_delete, broker, context, resolved)
-    return {"responses": answers + await together(delete, resolved)}
+    return {"responses": responses + await together(delete, resolved)}
 
 
 def _id(topic: Entity) -> uuid.UUID | None:
@@ -379,7 +385,7 @@ def _resolve(
     """Return the name of a topic to delete.
 
     Raises:
-        Refused: There is none, or the request does not name it clearly.
+        Refused: The topic is unknown or ambiguous, or the client is not authorized.
     """
     if (name is None) == (topic_id is None):
         raise Refused(ErrorCode.invalid_request, "specify either the name or the id of a topic")
@@ -408,25 +414,26 @@ async def _delete(
     broker: Broker, context: Context, resolved: Mapping[str, Topic], name: str
 ) -> Values:
     topic = resolved[name]
-    answer: Values = {"name": name, "topic_id": topic.topic_id}
+    response: Values = {"name": name, "topic_id": topic.topic_id}
     try:
         _spend_partitions(broker, context, topic.partition_count, strict_from=5)
-        # Another topic may have got the name by now.
+        # The topic may have been recreated by now.
         await broker.log.delete_topic(name, topic_id=topic.topic_id)
         await broker.assignments.forget(topic)
     except REFUSALS as refusal:
-        return {**answer, **error_fields(refusal)}
-    return {**answer, "error_code": ErrorCode.none, "error_message": None}
+        return {**response, **error_fields(refusal)}
+    return {**response, "error_code": ErrorCode.none, "error_message": None}
 
 
 async def create_partitions(broker: Broker, context: Context, request: Entity) -> Values:
-    """Add partitions to topics, or only check the request."""
+    """Add partitions to topics, or only validate the request."""
     await broker.log.barrier()
-    twice = await repeated(topic.name for topic in request.topics)
-    wanted = [topic for topic in request.topics if topic.name not in twice]
+    duplicates = await repeated(topic.name for topic in request.topics)
+    wanted = [topic for topic in request.topics if topic.name not in duplicates]
     grow = partial(_create_partitions, broker, context, validate_only=request.validate_only)
     return {
-        "results": [_named_twice({"name": name}) for name in twice] + await together(grow, wanted)
+        "results": [_named_twice({"name": name}) for name in duplicates]
+        + await together(grow, wanted)
     }
 
 
@@ -437,11 +444,13 @@ async def _create_partitions(
         check_right(context, ALTER_TOPIC, topic.name)
         _check_growth(broker, topic)
         if not validate_only:
-            known = broker.log.state.topics[topic.name]
-            _spend_partitions(broker, context, topic.count - known.partition_count, strict_from=3)
-            await broker.log.create_partitions(topic.name, topic.count, topic_id=known.topic_id)
-            added = enumerate(topic.assignments or (), known.partition_count)
-            await _assign(broker, known, {number: each.broker_ids for number, each in added})
+            stored = broker.log.state.topics[topic.name]
+            _spend_partitions(broker, context, topic.count - stored.partition_count, strict_from=3)
+            await broker.log.create_partitions(topic.name, topic.count, topic_id=stored.topic_id)
+            added = enumerate(topic.assignments or (), stored.partition_count)
+            await _assign(
+                broker, stored, {number: assignment.broker_ids for number, assignment in added}
+            )
     except REFUSALS as refusal:
         return {"name": topic.name, **error_fields(refusal)}
     return {"name": topic.name, "error_code": ErrorCode.none, "error_message": None}
@@ -454,7 +463,7 @@ def _check_growth(broker: Broker, wanted: Entity) -> None:
     if not topic.partition_count < wanted.count <= PARTITION_COUNT_MAX:
         raise Refused(
             ErrorCode.invalid_partitions,
-            f"{wanted.name} has {topic.partition_count} partitions; ask for a new total above that "
+            f"{wanted.name} has {topic.partition_count} partitions; request a new total above that "
             f"and at most {PARTITION_COUNT_MAX}, not {wanted.count}",
         )
     if wanted.assignments is None:

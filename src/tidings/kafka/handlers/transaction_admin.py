@@ -1,11 +1,11 @@
-"""Transactions for tools: ListTransactions, DescribeTransactions, DescribeProducers.
+"""Admin APIs for transactions: ListTransactions, DescribeTransactions, DescribeProducers.
 
 ListTransactions
-    v1  only transactions that have been open for some time (KIP-994)
-    v2  only transactional ids that match a pattern (KIP-1152)
+    v1  a filter for the minimum duration of open transactions (KIP-994)
+    v2  a pattern for transactional ids (KIP-1152)
 
-Each broker lists only the transactional ids for which it is preferred, because clients ask all
-brokers. The console asks only its own.
+Each broker lists only the transactional ids for which it is preferred, because clients query all
+brokers. The console queries only its own broker.
 """
 
 from collections.abc import Callable
@@ -32,7 +32,7 @@ from tidings.topics.transactions.transaction_coordinator import STATE_NAMES
 from tidings.types import TopicPartition
 
 _OTHER_STATES = ("PrepareCommit", "PrepareAbort", "Dead", "PrepareEpochFence")
-"""States of Kafka that do not occur here."""
+"""Kafka's states that never occur here."""
 
 _NONE = -1
 
@@ -57,30 +57,32 @@ async def list_transactions(broker: Broker, context: Context, request: Entity) -
         "transaction_states": (
             {
                 "transactional_id": name,
-                "producer_id": known.producer_id,
-                "transaction_state": STATE_NAMES[known.status],
+                "producer_id": producer.producer_id,
+                "transaction_state": STATE_NAMES[producer.status],
             }
-            for name, known in list(broker.log.state.transactions.by_id.items())
+            for name, producer in list(broker.log.state.transactions.by_id.items())
             if (context.is_only_asked or broker.is_transaction_coordinator_of(name))
             and context.shows(DESCRIBE_TRANSACTIONAL_ID, name)
             and matches(name)
-            and (not states or STATE_NAMES[known.status] in states)
-            and (not producer_ids or known.producer_id in producer_ids)
-            and (open_ms < 0 or (known.status is Status.OPEN and known.started_ms <= before_ms))
+            and (not states or STATE_NAMES[producer.status] in states)
+            and (not producer_ids or producer.producer_id in producer_ids)
+            and (
+                open_ms < 0 or (producer.status is Status.OPEN and producer.started_ms <= before_ms)
+            )
         ),
     }
 
 
 def _matcher(pattern: str | None) -> Callable[[str], bool]:
-    """Return what tells whether a transactional id matches a pattern; without one, each does.
+    """Return a predicate for transactional ids. Without a pattern, it matches all of them.
 
     Raises:
-        InvalidPattern: It cannot be used.
+        InvalidPattern: The pattern is invalid or unsupported.
     """
     if not pattern:
         return lambda _: True
     if not pattern.isascii():
-        raise InvalidPattern("characters beyond ASCII are not supported here")
+        raise InvalidPattern("non-ASCII characters are not supported")
     return compile_pattern(pattern).matches
 
 
@@ -122,7 +124,7 @@ def _described(context: Context, name: str, known: TransactionalProducer | None)
         "transactional_id": name,
         "transaction_state": STATE_NAMES[known.status],
         "transaction_timeout": known.timeout_ms,
-        # A new registration forgets the transaction before it.
+        # Re-registering discards the previous transaction.
         "transaction_start_time": _NONE if known.status is Status.NONE else known.started_ms,
         "producer_id": known.producer_id,
         "producer_epoch": known.epoch,
@@ -133,11 +135,11 @@ def _described(context: Context, name: str, known: TransactionalProducer | None)
 
 
 async def describe_producers(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Describe the producers that partitions remember."""
+    """Describe the active producers of partitions."""
     await broker.catch_up()
     transactional: set[int] = set()
-    async for some in slices(list(broker.log.state.transactions.by_id.values())):
-        transactional.update(producer.producer_id for producer in some)
+    async for chunk in slices(list(broker.log.state.transactions.by_id.values())):
+        transactional.update(producer.producer_id for producer in chunk)
     return {
         "topics": (
             {
@@ -172,13 +174,13 @@ def _producers(state: State, name: TopicPartition, transactional: set[int]) -> d
         "active_producers": [
             {
                 "producer_id": producer_id,
-                "producer_epoch": known.epoch,
-                "last_sequence": known.recent[-1].last_sequence if known.recent else _NONE,
-                "last_timestamp": known.placed_ms,
+                "producer_epoch": producer.epoch,
+                "last_sequence": producer.recent[-1].last_sequence if producer.recent else _NONE,
+                "last_timestamp": producer.placed_ms,
                 # Clients pass it back to abort a transaction. Coordinators have no epochs here.
                 "coordinator_epoch": 0 if producer_id in transactional else _NONE,
                 "current_txn_start_offset": open_since.get(producer_id, _NONE),
             }
-            for producer_id, known in partition.producers.known.items()
+            for producer_id, producer in partition.producers.known.items()
         ],
     }

@@ -15,7 +15,7 @@ TxnOffsetCommit v0 to v6
 
 EndTxn v0 to v5
     v2  PRODUCER_FENCED, as above
-    v5  the answer has the producer id and epoch for the next transaction
+    v5  the response has the producer id and epoch for the next transaction
 
 WriteTxnMarkers v1 and v2: Kafka's brokers send it to each other, and its tools to abort a
 transaction.
@@ -55,7 +55,7 @@ from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
 
 ADDED_TOGETHER_MAX = 1000
-"""Partitions that are added to a transaction with one operation."""
+"""The number of partitions that one operation adds to a transaction."""
 
 _FIRST_EPOCH = 0
 _MILLISECONDS = 1000
@@ -65,11 +65,11 @@ _FENCED_FROM = {"init_producer_id": 4, "add": 2, "end_txn": 2}
 
 
 def _code(error: TidingsError, version: int, fenced_from: int) -> ErrorCode:
-    """Return the code for a request of a transaction that failed."""
+    """Return the error code of a failed transactional request."""
     if isinstance(error, ProducerFenced) and version < fenced_from:
         return ErrorCode.invalid_producer_epoch
     if isinstance(error, Unavailable):
-        # Another transaction of the same id is open, or a store is away: clients try again.
+        # Another transaction with this id is open, or a store is down. Clients retry.
         return ErrorCode.concurrent_transactions
     if isinstance(error, Indeterminate):
         return ErrorCode.coordinator_not_available
@@ -80,10 +80,10 @@ def _code(error: TidingsError, version: int, fenced_from: int) -> ErrorCode:
 
 
 async def init_producer_id(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Give a producer its id and epoch.
+    """Assign a producer its id and epoch.
 
-    One without a transactional id is only idempotent; if it names its old id, after an error, it
-    gets a new one.
+    A producer without a transactional id is only idempotent. If it sends its old id after an error,
+    it gets a new one.
     """
     name = request.transactional_id
     refusal = _refuse_producer(context, name)
@@ -98,14 +98,14 @@ async def init_producer_id(broker: Broker, context: Context, request: Entity) ->
         timeout_ms = round(request.transaction_timeout.total_seconds() * _MILLISECONDS)
         if not 0 < timeout_ms <= broker.settings.transaction_timeout_max_ms:
             return _not_registered(ErrorCode.invalid_transaction_timeout)
-        found = await broker.transactions.register(name, timeout_ms, holder)
+        producer = await broker.transactions.register(name, timeout_ms, holder)
     except TidingsError as error:
         if isinstance(error, Unavailable | Indeterminate):
-            # An unused id or epoch is harmless, and with this code every client tries again.
+            # An unused id or epoch is harmless, and every client retries after this code.
             return _not_registered(ErrorCode.coordinator_load_in_progress)
         code = _code(error, context.api_version, _FENCED_FROM["init_producer_id"])
         return _not_registered(code)
-    return _registered(found.producer_id, found.epoch)
+    return _registered(producer.producer_id, producer.epoch)
 
 
 def _refuse_producer(context: Context, transactional_id: str | None) -> ErrorCode | None:
@@ -142,27 +142,27 @@ async def add_partitions_to_txn(
     """Add partitions to a transaction: all, or none if one is refused."""
     refusal = _refuse_id(context, request.v3_and_below_transactional_id)
     names: list[TopicPartition] = []
-    bad: dict[TopicPartition, ErrorCode] = {}
+    errors: dict[TopicPartition, ErrorCode] = {}
     unknown: list[TopicPartition] = []
-    async for some in slices(
+    async for chunk in slices(
         TopicPartition(topic.name, partition)
         for topic in request.v3_and_below_topics
         for partition in topic.partitions
     ):
-        names += some
-        for name in some:
+        names += chunk
+        for name in chunk:
             if refusal is not None or not context.allows(WRITE_TOPIC, name.topic):
-                bad[name] = refusal or WRITE_TOPIC.refusal
+                errors[name] = refusal or WRITE_TOPIC.refusal
             elif not broker.log.state.has_partition(name):
                 unknown.append(name)
-    if unknown and not bad:
+    if unknown and not errors:
         await broker.catch_up()
-    async for some in slices(unknown):
-        for name in some:
+    async for chunk in slices(unknown):
+        for name in chunk:
             if not broker.log.state.has_partition(name):
-                bad[name] = ErrorCode.unknown_topic_or_partition
+                errors[name] = ErrorCode.unknown_topic_or_partition
     code = ErrorCode.operation_not_attempted
-    if not bad:
+    if not errors:
         transaction = InTransaction(
             request.v3_and_below_transactional_id,
             request.v3_and_below_producer_id,
@@ -177,7 +177,7 @@ async def add_partitions_to_txn(
                 "results_by_partition": (
                     {
                         "partition_index": partition,
-                        "partition_error_code": bad.get(
+                        "partition_error_code": errors.get(
                             TopicPartition(topic.name, partition), code
                         ),
                     }
@@ -216,11 +216,11 @@ async def _add(
     partitions: Sequence[TopicPartition] = (),
     groups: Sequence[str] = (),
 ) -> ErrorCode:
-    # In parts that fit an entry and are quick to fold. What refuses one refuses the first.
+    # Add chunks that fit an entry and fold quickly. Any rejection already hits the first chunk.
     for start in range(0, max(len(partitions), 1), ADDED_TOGETHER_MAX):
-        some = partitions[start : start + ADDED_TOGETHER_MAX]
+        chunk = partitions[start : start + ADDED_TOGETHER_MAX]
         try:
-            if not await broker.transactions.add(transaction, some, groups):
+            if not await broker.transactions.add(transaction, chunk, groups):
                 return ErrorCode.concurrent_transactions
         except TidingsError as error:
             return _code(error, context.api_version, _FENCED_FROM["add"])
@@ -240,11 +240,11 @@ async def txn_offset_commit(broker: Broker, context: Context, request: Entity) -
     refusal = _refuse_offsets(context, request)
     if refusal is None and not request.group_id:
         refusal = ErrorCode.invalid_group_id
-    found = await offsets_to_commit(broker, context, request, refusal)
+    requested = await offsets_to_commit(broker, context, request, refusal)
     code = ErrorCode.none
-    if found.offsets:
-        code = await _commit_offsets(broker, context, request, found)
-    results = (commit_result(broker, topic, found.refused, code) for topic in request.topics)
+    if requested.offsets:
+        code = await _commit_offsets(broker, context, request, requested)
+    results = (commit_result(broker, topic, requested.refused, code) for topic in request.topics)
     return {"topics": results}
 
 
@@ -307,13 +307,15 @@ async def end_txn(broker: Broker, context: Context, request: Entity) -> dict[str
 
 async def write_txn_markers(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
     """Abort the open transactions of producers, with all their partitions."""
-    may = context.shows(ALTER_CLUSTER) or context.allows(CLUSTER_ACTION)
+    is_allowed = context.shows(ALTER_CLUSTER) or context.allows(CLUSTER_ACTION)
     await broker.log.barrier()
     return {
         "markers": (
             {
                 "producer_id": marker.producer_id,
-                "topics": await _mark(broker, marker, None if may else CLUSTER_ACTION.refusal),
+                "topics": await _mark(
+                    broker, marker, None if is_allowed else CLUSTER_ACTION.refusal
+                ),
             }
             for marker in request.markers
         )
@@ -324,13 +326,13 @@ async def _mark(
     broker: Broker, marker: Entity, refusal: ErrorCode | None
 ) -> Iterator[dict[str, Any]]:
     """Abort the transaction, unless all of these partitions are unknown."""
-    known = {
+    existing = {
         name
         async for topic in Pace().over(marker.topics)
         for partition in topic.partition_indexes
         if broker.log.state.has_partition(name := TopicPartition(topic.name, partition))
     }
-    code = refusal or (await _abort_of(broker, marker) if known else ErrorCode.none)
+    code = refusal or (await _abort_of(broker, marker) if existing else ErrorCode.none)
     return (
         {
             "name": topic.name,
@@ -338,7 +340,7 @@ async def _mark(
                 {
                     "partition_index": partition,
                     "error_code": code
-                    if refusal or TopicPartition(topic.name, partition) in known
+                    if refusal or TopicPartition(topic.name, partition) in existing
                     else ErrorCode.unknown_topic_or_partition,
                 }
                 for partition in topic.partition_indexes
@@ -349,18 +351,18 @@ async def _mark(
 
 
 async def _abort_of(broker: Broker, marker: Entity) -> ErrorCode:
-    for name, known in broker.log.state.transactions.by_id.items():
-        if known.producer_id != marker.producer_id:
+    for name, producer in broker.log.state.transactions.by_id.items():
+        if producer.producer_id != marker.producer_id:
             continue
-        if known.status is not Status.OPEN:
+        if producer.status is not Status.OPEN:
             return ErrorCode.none
         if marker.transaction_result:
             # Only the producer knows that it has sent everything.
             return ErrorCode.invalid_request
-        if marker.producer_epoch < known.epoch:
+        if marker.producer_epoch < producer.epoch:
             return ErrorCode.invalid_producer_epoch
         try:
-            await broker.transactions.abort(name, known)
+            await broker.transactions.abort(name, producer)
         except TidingsError as error:
             return code_of_failure(error)
         return ErrorCode.none

@@ -330,7 +330,7 @@ class TcpPeers:
         now = asyncio.get_running_loop().time()
         if now >= self._complain_at:
             self._complain_at = now + self._settings.complaint_interval_s
-            who = writer.get_extra_info("peername") or "a client that has left"
+            who = writer.get_extra_info("peername") or "a disconnected client"
             logger.warning("refused a connection from %s: %s", who, _reason(error))
 
 
@@ -350,7 +350,7 @@ def _aborting(writer: asyncio.StreamWriter) -> Iterator[None]:
 def _reason(error: Exception) -> str:
     match error:
         case TimeoutError():
-            return "no answer in time"
+            return "timed out"
         case EOFError():
             return "it was closed by the other side"
         case _:
