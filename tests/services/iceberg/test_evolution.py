@@ -191,6 +191,19 @@ def test_hint_applies_to_a_new_field_and_to_an_old_one_after_a_rebuild(table: Ke
     assert others == [None, b"not JSON", None, None]
 
 
+def test_empty_object_can_become_a_map(table: KeptTable) -> None:
+    table.append_json({"stock": {}})
+    table.hints = "value.stock:map"
+    table.append_json({"stock": {"a": 1}})
+    assert [row["value"]["stock"] for row in table.rows()] == [[], [("a", 1)]]
+
+
+def test_hint_in_another_case_does_not_displace_a_field(table: KeptTable) -> None:
+    table.append_json({"userId": 1})
+    table.rebuild("value.userid:double")
+    assert (table.column("value"), table.column("raw")) == ([{"userId": 1}], [None])
+
+
 def test_rebuild_can_turn_strings_into_objects(table: KeptTable) -> None:
     table.append([b"hello"], keys=[b"k"])
     table.append_json({"id": 1})

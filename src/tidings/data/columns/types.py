@@ -116,6 +116,8 @@ def promoted(stored: Type, inferred: Type) -> Type:
     match stored, inferred:
         case None, _:
             return inferred
+        case Struct(stored_fields), Map() if not stored_fields:
+            return inferred
         case Struct(stored_fields), Struct(fields):
             names = {**stored_fields, **fields}
             return Struct(
@@ -164,7 +166,7 @@ def storable(type_: Type, stored: Type) -> Type:
     others. So is a field that readers would confuse with another one: `ID` after `id`, or `a.b`
     after a field `b` inside `a`.
     """
-    owners = {_folded(path): path for path, _ in walk(stored)}
+    owners = {_folded(path): path for path, _ in reversed([*walk(stored)])}
 
     def claim(path: tuple[str, ...]) -> bool:
         return owners.setdefault(_folded(path), path) == path
