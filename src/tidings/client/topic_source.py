@@ -51,8 +51,11 @@ class ClusterSource:
 
     async def type_hints(self, topic: str) -> str:
         """See `Source`."""
-        with _refusals():
-            return (await admin.topic_configs(self._cluster, topic) or {}).get(TYPES_CONFIG, "")
+        try:
+            configs = await admin.topic_configs(self._cluster, topic)
+        except (BrokerRefused, InvalidRequest):
+            return ""  # Some services that speak Kafka's protocol do not describe configs.
+        return (configs or {}).get(TYPES_CONFIG, "")
 
     async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """See `Source`."""

@@ -13,11 +13,13 @@ import pyarrow.parquet as pq
 import pytest
 from click.testing import CliRunner, Result
 from confluent_kafka import Producer
+from kio.schema.errors import ErrorCode
 
 import tidings.testing
 from tidings.cli import main
 from tidings.cli.sql_shell import until_interrupted
 from tidings.client.cluster import join
+from tidings.client.errors import BrokerRefused
 from tidings.client.topic_source import ClusterSource
 from tidings.client.topics import delete_records
 from tidings.data.sql.opening import open_session
@@ -112,6 +114,16 @@ def test_csv_has_no_formulas_unless_it_is_to_be_exact(kafka: RunningBroker) -> N
     assert row == """'=1+1,' -1,'+1,"x\r=1","x;=1",-5,-Infinity"""
     assert "\n=1+1, -1,+1," in run(*options, "--exact-csv").output
     assert "requires CSV" in run(*options[:-2], "--exact-csv").output
+
+
+def test_query_works_on_a_broker_that_does_not_describe_configs(
+    kafka: RunningBroker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def refuse(*_: object) -> None:
+        raise BrokerRefused("topic orders", ErrorCode.invalid_request)
+
+    monkeypatch.setattr("tidings.client.admin.topic_configs", refuse)
+    assert run(QUERY, "--broker", kafka.bootstrap_servers).output.endswith("plums  7\n")
 
 
 def test_wrong_query_ends_with_the_reason(kafka: RunningBroker) -> None:
