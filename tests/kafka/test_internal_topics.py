@@ -5,10 +5,9 @@ from broker_in_memory import PEER, call, request_frame
 from kio.schema.errors import ErrorCode
 from lone_broker import lone_broker
 
-from tidings.kafka.handlers import produce_one
+from tidings.kafka.server.produce_rounds import ProduceRounds
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
-from tidings.protocol.wire.codec import Prefix
 from tidings.types import Offset, TopicPartition
 from virtual_time import on_virtual_time
 
@@ -60,7 +59,7 @@ async def test_existing_internal_topic_can_be_read_but_not_written(name) -> None
         (refused,) = (await call(broker, "produce", 9, **values)).responses[0].partition_responses
         assert refused.error_code is ErrorCode.invalid_topic_exception
         frame = request_frame("produce", 9, values)
-        assert produce_one.begin(broker, PEER.client, Prefix(0, 9, 7), frame) is None
+        assert not ProduceRounds().join(broker, PEER, frame, None, None)
         wanted = {"partition": 0, "fetch_offset": Offset(0), "partition_max_bytes": 1000}
         topics = [{"topic": name, "partitions": [wanted]}]
         response = await call(broker, "fetch", 12, max_wait=0, min_bytes=0, topics=topics)
