@@ -75,7 +75,6 @@ DELIVERY_EXPECTED: Final = (
     "batch sent again",
     "consumer judged",
     "delivery acknowledged",
-    "delivery inferred",
     "fetch in a session",
     "full fetch",
     "produce error kafka_storage_error",
