@@ -72,14 +72,14 @@ def _table_reader() -> tuple[Callable[[pa.RecordBatchReader], _Table], int]:
 
 
 def _all_rows(rows: pa.RecordBatchReader) -> _Table:
-    return _Table(rows.schema.names, [[_cell(each) for each in row] for row in rows_of(rows)])
+    return _Table(rows.schema.names, [[_cell(value) for value in row] for row in rows_of(rows)])
 
 
 def _first_rows(rows: pa.RecordBatchReader) -> _Table:
     """Return the rows that a terminal shows."""
-    found = list(islice(rows_of(rows), ROWS_MAX + 1))
-    cells = [[_short(_cell(each)) for each in row] for row in found[:ROWS_MAX]]
-    return _Table(rows.schema.names, cells, len(found) > ROWS_MAX)
+    first = list(islice(rows_of(rows), ROWS_MAX + 1))
+    cells = [[_short(_cell(value)) for value in row] for row in first[:ROWS_MAX]]
+    return _Table(rows.schema.names, cells, len(first) > ROWS_MAX)
 
 
 def _cell(value: object) -> object:
@@ -130,11 +130,11 @@ def _progress(session: Session) -> Iterator[None]:
 
     def show() -> None:
         nonlocal next_time
-        found = [
+        counts = [
             f"{name}: {table.records_read:,} of {table.offset_count:,} records"
             for name, table in list(session.tables.items())
         ]
-        show_progress(", ".join(found))
+        show_progress(", ".join(counts))
         next_time = loop.call_later(PROGRESS_PAUSE_S, show)
 
     next_time = loop.call_later(PROGRESS_PAUSE_S, show)

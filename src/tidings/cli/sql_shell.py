@@ -122,8 +122,8 @@ class _Names(Completer):
         """Yield the names that begin with the word before the cursor."""
         del complete_event
         before = document.text_before_cursor
-        found = _WORD.search(before)
-        begun = found[0] if found else ""
+        word = _WORD.search(before)
+        begun = word[0] if word else ""
         loop = asyncio.get_running_loop()
         names = await loop.run_in_executor(None, partial(self._names, before, document.text))
         for name in names:

@@ -45,8 +45,8 @@ class ClusterSource:
     async def topic_id(self, topic: str) -> str:
         """See `Source`."""
         with _refusals():
-            (found,) = (await self._cluster.metadata([topic])).topics
-        topic_id: UUID | None = getattr(found, "topic_id", None)
+            (metadata,) = (await self._cluster.metadata([topic])).topics
+        topic_id: UUID | None = getattr(metadata, "topic_id", None)
         return "" if topic_id is None else topic_id.hex
 
     async def type_hints(self, topic: str) -> str:
@@ -68,8 +68,8 @@ class ClusterSource:
     async def offsets_at(self, topic: str, time_ms: int) -> Mapping[int, int]:
         """See `Source`."""
         with _refusals():
-            found = await admin.offsets(self._cluster, topic, self._leaders[topic], time_ms)
-        return {number: offset for number, offset in found.items() if offset >= 0}
+            offsets = await admin.offsets(self._cluster, topic, self._leaders[topic], time_ms)
+        return {number: offset for number, offset in offsets.items() if offset >= 0}
 
     async def read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
         """See `Source`."""
@@ -88,10 +88,10 @@ class ClusterSource:
 
     async def _read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
         leaders = self._leaders[topic]
-        found = await fetch(
+        partitions = await fetch(
             self._cluster, topic, leaders, positions, committed=True, partition_bytes=size
         )
-        return [Part(*each) for each in found]
+        return [Part(*partition) for partition in partitions]
 
 
 _PASSING = (

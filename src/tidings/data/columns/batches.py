@@ -150,7 +150,7 @@ class _Binary:
         self.buffers = _zeros(4 * (count + 1)), _zeros(size), _zeros(count // 8 + 1)
 
     def array(self, count: int) -> pa.Array:
-        ends, data, valid = (pa.py_buffer(each) for each in self.buffers)
+        ends, data, valid = (pa.py_buffer(buffer) for buffer in self.buffers)
         return pa.Array.from_buffers(pa.binary(), count, [valid, ends, data])
 
 
@@ -166,7 +166,7 @@ def _filled(
     header_ends = bytearray(4 * (count + 1))
     names, contents = _Binary(size // 2, size), _Binary(size // 2, size)
     numbers: list[pa.Array] = []
-    place = 0
+    row = 0
     for stored, header, records in opened:
         span = EVERYTHING if spans is None else spans[stored.partition]
         end = fill_columns(
@@ -175,7 +175,7 @@ def _filled(
             stored.base_offset,
             header.base_timestamp_ms,
             (span.start, span.stop),
-            place,
+            row,
             offsets,
             times,
             *keys.buffers,
@@ -188,23 +188,23 @@ def _filled(
             raise _malformed(stored)
         if header.has_log_append_time:
             stamp = header.max_timestamp_ms.to_bytes(8, "little", signed=True)
-            times[8 * place : 8 * end] = stamp * (end - place)
-        numbers.append(pa.repeat(pa.scalar(stored.partition, pa.int32()), end - place))
-        place = end
-    header_count = int.from_bytes(header_ends[4 * place : 4 * place + 4], "little")
+            times[8 * row : 8 * end] = stamp * (end - row)
+        numbers.append(pa.repeat(pa.scalar(stored.partition, pa.int32()), end - row))
+        row = end
+    header_count = int.from_bytes(header_ends[4 * row : 4 * row + 4], "little")
     header_arrays = [_text(names.array(header_count)), contents.array(header_count)]
     fields = pa.StructArray.from_arrays(header_arrays, fields=list(HEADERS.value_type))
     headers = pa.Array.from_buffers(
-        HEADERS, place, [None, pa.py_buffer(header_ends)], children=[fields]
+        HEADERS, row, [None, pa.py_buffer(header_ends)], children=[fields]
     )
     return pa.record_batch(
         [
             pa.concat_arrays(numbers),
-            pa.Array.from_buffers(pa.int64(), place, [None, pa.py_buffer(offsets)]),
-            pa.Array.from_buffers(RAW.field("time").type, place, [None, pa.py_buffer(times)]),
-            keys.array(place),
+            pa.Array.from_buffers(pa.int64(), row, [None, pa.py_buffer(offsets)]),
+            pa.Array.from_buffers(RAW.field("time").type, row, [None, pa.py_buffer(times)]),
+            keys.array(row),
             headers,
-            values.array(place),
+            values.array(row),
         ],
         schema=RAW,
     )

@@ -178,7 +178,7 @@ class Column:
         fit, paths = self._fitter.fit, self._fitter.misfits
         values, misfits = [], []
         for record in records:
-            known = len(paths)
+            misfit_count = len(paths)
             value = None if record is None else record.value
             if record is not None and record.data is not None:
                 value = self._plain_value(record.data)
@@ -186,7 +186,7 @@ class Column:
                 paths.append(self.name)
                 value = None
             values.append(None if value is None else fit(value))
-            misfits.append(len(paths) > known)
+            misfits.append(len(paths) > misfit_count)
         fields = list(dict.fromkeys(paths))[:FIELDS_REPORTED_MAX]
         paths.clear()
         return Converted(pa.array(values, self.arrow_type), pa.array(misfits, pa.bool_()), fields)

@@ -114,9 +114,9 @@ def _last_where(
     lows, highs = list(firsts), list(lasts)
     while any(low < high for low, high in zip(lows, highs, strict=True)):
         middles = [(low + high + 1) // 2 for low, high in zip(lows, highs, strict=True)]
-        for place, does in enumerate(holds(middles)):
-            if does:
-                lows[place] = middles[place]
-            elif lows[place] < highs[place]:
-                highs[place] = middles[place] - 1
+        for index, is_true in enumerate(holds(middles)):
+            if is_true:
+                lows[index] = middles[index]
+            elif lows[index] < highs[index]:
+                highs[index] = middles[index] - 1
     return lows

@@ -189,7 +189,7 @@ def _first_rows(rows: pa.RecordBatchReader) -> dict[str, Any]:
         is_cut = len(encoded) == ROWS_MAX or size > RESULT_BYTES_MAX
         if is_cut:
             break
-        encoded.append(msgspec.Raw(msgspec.json.encode([_short(as_json(each)) for each in row])))
+        encoded.append(msgspec.Raw(msgspec.json.encode([_short(as_json(cell)) for cell in row])))
         size += len(bytes(encoded[-1]))
     columns = [{"name": field.name, "type": type_name(field.type)} for field in rows.schema]
     return {"columns": columns, "rows": encoded, "is_cut": is_cut}
@@ -205,9 +205,9 @@ def _short(value: Any) -> Any:  # noqa: ANN401 -- any value in JSON
         case Decimal():
             return _short(int(value)) if value == value.to_integral_value() else str(value)
         case dict():
-            return {name: _short(each) for name, each in value.items()}
+            return {name: _short(item) for name, item in value.items()}
         case list():
-            return [_short(each) for each in value]
+            return [_short(item) for item in value]
         case _:
             return value
 

@@ -69,7 +69,7 @@ def with_unique_names(rows: pa.RecordBatchReader) -> pa.RecordBatchReader:
     names: dict[str, None] = {}
     for name in rows.schema.names:
         options = itertools.chain([name], (f"{name}_{number}" for number in itertools.count(1)))
-        names[next(each for each in options if each not in names)] = None
+        names[next(option for option in options if option not in names)] = None
     if len(names) == len(dict.fromkeys(rows.schema.names)):
         return rows
     schema = pa.schema(

@@ -91,7 +91,9 @@ def distinct(kind: pa.DataType) -> pa.DataType:
             [field.name], (f"{field.name}_{number}" for number in itertools.count(1))
         )
         # DuckDB ignores the case of ASCII letters.
-        name = next(each for each in options if each and each.encode().lower() not in fields)
+        name = next(
+            option for option in options if option and option.encode().lower() not in fields
+        )
         fields[name.encode().lower()] = pa.field(name, distinct(field.type))
     return pa.struct(list(fields.values()))
 

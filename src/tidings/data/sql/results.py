@@ -37,7 +37,7 @@ def _values(column: pa.Array) -> list[Any]:
     try:
         return list(column.to_pylist(maps_as_pydicts="strict"))
     except (OverflowError, ValueError, TypeError):
-        return [_value(each) for each in column]
+        return [_value(scalar) for scalar in column]
 
 
 def _value(value: pa.Scalar) -> Any:  # noqa: ANN401 -- any value of DuckDB
@@ -47,9 +47,9 @@ def _value(value: pa.Scalar) -> Any:  # noqa: ANN401 -- any value of DuckDB
     except (OverflowError, ValueError):
         match value:
             case pa.StructScalar():
-                return {name: _value(each) for name, each in value.items()}
+                return {name: _value(item) for name, item in value.items()}
             case pa.ListScalar():
-                return [_value(each) for each in value.values]
+                return [_value(item) for item in value.values]
             case _:
                 return value.cast(pa.string()).as_py()
 
@@ -67,9 +67,9 @@ def as_json(value: Any) -> Any:  # noqa: ANN401 -- any value of DuckDB
         case pa.MonthDayNano():
             return _interval(value)
         case dict():
-            return {str(name): as_json(each) for name, each in value.items()}
+            return {str(name): as_json(item) for name, item in value.items()}
         case list() | tuple():
-            return [as_json(each) for each in value]
+            return [as_json(item) for item in value]
         case _:
             return value
 

@@ -252,7 +252,7 @@ class Session:
                 return False
             raise UnknownTopicOrPartition(f"there is no topic {name}{_hint(name, topics)}")
         topic = name if name in alike else alike[0]
-        named = [each for each in alike if names_topic(query, each)]
+        named = [candidate for candidate in alike if names_topic(query, candidate)]
         if len(named) > 1 or (topic != name and len(alike) > 1):
             raise InvalidRequest(
                 f"SQL cannot tell {' and '.join(alike)} apart: query them separately"

@@ -95,13 +95,13 @@ class Cleaner:
 
     def _reserved(self) -> "Mapping[bytes, _Reserved]":
         """Return the documents that reserve names, by the id of their topic."""
-        found: dict[bytes, dict[str, tuple[int, ReservedFiles]]] = {}
+        by_topic: dict[bytes, dict[str, tuple[int, ReservedFiles]]] = {}
         for name, document in self._log.state.shared.by_name.items():
             if name.startswith(RESERVED):
                 topic_id = bytes.fromhex(name.removeprefix(RESERVED).partition("/")[0])
                 files = decode_reserved(document.content)
-                found.setdefault(topic_id, {})[name] = document.version, files
-        return found
+                by_topic.setdefault(topic_id, {})[name] = document.version, files
+        return by_topic
 
     async def clean(self, topic: str, topic_id: bytes, reserved: "_Reserved") -> None:
         """Advance the files of one table to their next state. `topic` is empty if it was deleted.
@@ -167,13 +167,13 @@ class Cleaner:
     ) -> None:
         """Save documents, unless they have changed since they were read."""
         left = iter(changes.items())
-        while some := dict(islice(left, DOCUMENTS_MAX)):
+        while chunk := dict(islice(left, DOCUMENTS_MAX)):
             encoded = {
                 name: None if files is None else msgspec.msgpack.encode(files)
-                for name, files in some.items()
+                for name, files in chunk.items()
             }
             await self._log.save_documents(
-                encoded, versions={name: versions[name] for name in some}
+                encoded, versions={name: versions[name] for name in chunk}
             )
 
 

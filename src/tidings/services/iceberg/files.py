@@ -57,9 +57,9 @@ class Files:
     @property
     def may_be_added(self) -> bool:
         """Whether a commit can still add the stored files, because their names are not closed."""
-        known = self._log.state.shared.by_name
+        documents = self._log.state.shared.by_name
         return all(
-            name in known and known[name].version == version
+            name in documents and documents[name].version == version
             for name, version in self._versions.items()
         )
 

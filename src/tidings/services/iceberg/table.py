@@ -65,11 +65,11 @@ class Loaded(NamedTuple):
 
 def known_table(log: Log, topic: str, topic_id: bytes) -> Known:
     """Return a topic's table as this node knows it, ignoring that of a deleted namesake."""
-    found = log.state.shared.by_name.get(table_name(topic))
-    if found is None:
+    shared = log.state.shared.by_name.get(table_name(topic))
+    if shared is None:
         return Known(None, 0)
-    document = decode_table(found.content)
-    return Known(document if document.topic_id == topic_id else None, found.version)
+    document = decode_table(shared.content)
+    return Known(document if document.topic_id == topic_id else None, shared.version)
 
 
 async def read_newest(log: Log, blobs: BlobStore, topic: str, topic_id: bytes) -> Loaded:
@@ -306,9 +306,9 @@ async def _fill(addition: Addition, reading: Committed) -> tuple[bool, bool]:
     has_rows = False
     while batches := await reading.next():
         taken = len(batches)
-        if any(each.data for each in batches):
+        if any(batch.data for batch in batches):
             taken = await addition.add(batches)
-            has_rows |= any(each.data for each in batches[:taken])
+            has_rows |= any(batch.data for batch in batches[:taken])
         reading.take(batches[:taken])
         if taken < len(batches):
             return has_rows, True

@@ -126,10 +126,10 @@ def _optional(values: Cursors, schema: AvroType) -> pa.Array:
     mask = pc.equal(member, there)
     if pc.all(mask).as_py():
         return column(values, schema.parts[there])
-    some = values.some(mask)
-    found = column(some, schema.parts[there])
-    values.follow(some, mask)
-    return spread(found, mask)
+    selected = values.some(mask)
+    present = column(selected, schema.parts[there])
+    values.follow(selected, mask)
+    return spread(present, mask)
 
 
 def _array(values: Cursors, item: AvroType) -> pa.Array:
@@ -142,13 +142,13 @@ def _array(values: Cursors, item: AvroType) -> pa.Array:
     has_items = pc.greater(left, 0)
     rows, items = [numbers[:0]], [column(values.some(pc.less(left, 0)), item)]
     while pc.any(mask := pc.greater(left, 0)).as_py():
-        some = values.some(mask)
+        selected = values.some(mask)
         rows.append(numbers.filter(mask))
-        items.append(column(some, item))
-        values.follow(some, mask)
+        items.append(column(selected, item))
+        values.follow(selected, mask)
         left = pc.subtract(left, 1)
-    some = values.some(has_items)
-    if pc.any(pc.not_equal(some.signed(), 0)).as_py():
+    selected = values.some(has_items)
+    if pc.any(pc.not_equal(selected.signed(), 0)).as_py():
         raise Irregular
-    values.follow(some, has_items)
+    values.follow(selected, has_items)
     return joined(rows, items, len(values))

@@ -75,8 +75,8 @@ class Cursors:
 
     def _byte(self) -> pa.Int64Array:
         """Return the next byte of each record. It is arbitrary for a record that has ended."""
-        place = pc.min_element_wise(self.at, pa.scalar(len(self._bytes) - 1, _WHOLE))
-        return self._bytes.take(place).cast(_WHOLE)
+        positions = pc.min_element_wise(self.at, pa.scalar(len(self._bytes) - 1, _WHOLE))
+        return self._bytes.take(positions).cast(_WHOLE)
 
     def numbers(self) -> pa.Int64Array:
         """Read an unsigned varint."""
@@ -85,22 +85,22 @@ class Cursors:
         if not len(self._bytes):
             raise Irregular
         byte = self._byte()
-        found = pc.bit_wise_and(byte, 0x7F)
+        integers = pc.bit_wise_and(byte, 0x7F)
         goes_on = pc.greater(byte, 0x7F)
         self.move(1)
-        for place in range(1, LONGEST):
+        for index in range(1, LONGEST):
             if not pc.any(goes_on).as_py():
-                return found
+                return integers
             byte = self._byte()
             # Arrow shifts a signed number by 62 bits at most.
             bits = pc.bit_wise_and(byte, 0x7F).view(_UNSIGNED)
-            bits = pc.shift_left(bits, pa.scalar(7 * place, _UNSIGNED)).view(_WHOLE)
-            found = pc.if_else(goes_on, pc.bit_wise_or(found, bits), found)
+            bits = pc.shift_left(bits, pa.scalar(7 * index, _UNSIGNED)).view(_WHOLE)
+            integers = pc.if_else(goes_on, pc.bit_wise_or(integers, bits), integers)
             self.move(goes_on.cast(_WHOLE))
             goes_on = pc.and_(goes_on, pc.greater(byte, 0x7F))
         if pc.any(goes_on).as_py():
             raise Irregular
-        return found
+        return integers
 
     def signed(self) -> pa.Int64Array:
         """Read a zigzag varint."""
@@ -122,8 +122,8 @@ class Cursors:
 
     def fixed(self, kind: pa.DataType) -> pa.Array:
         """Read a little-endian float or integer."""
-        found = self.bytes_of(kind.bit_width // 8)
-        return pa.Array.from_buffers(kind, len(found), [None, found.buffers()[2]])
+        data = self.bytes_of(kind.bit_width // 8)
+        return pa.Array.from_buffers(kind, len(data), [None, data.buffers()[2]])
 
     def some(self, mask: pa.BooleanArray) -> "Cursors":
         """Return the cursors that a mask selects."""

@@ -90,18 +90,18 @@ def column(values: Cursors, kind: Descriptor) -> pa.Array:
         Irregular, ArrowException: Some message must be read alone.
     """
     reading = _Messages(values)
-    found = {
+    columns = {
         field.name: reading.field(field)
         for field in sorted(kind.fields, key=lambda each: int(each.number))
     }
     if not reading.are_done:
         raise Irregular
     if kind.full_name == _TIMESTAMP:
-        nanos = found["nanos"]
+        nanos = columns["nanos"]
         values.note_rounded(pc.not_equal(pc.multiply(pc.divide(nanos, 1000), 1000), nanos))
-        return _times(found["seconds"], found["nanos"])
+        return _times(columns["seconds"], columns["nanos"])
     names = [field.name for field in kind.fields]
-    return pa.StructArray.from_arrays([found[name] for name in names], names)
+    return pa.StructArray.from_arrays([columns[name] for name in names], names)
 
 
 class _Messages:
@@ -119,21 +119,21 @@ class _Messages:
         if field.is_repeated:
             return self._items(field)
         mask = pc.equal(self._tags, _tag_of(field))
-        found = self._read(field, mask, _tag_of(field))
+        array = self._read(field, mask, _tag_of(field))
         if pc.all(mask).as_py():
-            return found
-        found = spread(found, mask)
-        return found if field.has_presence else found.fill_null(_default_of(field))
+            return array
+        array = spread(array, mask)
+        return array if field.has_presence else array.fill_null(_default_of(field))
 
     def _read(self, field: Field, mask: pa.BooleanArray, tag: int) -> pa.Array:
         """Read a field, or a packed run of it, from the messages that the mask selects."""
-        some = self._values.some(mask)
+        selected = self._values.some(mask)
         is_packed = field.is_repeated and tag != _tag_of(field)
-        found = _packed(some, field) if is_packed else _one(some, field)
-        tags = _next_tags(some)
-        self._values.follow(some, mask)
+        array = _packed(selected, field) if is_packed else _one(selected, field)
+        tags = _next_tags(selected)
+        self._values.follow(selected, mask)
         self._tags = pc.replace_with_mask(self._tags, mask, tags)
-        return found
+        return array
 
     def _items(self, field: Field) -> pa.Array:
         packed = field.number << 3 | _BYTES
@@ -156,9 +156,9 @@ def _next_tags(values: Cursors) -> pa.Int64Array:
     mask = values.have_more
     if pc.all(mask).as_py():
         return values.numbers()
-    some = values.some(mask)
-    tags = some.numbers()
-    values.follow(some, mask)
+    selected = values.some(mask)
+    tags = selected.numbers()
+    values.follow(selected, mask)
     return spread(tags, mask).fill_null(0)
 
 
@@ -179,23 +179,23 @@ def _packed(values: Cursors, field: Field) -> pa.ListArray:
     while pc.any(mask := inner.have_more).as_py():
         if len(rows) > ITEMS_MAX:
             raise Irregular
-        some = inner.some(mask)
+        selected = inner.some(mask)
         rows.append(numbers.filter(mask))
-        items.append(_one(some, field))
-        inner.follow(some, mask)
+        items.append(_one(selected, field))
+        inner.follow(selected, mask)
     return joined(rows, items, len(numbers))
 
 
 def _one(values: Cursors, field: Field) -> pa.Array:
     match field.type:
         case kind if kind in _FIXED:
-            found = values.fixed(_FIXED[kind])
-            return found.cast(pa.float64() if pa.types.is_floating(found.type) else pa.int64())
+            numbers = values.fixed(_FIXED[kind])
+            return numbers.cast(pa.float64() if pa.types.is_floating(numbers.type) else pa.int64())
         case kind if kind in _VARINTS:
-            found = values.numbers()
-            if kind == Field.TYPE_UINT64 and pc.any(pc.less(found, 0)).as_py():
+            numbers = values.numbers()
+            if kind == Field.TYPE_UINT64 and pc.any(pc.less(numbers, 0)).as_py():
                 raise Irregular  # It is larger than any number of this column.
-            return found
+            return numbers
         case Field.TYPE_SINT32 | Field.TYPE_SINT64:
             return unfolded(values.numbers())
         case Field.TYPE_BOOL:
@@ -215,11 +215,11 @@ def _one(values: Cursors, field: Field) -> pa.Array:
 
 def _names(numbers: pa.Int64Array, field: Field) -> pa.StringArray:
     assert field.enum_type is not None, "it is an enum"
-    known = field.enum_type.values_by_number
-    places = pc.index_in(numbers, pa.array(list(known), pa.int64()))
+    members = field.enum_type.values_by_number
+    places = pc.index_in(numbers, pa.array(list(members), pa.int64()))
     if places.null_count:
         raise Irregular
-    return pa.array([each.name for each in known.values()], pa.string()).take(places)
+    return pa.array([member.name for member in members.values()], pa.string()).take(places)
 
 
 def _default_of(field: Field) -> pa.Scalar:

@@ -26,9 +26,9 @@ def routes(access: Access, queries: Queries) -> list[Route]:
         """Return the topics that the visitor may read, and get ready for a query."""
         extras.SQL.require("SQL")
         async with access.cluster() as cluster:
-            found = await ClusterSource(cluster).topics()
+            names = await ClusterSource(cluster).topics()
         await queries.prepare()
-        return Json({"topics": found})
+        return Json({"topics": names})
 
     async def fields(request: Request) -> Response:
         """Return the fields of a topic with their types."""
@@ -47,12 +47,12 @@ def routes(access: Access, queries: Queries) -> list[Route]:
         if OWN_PAGE_HEADER not in request.headers:
             # A link on another site must not keep this machine busy.
             raise HTTPException(403, f"A query needs the header {OWN_PAGE_HEADER}.")
-        asked = request.query_params
-        download = asked.get("download", "")
+        parameters = request.query_params
+        download = parameters.get("download", "")
         if download not in ("", "csv", "jsonl"):
             raise HTTPException(400, "The parameter download must be csv or jsonl.")
-        time_zone = asked.get("time_zone", "UTC")
-        query = QueryRequest(asked.get("q", ""), time_zone=time_zone, download=download)
+        time_zone = parameters.get("time_zone", "UTC")
+        query = QueryRequest(parameters.get("q", ""), time_zone=time_zone, download=download)
         return StreamingResponse(_lines(_steps(query)), media_type="application/x-ndjson")
 
     async def _steps(query: QueryRequest) -> AsyncGenerator[Progress | Done, None]:
@@ -82,5 +82,5 @@ async def _lines(steps: AsyncGenerator[Progress | Done, None]) -> AsyncIterator[
 def _line(step: Progress | Done) -> bytes:
     if isinstance(step, Done) and not step.reason:
         return step.answer + b"\n"
-    told = {"error": step.reason} if isinstance(step, Done) else step
-    return msgspec.json.encode(told) + b"\n"
+    body = {"error": step.reason} if isinstance(step, Done) else step
+    return msgspec.json.encode(body) + b"\n"

@@ -51,8 +51,8 @@ def catalog_application(
             return _json(await visitors.log_in(request))
         except NoUser as error:
             # OAuth clients understand only OAuth's own error format.
-            told = {"error": "invalid_client", "error_description": str(error)}
-            return Response(msgspec.json.encode(told), 401, media_type="application/json")
+            body = {"error": "invalid_client", "error_description": str(error)}
+            return Response(msgspec.json.encode(body), 401, media_type="application/json")
 
     async def namespaces(request: Request) -> Response:
         await visitors.client_of(request)
@@ -69,7 +69,7 @@ def catalog_application(
         client = await visitors.client_of(request)
         _check_namespace(request.path_params["namespace"])
         names = await tables.names(client)
-        return _json({"identifiers": [{"namespace": [NAMESPACE], "name": each} for each in names]})
+        return _json({"identifiers": [{"namespace": [NAMESPACE], "name": name} for name in names]})
 
     async def load(request: Request) -> LoadedTable:
         client = await visitors.client_of(request)
@@ -136,9 +136,9 @@ async def _explain(_request: Request, error: Exception) -> Response:
         case _:
             logger.warning("the catalog could not respond: %s", error)
             status, kind = 503, "ServiceUnavailableException"
-    told = {"message": str(error), "type": kind, "code": status}
+    body = {"message": str(error), "type": kind, "code": status}
     return Response(
-        msgspec.json.encode({"error": told}), status, headers, media_type="application/json"
+        msgspec.json.encode({"error": body}), status, headers, media_type="application/json"
     )
 
 

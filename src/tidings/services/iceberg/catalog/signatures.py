@@ -47,25 +47,27 @@ class Signed(NamedTuple):
 
 def signature_of(authorization: str) -> Signature | None:
     """Return the signature in a header; None if it has none."""
-    found = _AUTHORIZATION.fullmatch(authorization.strip())
-    if found is None:
+    match = _AUTHORIZATION.fullmatch(authorization.strip())
+    if match is None:
         return None
-    key_id, scope, headers, value = found.groups()
+    key_id, scope, headers, value = match.groups()
     return Signature(key_id, scope, headers.split(";"), value)
 
 
 def is_right(signature: Signature, request: Signed, secret: str, now_ms: int) -> bool:
     """Return whether a request was signed with this secret, recently and for this host."""
-    told = request.headers.get("x-amz-date", "")
+    signed_at = request.headers.get("x-amz-date", "")
     try:
-        signed_ms = datetime.strptime(told, _TIME).replace(tzinfo=UTC).timestamp() * 1000
+        signed_ms = datetime.strptime(signed_at, _TIME).replace(tzinfo=UTC).timestamp() * 1000
     except ValueError:
         return False
     if abs(now_ms - signed_ms) > SKEW_MS_MAX or "host" not in signature.headers:
         return False
-    if not told.startswith(signature.scope.partition("/")[0]):
+    if not signed_at.startswith(signature.scope.partition("/")[0]):
         return False
-    text = "\n".join((_ALGORITHM, told, signature.scope, _digest(_canonical(signature, request))))
+    text = "\n".join(
+        (_ALGORITHM, signed_at, signature.scope, _digest(_canonical(signature, request)))
+    )
     key = f"AWS4{secret}".encode()
     for part in (*signature.scope.split("/"), text):
         key = hmac.digest(key, part.encode(), sha256)

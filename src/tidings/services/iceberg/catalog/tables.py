@@ -85,9 +85,9 @@ class Tables:
         state = self._broker.log.state
         return [
             name
-            for each in sorted(state.shared.by_name)
-            if each.startswith(TABLES)
-            and self._topic_id(name := each.removeprefix(TABLES)) is not None
+            for document in sorted(state.shared.by_name)
+            if document.startswith(TABLES)
+            and self._topic_id(name := document.removeprefix(TABLES)) is not None
             and self._broker.authorizer.shows(client, READ_TOPIC, name)
         ]
 

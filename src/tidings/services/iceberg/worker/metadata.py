@@ -74,15 +74,15 @@ class Metadata:
     @property
     def properties(self) -> dict[str, str]:
         """The table's properties."""
-        found: dict[str, str] = self._fields["properties"]
-        return found
+        properties: dict[str, str] = self._fields["properties"]
+        return properties
 
     @cached_property
     def schema(self) -> Schema | None:
         """The current schema; None if there never was one."""
         current = self._fields["current-schema-id"]
-        found = [each for each in self._fields["schemas"] if each["schema-id"] == current]
-        return Schema.model_validate(found[0]) if found else None
+        matches = [schema for schema in self._fields["schemas"] if schema["schema-id"] == current]
+        return Schema.model_validate(matches[0]) if matches else None
 
     @property
     def last_column_id(self) -> int:
@@ -98,13 +98,15 @@ class Metadata:
     def snapshot(self) -> Json | None:
         """The current snapshot, if there is one."""
         current = self._fields["current-snapshot-id"]
-        found = [each for each in self._fields["snapshots"] if each["snapshot-id"] == current]
-        return found[0] if found else None
+        matches = [
+            snapshot for snapshot in self._fields["snapshots"] if snapshot["snapshot-id"] == current
+        ]
+        return matches[0] if matches else None
 
     @property
     def manifest_lists(self) -> list[str]:
         """The address of each snapshot's list of manifests."""
-        return [each["manifest-list"] for each in self._fields["snapshots"]]
+        return [snapshot["manifest-list"] for snapshot in self._fields["snapshots"]]
 
     def total(self, name: str) -> int:
         """Return one of `TOTALS` of the current snapshot."""
@@ -139,21 +141,23 @@ class Metadata:
         if before is not None:
             snapshot["parent-snapshot-id"] = before["snapshot-id"]
         kept = [
-            each
-            for each in self._fields["snapshots"][1 - SNAPSHOTS_MAX :]
-            if each["timestamp-ms"] > now_ms - SNAPSHOT_MS_MAX
+            entry
+            for entry in self._fields["snapshots"][1 - SNAPSHOTS_MAX :]
+            if entry["timestamp-ms"] > now_ms - SNAPSHOT_MS_MAX
         ]
         kept.append(snapshot)
-        ids = {each["snapshot-id"]: None for each in kept}
-        log = [each for each in self._fields["snapshot-log"] if each["snapshot-id"] in ids]
+        ids = {entry["snapshot-id"]: None for entry in kept}
+        log = [entry for entry in self._fields["snapshot-log"] if entry["snapshot-id"] in ids]
         log.append({"snapshot-id": snapshot_id, "timestamp-ms": now_ms})
-        schemas = {each["schema-id"]: None for each in kept}
+        schemas = {entry["schema-id"]: None for entry in kept}
         self._fields |= {
             "last-sequence-number": snapshot["sequence-number"],
             "last-updated-ms": now_ms,
             "current-snapshot-id": snapshot_id,
             "snapshots": kept,
             "snapshot-log": log,
-            "schemas": [each for each in self._fields["schemas"] if each["schema-id"] in schemas],
+            "schemas": [
+                entry for entry in self._fields["schemas"] if entry["schema-id"] in schemas
+            ],
             "refs": {"main": {"snapshot-id": snapshot_id, "type": "branch"}},
         }

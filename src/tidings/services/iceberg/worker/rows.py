@@ -38,16 +38,16 @@ def rows_of(batches: Sequence[StoredBatch]) -> Iterator[tuple[int, pa.RecordBatc
     """
     done = 0
     while done < len(batches):
-        taking, told = _Taking(batches[done:]), 0
+        taking, yielded = _Taking(batches[done:]), 0
         spans = _spans(batches[done:])
         try:
             for rows in record_batches(taking, spans):
-                told = taking.count
-                yield done + told, rows
+                yielded = taking.count
+                yield done + yielded, rows
         except InvalidRequest:
             # The malformed batch is among those consumed since the last chunk.
-            for place in range(done + told, done + taking.count):
-                yield place + 1, _alone(batches[place], spans)
+            for index in range(done + yielded, done + taking.count):
+                yield index + 1, _alone(batches[index], spans)
             done += taking.count
         else:
             return
@@ -65,10 +65,10 @@ def _alone(batch: StoredBatch, spans: dict[int, range]) -> pa.RecordBatch:
     """Return the records of one batch, or the batch itself as a row."""
     try:
         stored = [Stored(batch.partition, batch.base_offset, batch.data)] if batch.data else []
-        found = list(record_batches(stored, spans))
+        chunks = list(record_batches(stored, spans))
     except InvalidRequest as error:
         logger.warning("a batch that cannot be read is one row of its table: %s", error)
         row = (batch.partition, batch.base_offset, None, None, None, batch.data)
-        columns = [pa.array([each], field.type) for each, field in zip(row, RAW, strict=True)]
+        columns = [pa.array([cell], field.type) for cell, field in zip(row, RAW, strict=True)]
         return pa.record_batch(columns, schema=RAW)
-    return found[0] if found else pa.record_batch([[] for _ in RAW], schema=RAW)
+    return chunks[0] if chunks else pa.record_batch([[] for _ in RAW], schema=RAW)
