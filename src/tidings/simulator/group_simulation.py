@@ -133,8 +133,8 @@ class _Member:
             if not broker.sharing.sessions.is_of(who, self._client):
                 broker.sharing.sessions.begin(who, self._client, loop_now_ms())
             topic_id = broker.log.state.topics[NAME.topic].topic_id
-            found = await broker.sharing.fetch(who, [(topic_id, 0)], wish)
-            return [each for handed in found.values() for each in handed.acquired]
+            fetched = await broker.sharing.fetch(who, [(topic_id, 0)], wish)
+            return [span for handed in fetched.values() for span in handed.acquired]
 
         try:
             acquired = await self._world.ask(fetch)
@@ -234,8 +234,8 @@ async def _commit_rarely(world: LoneWorld, number: int) -> None:
         world.trace.count(f"commit {code.name}")
         if code is GroupError.NONE:
             await asyncio.sleep(MOMENT_S + 10 * world.plan.latency_s)
-            found = await world.ask(committed)
-            assert found == offset, f"{group_id} committed {offset}, and is at {found}"
+            stored = await world.ask(committed)
+            assert stored == offset, f"{group_id} committed {offset}, and is at {stored}"
 
 
 # The run ------------------------------------------------------------------------------------------

@@ -116,7 +116,7 @@ def _is_collected(log: Log) -> bool:
 def _has_no_orphans(world: NodeWorld) -> bool:
     """Whether no orphan or superseded checkpoint is stored, or can still be stored."""
     numbers = [node.log.state.blob_numbers for node in world.nodes if node.log is not None]
-    if any(each.reserved or each.doomed or each.unneeded for each in numbers):
+    if any(view.reserved or view.doomed or view.unneeded for view in numbers):
         return False
     named = checkpoint_slot(world.storage.cell(CHECKPOINT_CELL))
     older = [checkpoint_blob(slot) for slot in range(named)]

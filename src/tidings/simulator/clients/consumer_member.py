@@ -48,12 +48,12 @@ class ConsumerMember(GroupMember):
 
     async def _beat(self) -> None:
         try:
-            answer = await self._heartbeat()
+            response = await self._heartbeat()
         except NoAnswer:
             self._coordinator = None
             self._sends_all_fields = self._sends_owned = True
             return
-        await self._take(answer)
+        await self._take(response)
 
     async def _heartbeat(self) -> Entity:
         sends_owned = self._sends_owned_now()

@@ -221,11 +221,11 @@ class GroupMember:
 
     async def _beat(self) -> None:
         try:
-            answer = await self._ask("heartbeat", generation_id=self._generation)
+            response = await self._ask("heartbeat", generation_id=self._generation)
         except NoAnswer:
             self._coordinator = None
             return
-        _check(ErrorCode(answer.error_code))
+        _check(ErrorCode(response.error_code))
 
     async def _commit(self) -> None:
         if self._positions == self._committed and self._rng.random() > COMMIT_AGAIN_SHARE:

@@ -104,14 +104,16 @@ class KafkaProcess:
 
     async def _learn_leaders(self) -> None:
         try:
-            found = await self._calls.ask(self._some_broker(), "metadata", topics=[{"name": TOPIC}])
+            metadata = await self._calls.ask(
+                self._some_broker(), "metadata", topics=[{"name": TOPIC}]
+            )
         except NoAnswer:
             return
-        hosts = {each.node_id: each.host for each in found.brokers}
+        hosts = {item.node_id: item.host for item in metadata.brokers}
         self._leaders = {
-            str(each.partition_index): hosts[each.leader_id]
-            for topic in found.topics
-            for each in topic.partitions
+            str(item.partition_index): hosts[item.leader_id]
+            for topic in metadata.topics
+            for item in topic.partitions
         }
 
     # Producing ----------------------------------------------------------------------------------
@@ -144,7 +146,7 @@ class KafkaProcess:
     async def _learn_producer_id(self, until_s: float) -> None:
         while self._producer is None:
             try:
-                found = await self._calls.ask(
+                response = await self._calls.ask(
                     self._some_broker(),
                     "init_producer_id",
                     transactional_id=None,
@@ -154,8 +156,8 @@ class KafkaProcess:
                 if asyncio.get_running_loop().time() > until_s:
                     raise _Failed(str(error), definite=True) from error
             else:
-                if found.error_code == ErrorCode.none:
-                    self._producer = (found.producer_id, found.producer_epoch)
+                if response.error_code == ErrorCode.none:
+                    self._producer = (response.producer_id, response.producer_epoch)
                     return
             await asyncio.sleep(RETRY_S)
 
@@ -165,7 +167,7 @@ class KafkaProcess:
         record = RecordFields(1_700_000_000_000, None, str(message).encode(), ())
         data = encode_batch([record], Compression.NONE, producer)
         try:
-            answer = await self._calls.ask(
+            response = await self._calls.ask(
                 host,
                 "produce",
                 acks=-1,
@@ -176,7 +178,7 @@ class KafkaProcess:
             )
         except NoAnswer as error:
             raise _Failed(str(error), definite=not error.was_sent) from error
-        [[produced]] = [topic.partition_responses for topic in answer.responses]
+        [[produced]] = [topic.partition_responses for topic in response.responses]
         code = ErrorCode(produced.error_code)
         if code is not ErrorCode.none:
             assert code in PASSING, f"{host} refused message {message} of {key}: {code.name}"
@@ -196,12 +198,12 @@ class KafkaProcess:
         if not self._offsets:
             return [["poll", {}]]
         try:
-            found = await fetch(self._calls, self._some_broker(), self._offsets)
+            records = await fetch(self._calls, self._some_broker(), self._offsets)
         except NoAnswer as error:
             raise _Failed(str(error), definite=True) from error
-        for key, pairs in found.items():
+        for key, pairs in records.items():
             self._offsets[key] = pairs[-1][0] + 1
-        return [["poll", found]]
+        return [["poll", records]]
 
 
 async def fetch(
@@ -221,7 +223,7 @@ async def fetch(
         }
         for key, offset in offsets.items()
     ]
-    answer = await calls.ask(
+    reply = await calls.ask(
         host,
         "fetch",
         replica_id=-1,
@@ -231,20 +233,20 @@ async def fetch(
         session_epoch=-1,
         topics=[{"topic": TOPIC, "partitions": partitions}],
     )
-    found: dict[str, list[list[int]]] = {}
-    for each in [each for response in answer.responses for each in response.partitions]:
-        code = ErrorCode(each.error_code)
+    records: dict[str, list[list[int]]] = {}
+    for result in [result for response in reply.responses for result in response.partitions]:
+        code = ErrorCode(result.error_code)
         if code is not ErrorCode.none:
             assert code in PASSING, (
-                f"{host} refused to fetch partition {each.partition_index}: {code.name}"
+                f"{host} refused to fetch partition {result.partition_index}: {code.name}"
             )
             raise NoAnswer(code.name, was_sent=True)
-        key = str(each.partition_index)
+        key = str(result.partition_index)
         pairs = [
             [record.offset, int(record.fields.value or b"")]
-            for record in records_of(each.partition_index, bytes(each.records or b""))
+            for record in records_of(result.partition_index, bytes(result.records or b""))
             if record.offset >= offsets[key]
         ]
         if pairs:
-            found[key] = pairs
-    return found
+            records[key] = pairs
+    return records

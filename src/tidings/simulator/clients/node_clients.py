@@ -87,7 +87,7 @@ class NodeClients(Clients[EngineNode]):
 
     def _connect(self, rng: Random, timeout_s: float, node: EngineNode | None = None) -> "_Client":
         if node is None:
-            up = [each for each in self._world.nodes if each.life is not None]
+            up = [candidate for candidate in self._world.nodes if candidate.life is not None]
             node = rng.choice(up or self._world.nodes)
         return _Client(self, self._world, node, timeout_s)
 

@@ -186,11 +186,11 @@ class QueueMember:
         return asyncio.get_running_loop().time()
 
     async def _fetch(
-        self, leader: str, epoch: int, partition: int, said: list[int], kind: int
+        self, leader: str, epoch: int, partition: int, offsets: list[int], kind: int
     ) -> Entity:
         batches = [
-            {"first_offset": each, "last_offset": each, "acknowledge_types": [kind]}
-            for each in said
+            {"first_offset": offset, "last_offset": offset, "acknowledge_types": [kind]}
+            for offset in offsets
         ]
         named = {"partition_index": partition, "acknowledgement_batches": batches}
         return await self._calls.ask(
@@ -211,11 +211,11 @@ class QueueMember:
     async def _leader_of(self, partition: int) -> str:
         any_broker = self._rng.choice(self._world.node_ids)
         metadata = await self._calls.ask(any_broker, "metadata", topics=[{"name": TOPIC}])
-        hosts = {each.node_id: each.host for each in metadata.brokers}
+        hosts = {item.node_id: item.host for item in metadata.brokers}
         for topic in metadata.topics:
-            for each in topic.partitions:
-                if each.partition_index == partition and each.leader_id in hosts:
-                    return str(hosts[each.leader_id])
+            for item in topic.partitions:
+                if item.partition_index == partition and item.leader_id in hosts:
+                    return str(hosts[item.leader_id])
         raise NoAnswer("there is no leader", was_sent=False)
 
 
@@ -233,7 +233,7 @@ async def configure_queue(world: ClusterWorld) -> None:
     calls = KafkaCaller(world.plan.client_timeout_s)
     while True:
         try:
-            answer = await calls.ask(
+            response = await calls.ask(
                 world.node_ids[0],
                 "incremental_alter_configs",
                 resources=[resource],
@@ -242,7 +242,7 @@ async def configure_queue(world: ClusterWorld) -> None:
         except NoAnswer:
             await asyncio.sleep(PAUSE_S)
             continue
-        if ErrorCode(answer.responses[0].error_code) is ErrorCode.none:
+        if ErrorCode(response.responses[0].error_code) is ErrorCode.none:
             calls.close()
             return
         await asyncio.sleep(PAUSE_S)
@@ -254,7 +254,7 @@ async def await_empty_queue(world: ClusterWorld, ends: Mapping[str, int]) -> Non
     while True:
         await asyncio.sleep(PAUSE_S)
         try:
-            answer = await calls.ask(
+            response = await calls.ask(
                 world.node_ids[0],
                 "describe_share_group_offsets",
                 groups=[{"group_id": GROUP, "topics": None}],
@@ -262,10 +262,10 @@ async def await_empty_queue(world: ClusterWorld, ends: Mapping[str, int]) -> Non
         except NoAnswer:
             continue
         starts = {
-            str(each.partition_index): each.start_offset
-            for group in answer.groups
+            str(result.partition_index): result.start_offset
+            for group in response.groups
             for topic in group.topics
-            for each in topic.partitions
+            for result in topic.partitions
         }
         if all(starts.get(partition, 0) >= end for partition, end in ends.items()):
             calls.close()

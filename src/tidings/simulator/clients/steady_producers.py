@@ -168,8 +168,10 @@ class SteadyProducer:
         if self._kind is Kind.IDEMPOTENT:
             self._held = await self._ask(lambda log, _: log.allocate_producer_id()), 0
             return
-        found = await self._ask(lambda _, each: each.register(self._name, TIMEOUT_MS))
-        self._held = found.producer_id, found.epoch
+        registered = await self._ask(
+            lambda _, coordinator: coordinator.register(self._name, TIMEOUT_MS)
+        )
+        self._held = registered.producer_id, registered.epoch
 
     async def work(self) -> None:
         """Write some batches, in a transaction if the producer is transactional."""
@@ -192,7 +194,7 @@ class SteadyProducer:
                 await self._append(partition, within)
         is_commit = self._rng.random() < 0.8
         ended = await self._ask(
-            lambda _, each: each.end(
+            lambda _, coordinator: coordinator.end(
                 self._name, self._held, is_commit=is_commit, raises_epoch=is_newer
             )
         )
@@ -249,15 +251,15 @@ class SteadyProducer:
                     self._judge(error)
             await asyncio.sleep(RETRY_S)
 
-    async def _wait(self, answer: Coroutine[Any, Any, T]) -> T:
+    async def _wait(self, request: Coroutine[Any, Any, T]) -> T:
         """Wait for the response to a request, which keeps running if the producer times out.
 
         Raises:
             TimeoutError: The response did not arrive in time.
         """
-        asked = self._tasks.create_task(_hold_error(answer))
+        request_task = self._tasks.create_task(_hold_error(request))
         async with asyncio.timeout(self._rng.choice(REQUEST_TIMEOUTS_S)):
-            result, error = await asyncio.shield(asked)
+            result, error = await asyncio.shield(request_task)
         if error is not None:
             raise error
         return cast("T", result)

@@ -74,12 +74,12 @@ class CompactedTopic:
             record.key: record for record in self._records.values() if record.offset < read.end
         }
         for key, record in newest.items():
-            found = last.get(key)
-            if record.offset < read.start or found == record:
+            received = last.get(key)
+            if record.offset < read.start or received == record:
                 continue
             # A reader that is slower than `delete.retention.ms` may miss a tombstone.
-            is_removed = record.value is None and (found is None or not read.is_snapshot)
-            assert is_removed, f"A11: the latest record was {record}, a reader got {found}"
+            is_removed = record.value is None and (received is None or not read.is_snapshot)
+            assert is_removed, f"A11: the latest record was {record}, a reader got {received}"
             if read.is_snapshot and read.began_ms is not None:
                 stays_until_ms = self._times_ms[record.offset] + DELETE_RETENTION_MS
                 assert read.began_ms >= stays_until_ms, (

@@ -126,7 +126,7 @@ class Reference:
     ) -> None:
         """Fold `entries`; then check pages, blobs, the checkpoint, reads and nodes."""
         checkpoint = checkpoint_slot(self._storage.cell(CHECKPOINT_CELL))
-        wanted = {checkpoint, *(each.next_slot for each in held)}
+        wanted = {checkpoint, *(node.next_slot for node in held)}
         for number, data in enumerate(entries):
             page = self.state.open_page
             entry = decode_entry(data)
@@ -156,9 +156,9 @@ class Reference:
             # A reader may have seen a topic to which nothing was ever appended.
             self._compacted.get(seen.topic_id, CompactedTopic()).check(seen)
             self._trace.count("compacted topic judged")
-        for each in held:
-            expected = self._digests[each.next_slot]
-            assert each.digest == expected, f"A2: {each.node_id} has a different state"
+        for node in held:
+            expected = self._digests[node.next_slot]
+            assert node.digest == expected, f"A2: {node.node_id} has a different state"
 
     @property
     def _has_segments(self) -> bool:
@@ -237,7 +237,7 @@ class Reference:
     def _extents(self) -> dict[str, None]:
         """Return the blobs of compacted records, all of which must exist (A5)."""
         partitions = self.state.partitions.values()
-        names = [extent.document.name for each in partitions for extent in each.extents]
+        names = [extent.document.name for partition in partitions for extent in partition.extents]
         for name in names:
             assert self._storage.blob(name) is not None, f"A5: extent {name} is not stored"
         return dict.fromkeys(names)
@@ -247,14 +247,14 @@ class Reference:
         numbers = self.state.blob_numbers
         ranges = (
             numbers.unneeded
-            + [each.numbers for each in numbers.doomed]
+            + [span.numbers for span in numbers.doomed]
             + [
-                BlobRange(origin, each.next_number, each.end_number)
-                for origin, each in numbers.reserved.items()
+                BlobRange(origin, span.next_number, span.end_number)
+                for origin, span in numbers.reserved.items()
             ]
         )
         names = [checkpoint_blob(slot) for slot in self.state.collection.checkpoints]
-        return dict.fromkeys([*names, *(name for each in ranges for name in _names(each))])
+        return dict.fromkeys([*names, *(name for span in ranges for name in _names(span))])
 
     def _check_checkpoint(self, checkpoint: int) -> None:
         self._trace.count("checkpoint named")
@@ -287,9 +287,11 @@ class Reference:
         kept = {part.partition: part.section for part in page.sections}
         for part in unreleased_sections(self.state, before):
             name, section = part.partition, part.section
-            found = kept[name]
-            assert (found.newer, found.older) == (section.newer, section.older), f"S1: {name}"
-            for new, old in zip(found.entries, section.entries, strict=True):
+            rewritten = kept[name]
+            assert (rewritten.newer, rewritten.older) == (section.newer, section.older), (
+                f"S1: {name}"
+            )
+            for new, old in zip(rewritten.entries, section.entries, strict=True):
                 assert replace(new, where=old.where) == old, f"T2: {new} was {old}"
                 assert self._batch(new) == self._batch(old), f"T2: {name} {old} has different bytes"
                 needed = new.where.name if isinstance(new.where, InBlob) else None
@@ -372,7 +374,7 @@ class Reference:
             case DoomBlobs(), Done(True):
                 self._trace.count("reservation doomed")
             case ForgetBlobs(ranges), Done(True):
-                for stored in (one for each in ranges for one in _names(each)):
+                for stored in (one for span in ranges for one in _names(span)):
                     if self._storage.was_stored(stored):
                         self._trace.count("orphan deleted")
             case ForgetCheckpoints(), Done(True):
@@ -445,10 +447,14 @@ class Reference:
             self._outputs.setdefault(name, []).append(data)
         for number in (0, 1):
             name = TopicPartition(topic, number)
-            found = self._outputs.get(name, [])
-            assert found == [b"%d" % each for each in range(len(found))], f"A9: {name} has {found}"
+            outputs = self._outputs.get(name, [])
+            assert outputs == [b"%d" % count for count in range(len(outputs))], (
+                f"A9: {name} has {outputs}"
+            )
             committed = self.state.committed_offset(topic, TopicPartition(topic, 0))
-            assert committed == len(found), f"A9: {name} has {len(found)} records, {committed} done"
+            assert committed == len(outputs), (
+                f"A9: {name} has {len(outputs)} records, {committed} done"
+            )
 
     def _check_retention(self, name: TopicPartition, start: Offset) -> None:
         ends = self._ends.get(name, [(0, 0)])
