@@ -161,7 +161,7 @@ def test_serve_on_a_port_in_use_says_what_to_do() -> None:
             command, capture_output=True, text=True, check=False, timeout=PATIENCE_S
         )
     assert ended.returncode == 2
-    assert f"127.0.0.1:{port} already" in ended.stderr
+    assert f"127.0.0.1:{port} is already in use" in ended.stderr
     assert "--port" in ended.stderr
 
 

@@ -49,7 +49,7 @@ def test_records_that_come_back_while_another_member_reads_are_delivered_again(h
         for number in range(4):
             await append(broker, b"%d" % number + bytes(200))
         first, second, third = (Member(broker, name) for name in ("m1", "m2", "m3"))
-        assert await first.take(max_records=2) == [(0, 0, 1), (1, 1, 1)]
+        assert await first.take(max_records=2) == [(0, 1, 1)]
         if how == "is too slow":
             await asyncio.sleep(LOCK_S - READ_S / 2)
         again: list[tuple[int, int, int]] = []
@@ -63,9 +63,9 @@ def test_records_that_come_back_while_another_member_reads_are_delivered_again(h
             else:
                 # Whoever asks for records ends the locks whose time is up.
                 again += await third.take(max_records=1)
-        assert reading.result() == [(2, 2, 1), (3, 3, 1)]
+        assert reading.result() == [(2, 3, 1)]
         again += await third.take()
-        assert again == [(0, 0, 2), (1, 1, 2)]
+        assert again == ([(0, 0, 2), (1, 1, 2)] if how == "is too slow" else [(0, 1, 2)])
 
     test()
 

@@ -30,6 +30,8 @@ class TopicsState:
 class TopicsLog:
     """Creates topics, whose ids count up from 1."""
 
+    inline_bytes_max = 64 * 1024
+
     def __init__(self, **partition_counts: int) -> None:
         self.state = TopicsState()
         self.barriers = 0

@@ -27,7 +27,7 @@ from tidings.errors import (
     TidingsError,
     UnknownTopicOrPartition,
 )
-from tidings.ports import Clock
+from tidings.ports import BlobStore, Clock
 from tidings.protocol.batches.partitioning import partition_of
 from tidings.protocol.batches.record_batch import Compression
 from tidings.topics.append_rules import rules_of
@@ -59,8 +59,14 @@ class EmbeddedLog:
         Indeterminate: The outcome is unknown.
     """
 
-    def __init__(self, log: Log, clock: Clock, lifetime: Lifetime) -> None:
-        """Wrap an engine log that has recovered and is the only user of its stores."""
+    def __init__(
+        self, log: Log, clock: Clock, lifetime: Lifetime, blobs: BlobStore | None = None
+    ) -> None:
+        """Wrap an engine log that has recovered and is the only user of its stores.
+
+        `blobs` is accepted for compatibility and has no effect.
+        """
+        del blobs
         self._log = log
         self._clock = clock
         self._lifetime = lifetime

@@ -178,7 +178,7 @@ def plant_settle_without_asking(monkeypatch: pytest.MonkeyPatch) -> None:
         del design, key
         return dict.fromkeys(holes, TOMBSTONE)
 
-    monkeypatch.setattr(gossip.Gossip, "_settle", settle)
+    monkeypatch.setattr(gossip.Gossip, "_fill_holes", settle)
     monkeypatch.setattr("tidings.challenge.node.offset_index.HOLE_TIMEOUT_S", 0.0)
 
 
