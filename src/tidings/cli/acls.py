@@ -1,4 +1,4 @@
-"""ACLs of any Kafka cluster: who may do what."""
+"""`tidings acls`: manages the ACLs of any Kafka cluster."""
 
 import itertools
 from collections.abc import Callable, Iterable, Sequence
@@ -110,8 +110,8 @@ def list_acls(
     pattern = PatternType.ANY if name is None else PatternType.MATCH
 
     async def act(cluster: Cluster) -> None:
-        found = await client.acls(cluster, AclFilter(kind, name, pattern, principal))
-        _say(found, as_json=as_json)
+        listed = await client.acls(cluster, AclFilter(kind, name, pattern, principal))
+        _say(listed, as_json=as_json)
 
     ask(broker, act)
 
@@ -166,7 +166,7 @@ def add(
 
 
 def _check_operations(kinds: Sequence[ResourceType], wanted: Iterable[Operation]) -> None:
-    """Raise UsageError for an operation that none of the resources has: it would change nothing."""
+    """Raise UsageError for an operation that applies to none of the resource types."""
     known = operations_on(*kinds)
     for operation in wanted:
         if operation not in known:
@@ -209,7 +209,7 @@ def remove(
     ] or [AclFilter(principal=principal)]
 
     async def act(joined: Cluster) -> None:
-        removed = [await client.remove_acls(joined, each) for each in filters]
+        removed = [await client.remove_acls(joined, acl_filter) for acl_filter in filters]
         _say(itertools.chain.from_iterable(removed), as_json=False)
 
     ask(broker, act)

@@ -31,7 +31,7 @@ from tidings.inputs.text import decode_text
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
 PASSWORD_VARIABLE = "TIDINGS_PASSWORD"  # noqa: S105 -- its name
-"""There is no option for it, because options are visible in the list of processes."""
+"""There is no option for the password, because options are visible in the process list."""
 
 _FILE = FilePath(exists=True, dir_okay=False)
 
@@ -40,7 +40,7 @@ _KEPT = f"{__name__}.told"
 
 
 def _keep(context: click.Context, parameter: click.Parameter, value: object) -> None:
-    """Keep a given value; those of a command override those of its group."""
+    """Store an option's value. A command's options override its group's."""
     if context.get_parameter_source(str(parameter.name)) is not ParameterSource.DEFAULT:
         context.meta.setdefault(_KEPT, {})[parameter.name] = value
 
@@ -117,17 +117,19 @@ def told_security() -> ClientSecurity:
     Raises:
         UsageError: They contradict each other, or a file cannot be used.
     """
-    told: dict[str, object] = click.get_current_context().meta.get(_KEPT, {})
+    options: dict[str, object] = click.get_current_context().meta.get(_KEPT, {})
     try:
-        return _security(told) if told else OPEN
+        return _security(options) if options else OPEN
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
 
 
 def is_password_missing() -> bool:
-    """Return whether `told_security` would ask for a password."""
-    told = click.get_current_context().meta.get(_KEPT, {})
-    return "user" in told and "token_file" not in told and not os.environ.get(PASSWORD_VARIABLE)
+    """Return whether a password prompt would be needed."""
+    options = click.get_current_context().meta.get(_KEPT, {})
+    return (
+        "user" in options and "token_file" not in options and not os.environ.get(PASSWORD_VARIABLE)
+    )
 
 
 def told_brokers(given: Sequence[Address]) -> Sequence[Address]:

@@ -53,7 +53,7 @@ class Move(NamedTuple):
     topic: str
     partition: int
     old: int | None
-    """None: the group has not committed one yet."""
+    """None if the group has not committed an offset yet."""
     new: int
 
 
@@ -174,14 +174,14 @@ async def _unknown_group(cluster: Cluster, group: str) -> click.ClickException:
 async def _offsets(
     cluster: Cluster, group: str, kind: str, topics: Sequence[str] | None
 ) -> list[GroupOffset]:
-    """Return the position of a group in every partition of some topics, or where it has one."""
+    """Return a group's position in every partition of `topics`, or wherever it has committed."""
     places: list[Place] = []
     if topics is not None:
-        found = await summaries(cluster, topics)
+        existing = await summaries(cluster, topics)
         for topic in topics:
-            if topic not in found:
+            if topic not in existing:
                 raise click.ClickException(f"Topic {topic} does not exist.")
-            places += [(topic, number) for number in found[topic].leaders]
+            places += [(topic, number) for number in existing[topic].leaders]
     if kind == admin.SHARE:
         return await share_group_offsets(cluster, group, places or None)
     offsets = await group_offsets(cluster, group, places)
@@ -191,7 +191,7 @@ async def _offsets(
 def _choose(
     offsets: Sequence[GroupOffset], numbers: Sequence[int], topics: Sequence[str]
 ) -> list[GroupOffset]:
-    """Return the partitions that `--partition` names; all without it."""
+    """Return the partitions that `--partition` selects, by default all."""
     known = {each.partition for each in offsets}
     for number in numbers:
         if number not in known:
@@ -213,7 +213,7 @@ async def _destinations(
                 if each.committed is not None
             }
         case datetime():
-            # Kafka finds no times before 1970, because negative values have other meanings.
+            # Clamp times before 1970, because Kafka gives negative timestamps special meanings.
             return await offsets_at(cluster, offsets, max(epoch_ms(target), 0))
         case int() if target >= EPOCH_MS_MIN and all(target > each.end for each in offsets):
             return await offsets_at(cluster, offsets, target)
@@ -230,16 +230,16 @@ def _moves_to(offsets: Sequence[GroupOffset], wanted: Mapping[Place, int]) -> li
     known = {(each.topic, each.partition): each for each in offsets}
     moves = []
     for place, offset in sorted(wanted.items()):
-        found = known.get(place)
-        if found is None:
+        current = known.get(place)
+        if current is None:
             raise click.ClickException(f"{place[0]} has no partition {place[1]}")
-        nearest = min(max(offset, found.start), found.end)
+        nearest = min(max(offset, current.start), current.end)
         if nearest != offset:
             warn(
                 f"offset {offset} is out of range for partition {place[1]} of {place[0]}. Using "
                 f"{nearest} instead."
             )
-        moves.append(Move(*place, found.committed, nearest))
+        moves.append(Move(*place, current.committed, nearest))
     return moves
 
 

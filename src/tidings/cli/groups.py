@@ -25,16 +25,16 @@ def list_groups(*, broker: Brokers, as_json: bool) -> None:
     """List the groups with their states and member counts."""
 
     async def act(cluster: Cluster) -> None:
-        found = [
+        infos = [
             await admin.describe_group(cluster, group, kind)
             for group, kind in (await admin.groups(cluster)).items()
         ]
         if as_json:
-            say_json([one._asdict() for one in found])
+            say_json([one._asdict() for one in infos])
         else:
             say_table(
                 ("GROUP", "STATE", "MEMBERS", "TYPE"),
-                [(one.group, one.state, len(one.members), one.type) for one in found],
+                [(one.group, one.state, len(one.members), one.type) for one in infos],
             )
 
     ask(broker, act)
@@ -51,14 +51,14 @@ def describe(*, group: str, broker: Brokers, as_json: bool) -> None:
     """
 
     async def act(cluster: Cluster) -> None:
-        found = await admin.describe_group(cluster, group)
-        if found.state == "Dead":
+        info = await admin.describe_group(cluster, group)
+        if info.state == "Dead":
             raise click.ClickException(f"there is no group {group}")
-        lags = await _lags(cluster, found)
+        lags = await _lags(cluster, info)
         if as_json:
-            say_json({**found._asdict(), "partitions": [lag._asdict() for lag in lags]})
+            say_json({**info._asdict(), "partitions": [lag._asdict() for lag in lags]})
             return
-        say(f"{group}: {found.state}, members: {', '.join(found.members) or 'none'}")
+        say(f"{group}: {info.state}, members: {', '.join(info.members) or 'none'}")
         say_table(("TOPIC", "PARTITION", "COMMITTED", "END", "LAG"), lags)
         for lag in lags:
             if lag.committed_offset > lag.end_offset:
@@ -73,7 +73,7 @@ def describe(*, group: str, broker: Brokers, as_json: bool) -> None:
 
 
 async def _lags(cluster: Cluster, group: admin.GroupInfo) -> list[admin.Lag]:
-    """Return the lag in every partition that the group has begun to read."""
+    """Return the lag in every partition that the group has started to read."""
     if group.type == admin.SHARE:
         return await admin.share_lags(cluster, group.group)
     return [

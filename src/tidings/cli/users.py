@@ -1,4 +1,4 @@
-"""Users with a password, in any Kafka cluster."""
+"""`tidings users`: manages the SCRAM users of any Kafka cluster."""
 
 from pathlib import Path
 
@@ -30,17 +30,24 @@ def list_users(*, broker: Brokers, as_json: bool) -> None:
     """List the users with their SASL mechanisms."""
 
     async def act(cluster: Cluster) -> None:
-        found = await client.users(cluster)
+        by_name = await client.users(cluster)
         if as_json:
-            say_json([{"user": name, "mechanisms": list(each)} for name, each in found.items()])
+            say_json(
+                [
+                    {"user": name, "mechanisms": list(mechanisms)}
+                    for name, mechanisms in by_name.items()
+                ]
+            )
         else:
-            say_table(("USER", "MECHANISMS"), [(name, ", ".join(found[name])) for name in found])
+            say_table(
+                ("USER", "MECHANISMS"), [(name, ", ".join(by_name[name])) for name in by_name]
+            )
 
     ask(broker, act)
 
 
 def _password(file: Path | None, name: str) -> str:
-    """Return the password in a file, or ask for one."""
+    """Read the password from a file, or prompt for it."""
     if file is None:
         asked: str = click.prompt(
             f"New password for {name}", hide_input=True, confirmation_prompt=True, err=True
@@ -85,7 +92,7 @@ def add(*, name: str, password_file: Path | None, broker: Brokers) -> None:
 
 
 async def _count_acls(cluster: Cluster, name: str) -> int:
-    """Return how many ACLs name a user; 0 if the broker does not check any."""
+    """Return the number of ACLs for a user, or 0 if ACLs are disabled."""
     try:
         return len(await acls(cluster, AclFilter(principal=user(name))))
     except BrokerRefused:
@@ -115,10 +122,10 @@ def delete(*, name: str, broker: Brokers) -> None:
     """Delete user NAME, and close that user's connections."""
 
     async def act(cluster: Cluster) -> None:
-        found = await client.users(cluster)
-        if name not in found:
+        by_name = await client.users(cluster)
+        if name not in by_name:
             raise _unknown(name)
-        await client.delete_user(cluster, name, found[name])
+        await client.delete_user(cluster, name, by_name[name])
         if count := await _count_acls(cluster, name):
             say(
                 f"{count} ACLs for {name} remain, and will apply to a new user with that name: "

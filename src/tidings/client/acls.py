@@ -26,12 +26,12 @@ def word(value: IntEnum) -> str:
 def principal_of(text: str) -> str:
     """Return the principal for `alice` or `User:alice`."""
     kind, colon, name = text.partition(":")
-    # To Kafka, `user:alice` is a different principal from `User:alice`, and one that nobody has.
+    # To Kafka, `user:alice` is a different principal from `User:alice`, and matches no client.
     return text if colon and kind.lower() != USER.lower() else user(name if colon else text)
 
 
 def operations_on(*kinds: ResourceType) -> list[Operation]:
-    """Return the operations that at least one of these types of resources has, `ALL` first."""
+    """Return the operations that apply to any of these resource types, with `ALL` first."""
     return [
         each
         for each in Operation
@@ -40,21 +40,21 @@ def operations_on(*kinds: ResourceType) -> list[Operation]:
 
 
 async def acls(cluster: Cluster, wanted: AclFilter) -> list[Acl]:
-    """Return the ACLs that a filter matches, in order.
+    """Return the ACLs that a filter matches, sorted.
 
     Raises:
-        BrokerRefused: The broker does not check ACLs, or this client may not see them.
+        BrokerRefused: ACLs are disabled, or the client is not authorized.
     """
-    answer = await cluster.first.ask("describe_acls", **_filter(wanted))
-    check("ACLs", answer.error_code, answer.error_message)
-    return sorted(_acl(found, acl) for found in answer.resources for acl in found.acls)
+    response = await cluster.first.ask("describe_acls", **_filter(wanted))
+    check("ACLs", response.error_code, response.error_message)
+    return sorted(_acl(resource, acl) for resource in response.resources for acl in resource.acls)
 
 
 async def add_acls(cluster: Cluster, added: Sequence[Acl]) -> None:
-    """Add ACLs; existing ones are kept.
+    """Add ACLs. Existing ones are kept.
 
     Raises:
-        BrokerRefused: One is refused; others may have been added.
+        BrokerRefused: An ACL was rejected. Others may have been added.
     """
     creations = [
         {
@@ -77,7 +77,7 @@ async def remove_acls(cluster: Cluster, unwanted: AclFilter) -> list[Acl]:
     """Remove the ACLs that a filter matches, and return them.
 
     Raises:
-        BrokerRefused: The broker refuses that.
+        BrokerRefused: The broker rejected the request.
     """
     (answer,) = (await cluster.first.ask("delete_acls", filters=[_filter(unwanted)])).filter_results
     check("ACLs", answer.error_code, answer.error_message)

@@ -23,7 +23,7 @@ _PASSING = (
 """Errors of a coordinator that is still starting."""
 
 _TOPIC = 2
-"""The kind of resource in DescribeConfigs."""
+"""The resource type in DescribeConfigs."""
 
 
 class Partition(NamedTuple):
@@ -60,7 +60,7 @@ class GroupInfo(NamedTuple):
 
 
 async def topics(cluster: Cluster) -> dict[str, int]:
-    """Return the number of partitions of each topic, by name; internal ones are left out."""
+    """Return the partition count of each topic by name, without internal topics."""
     metadata = await cluster.metadata(None)
     return {
         topic.name: len(topic.partitions)
@@ -87,7 +87,7 @@ async def describe_topic(cluster: Cluster, topic: str) -> list[Partition]:
 
 
 async def topic_configs(cluster: Cluster, topic: str) -> dict[str, str] | None:
-    """Return the configs that were set for a topic; None if the user may not see them."""
+    """Return a topic's config overrides, or None if the user may not see them."""
     resource = {"resource_type": _TOPIC, "resource_name": topic, "configuration_keys": None}
     (found,) = (await cluster.first.ask("describe_configs", resources=[resource])).results
     if found.error_code == ErrorCode.topic_authorization_failed:
@@ -114,7 +114,7 @@ async def create_topic(
     """Create a topic, or only validate it. -1 selects the broker's default.
 
     Raises:
-        BrokerRefused: It exists, or is refused.
+        BrokerRefused: The topic exists, or is invalid.
     """
     request = {
         "name": topic,
@@ -161,9 +161,9 @@ async def offsets(
     It is -1 if no record is at or after the time. With `committed`, a partition ends before its
     first open transaction.
     """
-    found: dict[int, int] = {}
+    by_partition: dict[int, int] = {}
     for leader in dict.fromkeys(leaders.values()):
-        asked = [
+        requested = [
             {"partition_index": number, "current_leader_epoch": -1, "timestamp": timestamp_ms}
             for number, its_leader in leaders.items()
             if its_leader == leader
@@ -173,25 +173,25 @@ async def offsets(
             "list_offsets",
             replica_id=-1,
             isolation_level=int(committed),
-            topics=[{"name": topic, "partitions": asked}],
+            topics=[{"name": topic, "partitions": requested}],
         )
         for partition in answer.topics[0].partitions:
             check(f"partition {partition.partition_index} of {topic}", partition.error_code)
-            found[partition.partition_index] = partition.offset
-    return dict(sorted(found.items()))
+            by_partition[partition.partition_index] = partition.offset
+    return dict(sorted(by_partition.items()))
 
 
 async def groups(cluster: Cluster) -> dict[str, str]:
-    """Return the types of all groups by name, of every broker."""
+    """Return the type of each group by name, from all brokers."""
 
     async def find() -> dict[str, str]:
-        found: dict[str, str] = {}
+        types: dict[str, str] = {}
         for connection in await cluster.brokers():
             answer = await connection.ask("list_groups", states_filter=[], types_filter=[])
             check("groups", answer.error_code)
             for group in answer.groups:
-                found[group.group_id] = getattr(group, "group_type", CLASSIC).lower()
-        return found
+                types[group.group_id] = getattr(group, "group_type", CLASSIC).lower()
+        return types
 
     return dict(sorted((await patiently(find, _PASSING)).items()))
 
@@ -205,7 +205,7 @@ _DESCRIBED_BY = {
 
 
 async def describe_group(cluster: Cluster, group: str, kind: str = "") -> GroupInfo:
-    """Return a group's state and the clients that are its members; `kind` is its type, if known."""
+    """Return a group's state and members. `kind` is its type, if known."""
 
     async def find() -> GroupInfo:
         coordinator = await cluster.coordinator(group)

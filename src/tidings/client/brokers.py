@@ -12,7 +12,7 @@ from tidings.errors import InvalidRequest, Unavailable
 from tidings.inputs.urls import without_password
 
 ASKED_AT_ONCE_MAX = 16
-"""How many brokers are queried at a time."""
+"""The number of brokers that are queried concurrently."""
 
 
 class BrokerState(NamedTuple):
@@ -22,21 +22,21 @@ class BrokerState(NamedTuple):
     address: str
     rack: str
     trouble: str | None
-    """Why it is not ready for clients; None if it is."""
+    """Why the broker is not ready for clients, or None if it is."""
     next_slot: int | None = None
     """The next journal slot that it will apply."""
     behind_slots: int | None = None
     """Its approximate distance from the most advanced broker, in slots."""
     connected: int | None = None
-    """Other brokers to which it has a connection."""
+    """The number of other brokers that it is connected to."""
     clients: int | None = None
-    """Connections of clients."""
+    """The number of client connections."""
     beat_age_s: float | None = None
     """The time since its last heartbeat."""
     append_p99_s: float | None = None
-    """The 99th percentile of its appends to the order store since its start."""
+    """The 99th percentile latency of its order store appends since startup."""
     failures: int | None = None
-    """Failed calls to stores since its start."""
+    """The number of failed store calls since startup."""
 
 
 class ClusterState(NamedTuple):
@@ -44,10 +44,10 @@ class ClusterState(NamedTuple):
 
     brokers: Sequence[BrokerState]
     checkpoint_slot: int
-    """The slot up to which the newest checkpoint reaches."""
+    """The first slot that the latest checkpoint does not cover."""
     slots_since_checkpoint: int
     checkpoint_at_s: float | None
-    """When it was written (seconds since 1970), if a broker wrote one since its start."""
+    """Its Unix timestamp, if a broker has written a checkpoint since startup."""
 
 
 def cluster_state(url: str, security: ClientSecurity = OPEN) -> ClusterState:
@@ -57,24 +57,24 @@ def cluster_state(url: str, security: ClientSecurity = OPEN) -> ClusterState:
         InvalidRequest: `url` is not an HTTP URL, or the broker is not part of a cluster.
         Unavailable: There is no response, or it is not from a Tidings broker.
     """
-    told = [
+    brokers = [
         sample.labels for sample in read_page(url, security).get("tidings_cluster_broker_info", ())
     ]
-    if not told:
+    if not brokers:
         raise InvalidRequest(
             f"the broker at {without_password(url)} is not part of a cluster; "
             "`tidings top` shows its activity"
         )
     with ThreadPoolExecutor(ASKED_AT_ONCE_MAX) as threads:
         scheme = "https" if url.startswith("https:") or security.tls is not None else "http"
-        places = [each["metrics"] and f"{scheme}://{each['metrics']}" for each in told]
-        answers = list(threads.map(partial(_ask, security), places))
+        urls = [each["metrics"] and f"{scheme}://{each['metrics']}" for each in brokers]
+        answers = list(threads.map(partial(_ask, security), urls))
     pages = [answer.page for answer in answers if answer.page is not None]
     foremost = max((_slot(page, "tidings_journal_next_slot") for page in pages), default=0)
     checkpoint = max((_slot(page, "tidings_checkpoint_slot") for page in pages), default=0)
     made = [value for page in pages if (value := _checkpoint_at_s(page)) is not None]
     return ClusterState(
-        [_state(labels, answer, foremost) for labels, answer in zip(told, answers, strict=True)],
+        [_state(labels, answer, foremost) for labels, answer in zip(brokers, answers, strict=True)],
         checkpoint,
         foremost - checkpoint,
         max(made, default=None),

@@ -1,8 +1,8 @@
-"""Searches a topic in time order, forwards or backwards, and reads only as much as needed.
+"""Searches a topic in time order, forwards or backwards, reading only as much as needed.
 
-Partitions are searched in windows of offsets, and their matches are merged by time. So finding the
-newest records costs the same for any size of the topic. Decoding happens in a thread: a search
-through millions of records does not keep other tasks waiting.
+Partitions are searched in windows of offsets, and their matches are merged by time, so finding the
+newest records costs the same for any topic size. Decoding runs in a thread, so a search through
+millions of records does not block other tasks.
 """
 
 import asyncio
@@ -28,10 +28,10 @@ from tidings.protocol.batches.record_batch import HEADER_BYTES, read_header
 from tidings.protocol.batches.records import decode_batch
 
 WINDOW_OFFSETS_MAX = 200_000
-"""The most offsets of each partition in one step."""
+"""The maximum number of offsets per partition in one step."""
 
 STEP_S = 0.5
-"""How long a step should take, so that progress can be shown."""
+"""The target duration of a step, so that progress can be shown."""
 
 FEW_BYTES = 64 * 1024
 """The minimum fetch size for each partition, which is enough for the first windows."""
@@ -40,7 +40,7 @@ MANY_BYTES = 4 * PARTITION_BYTES_MAX
 """The maximum fetch size. Large fetches help with a distant broker."""
 
 MATCHES_MAX = 1000
-"""The most matches of a window; others are found when it is searched again."""
+"""The maximum number of matches per window. The rest are found by searching it again."""
 
 T = TypeVar("T")
 
@@ -118,7 +118,7 @@ class Browsing(Generic[T]):
         self._window = 0
         self._took_s = 0.0
         self._matched = 0
-        # The number of searched offsets, also those without a record.
+        # The number of searched offsets, including those without a record.
         self._passed = 0
         # The number of fetched bytes.
         self._fetched_bytes = 0
@@ -139,7 +139,7 @@ class Browsing(Generic[T]):
         return max(known) if self._newest_first else min(known)
 
     def rest(self) -> dict[int, range]:
-        """Return the spans with which another search finds what this one has not returned."""
+        """Return the spans from which another search can resume this one."""
         spans = {}
         for each in self._partitions:
             left = each.left
@@ -152,11 +152,11 @@ class Browsing(Generic[T]):
         return spans
 
     async def step(self, count: int) -> list[Match[T]]:
-        """Search a bit further, and return the next matches: up to `count`, or none.
+        """Advance the search, and return up to `count` matches, possibly none.
 
         Raises:
             BrokerRefused: For example, a record was deleted meanwhile.
-            Unavailable: No answer.
+            Unavailable: A broker did not respond.
         """
         head = self._head()
         behind = [each for each in self._partitions if self._may_precede(each, head)]
@@ -166,13 +166,13 @@ class Browsing(Generic[T]):
             self._window = self._next_size(count)
             await self._look(behind)
             self._took_s = loop.time() - begin_s
-        found: list[Match[T]] = []
-        while len(found) < count:
+        matches: list[Match[T]] = []
+        while len(matches) < count:
             head = self._head()
             if head is None or any(self._may_precede(each, head) for each in self._partitions):
                 break
-            found.append(head.ready.popleft())
-        return found
+            matches.append(head.ready.popleft())
+        return matches
 
     def _next_size(self, count: int) -> int:
         """Return how many offsets of each partition to search next."""
@@ -184,7 +184,7 @@ class Browsing(Generic[T]):
         return min(max(size, count), WINDOW_OFFSETS_MAX)
 
     def _head(self) -> _Partition[T] | None:
-        """Return the partition with the next match of those that are ready."""
+        """Return the partition whose buffered match comes next."""
         ready = [each for each in self._partitions if each.ready]
         if not ready:
             return None
@@ -192,7 +192,7 @@ class Browsing(Generic[T]):
         return choose(ready, key=lambda each: each.ready[0].timestamp_ms)
 
     def _may_precede(self, one: _Partition[T], head: _Partition[T] | None) -> bool:
-        """Whether a partition may have a match that comes before the one that is next now."""
+        """Whether a partition may still have a match that precedes the current head."""
         if one.ready or not one.left:
             return False
         if head is None or one.reached_ms is None:
@@ -262,27 +262,27 @@ async def follow(
     *,
     ends: Mapping[int, int] | None = None,
 ) -> AsyncIterator[list[Match[T]]]:
-    """Yield records from `positions` on, up to `ends`, or without end as they arrive.
+    """Yield records from `positions` up to `ends`, or indefinitely as they arrive.
 
-    The list is empty when nothing came for a while.
+    An empty list means that no record arrived for a while.
 
     Raises:
-        BrokerRefused: A position is out of range, say.
-        Unavailable: No answer.
+        BrokerRefused: For example, a position is out of range.
+        Unavailable: A broker did not respond.
     """
     stops = dict.fromkeys(positions, 2**63 - 1) if ends is None else ends
     while True:
         positions = {each: start for each, start in positions.items() if start < stops[each]}
         if not positions:
             return
-        found: list[Match[T]] = []
+        matches: list[Match[T]] = []
         for one in await fetch_marked(cluster, topic, leaders, positions, max_wait_ms=MAX_WAIT_MS):
             number = one.partition
             window = range(positions[number], stops[number])
             sifted = await _in_thread(partial(_sift, one, window, filter_))
             positions[number] = max(sifted.end, positions[number])
-            found += sifted.matches
-        yield sorted(found, key=lambda match: match.timestamp_ms)
+            matches += sifted.matches
+        yield sorted(matches, key=lambda match: match.timestamp_ms)
 
 
 def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Sifted[T]:

@@ -30,15 +30,15 @@ class Broker(NamedTuple):
 
 
 class Cluster:
-    """Connections to the brokers of a cluster; made by `join`."""
+    """Connections to the brokers of a cluster. Use `join` to create one."""
 
     def __init__(
         self, first: Connection, security: ClientSecurity = OPEN, home: int | None = None
     ) -> None:
-        """Use a connection.
+        """Wrap the bootstrap connection.
 
-        `home` is the node id of its broker if this runs inside that broker. It serves every
-        partition and lists all groups, so others are asked only to change a group.
+        `home` is the node id of its broker, if this client runs inside that broker. That broker
+        serves every partition and lists all groups, so others are contacted only to change a group.
         """
         self.first = first
         self.security = security
@@ -48,15 +48,15 @@ class Cluster:
         self._brokers: dict[int, Broker] = {}
 
     async def metadata(self, topics: Iterable[str] | None, *, creates: bool = False) -> Entity:
-        """Ask for topics, None for all; `creates` lets a broker create those that are missing.
+        """Request metadata for topics, or None for all. `creates` allows auto-creation.
 
         Raises:
-            Unavailable: No answer.
+            Unavailable: The broker did not respond.
         """
         named = None if topics is None else [{"name": name} for name in topics]
-        found = await self.first.ask("metadata", topics=named, allow_auto_topic_creation=creates)
-        self._brokers = {one.node_id: Broker(one.host, one.port) for one in found.brokers}
-        return found
+        response = await self.first.ask("metadata", topics=named, allow_auto_topic_creation=creates)
+        self._brokers = {one.node_id: Broker(one.host, one.port) for one in response.brokers}
+        return response
 
     async def leaders(
         self, topic: str, *, partition: int | None = None, creates: bool = False
@@ -66,7 +66,7 @@ class Cluster:
         Raises:
             BrokerRefused: There is no such topic, or it has no leader.
             UnknownTopicOrPartition: It has no such partition.
-            Unavailable: No answer.
+            Unavailable: A broker did not respond.
         """
 
         async def find() -> dict[int, int]:
@@ -87,10 +87,10 @@ class Cluster:
         return {partition: leaders[partition]}
 
     async def broker(self, node_id: int) -> Connection:
-        """Return a connection to a broker from metadata, which may be that of another `Cluster`.
+        """Return a connection to a broker. Its node id may come from another `Cluster`'s metadata.
 
         Raises:
-            Unavailable: There is no such broker any more, or it cannot be reached.
+            Unavailable: The broker no longer exists, or is unreachable.
         """
         if self._home is not None:
             return self.first
@@ -105,7 +105,7 @@ class Cluster:
         return await self.broker((await self.metadata([])).controller_id)
 
     async def brokers(self) -> list[Connection]:
-        """Return connections to all brokers whose lists make a whole together."""
+        """Return connections to all brokers that must be queried for a complete listing."""
         if self._home is not None:
             return [self.first]
         await self.metadata([])
@@ -116,11 +116,13 @@ class Cluster:
         called = f"transactional id {name}" if is_transaction else f"group {name}"
 
         async def find() -> Coordinator:
-            found = await self.first.ask("find_coordinator", key=name, key_type=int(is_transaction))
-            check(called, found.error_code)
-            if found.node_id == self._home:
+            response = await self.first.ask(
+                "find_coordinator", key=name, key_type=int(is_transaction)
+            )
+            check(called, response.error_code)
+            if response.node_id == self._home:
                 return self.first
-            connect_to = partial(self._connection, Broker(found.host, found.port))
+            connect_to = partial(self._connection, Broker(response.host, response.port))
             if self._home is None:
                 return await connect_to()
             return CheckedCoordinator(self.first, connect_to, called)
@@ -134,7 +136,7 @@ class Cluster:
 
     @property
     def is_open(self) -> bool:
-        """Whether all connections are, as far as is known."""
+        """Whether all connections are still open, as far as the client knows."""
         return all(each.is_open for each in [self.first, *self._connections.values()])
 
     def close(self) -> None:
@@ -144,7 +146,7 @@ class Cluster:
 
 
 async def patiently(ask: Callable[[], Awaitable[T]], passing: Iterable[ErrorCode]) -> T:
-    """Retry while the broker answers with one of the temporary errors `passing`."""
+    """Retry while the broker returns one of the transient errors in `passing`."""
     codes = list(passing)
     loop = asyncio.get_running_loop()
     until_s = loop.time() + RETRY_PATIENCE_S
@@ -158,11 +160,11 @@ async def patiently(ask: Callable[[], Awaitable[T]], passing: Iterable[ErrorCode
 
 
 async def reach(*addresses: tuple[str, int], security: ClientSecurity = OPEN) -> Cluster:
-    """Find a cluster through the first of these brokers that answers. The caller closes it.
+    """Connect to a cluster through the first reachable address. The caller must close it.
 
     Raises:
-        Unavailable: None can be reached.
-        BrokerRefused, InvalidRequest: One refuses the login.
+        Unavailable: No broker is reachable.
+        BrokerRefused, InvalidRequest: Authentication failed.
     """
     return Cluster(await _connect_to_any(addresses, security), security)
 
@@ -171,11 +173,11 @@ async def reach(*addresses: tuple[str, int], security: ClientSecurity = OPEN) ->
 async def join(
     *addresses: tuple[str, int], security: ClientSecurity = OPEN
 ) -> AsyncIterator[Cluster]:
-    """Find a cluster, as `reach` does, and close it with the block.
+    """Like `reach`, but as a context manager that closes the cluster.
 
     Raises:
-        Unavailable: None can be reached.
-        BrokerRefused, InvalidRequest: One refuses the login.
+        Unavailable: No broker is reachable.
+        BrokerRefused, InvalidRequest: Authentication failed.
     """
     cluster = await reach(*addresses, security=security)
     try:

@@ -31,23 +31,23 @@ class Config(NamedTuple):
 
     name: str
     value: str | None
-    """None if it has none, or is a secret."""
+    """None if the config is unset or sensitive."""
     is_set: bool
     """Whether the value was set dynamically."""
     is_read_only: bool
     default: str | None
-    """Its value if no client had set it."""
+    """The value that applies without a dynamic override."""
     is_secret: bool
 
 
 async def describe_configs(
     cluster: Cluster, owner: Owner, name: str, *, at: Connection | None = None
 ) -> list[Config]:
-    """Return every config of a topic or a broker, by name; only a broker knows its own.
+    """Return all configs of a topic or broker, sorted by name. A broker reports only its own.
 
     Raises:
-        BrokerRefused: It does not exist, or the user may not see them.
-        Unavailable: No answer.
+        BrokerRefused: The resource does not exist, or the user is not authorized.
+        Unavailable: The broker did not respond.
     """
     resource = {"resource_type": owner, "resource_name": name, "configuration_keys": None}
     answer = await (at or cluster.first).ask(
@@ -72,11 +72,11 @@ async def describe_configs(
 async def change_configs(
     cluster: Cluster, owner: Owner, name: str, changes: Mapping[str, str | None]
 ) -> None:
-    """Set configs; None resets one to its default. The others stay.
+    """Set configs, or reset them with None. Other configs are unchanged.
 
     Raises:
-        BrokerRefused: A value is refused, or the user lacks the right; nothing was changed.
-        Unavailable: No answer.
+        BrokerRefused: A value is invalid, or the user is not authorized. Nothing was changed.
+        Unavailable: The broker did not respond.
     """
     configs = [
         {"name": config, "config_operation": _DELETE if value is None else _SET, "value": value}

@@ -19,7 +19,8 @@ PATIENCE_S = 30.0
 
 RESPONSE_BYTES_MAX = 128 * 1024 * 1024
 RESPONSE_ITEMS_MAX = 5_000_000
-"""The most items of all arrays of a response. The metadata of 100,000 partitions has a million."""
+"""The maximum number of array items in a response. Metadata for 100,000 partitions has a million.
+"""
 
 VERSIONS = {
     "alter_client_quotas": (0, 1),
@@ -68,7 +69,7 @@ VERSIONS = {
     "streams_group_heartbeat": (0, 0),
     "sync_group": (0, 5),
 }
-"""The versions of each API that this client uses: those that take topic names."""
+"""The API versions that this client uses: the ones that take topic names."""
 
 _CLIENT_ID = b"tidings"
 _HEAD = struct.Struct(">hhih")
@@ -84,7 +85,7 @@ class Wire(Protocol):
 
     @property
     def is_open(self) -> bool:
-        """Whether the broker has not closed it, as far as is known."""
+        """Whether the transport is still open, as far as the client knows."""
 
     async def exchange(self, frame: bytes) -> bytes:
         """Send a request and return the response, both without their size.
@@ -95,7 +96,7 @@ class Wire(Protocol):
         """
 
     def close(self) -> None:
-        """Close it."""
+        """Close the transport."""
 
 
 class Connection:
@@ -105,16 +106,16 @@ class Connection:
         self.address = address
         self._wire = wire
         self._correlation_id = 0
-        # Lowest and highest version that the broker serves, by the number of the API.
+        # The broker's lowest and highest version, by API key.
         self._served: dict[int, tuple[int, int]] = {API_VERSIONS_KEY: (0, 0)}
         self._turn = asyncio.Lock()
 
     async def ask(self, module: str, **values: object) -> Entity:
-        """Send a request and return the response; `module` is kio's name of the API.
+        """Send a request and return the response. `module` is kio's name of the API.
 
         Raises:
-            Unavailable: The broker cannot be reached, or gives no answer in time.
-            InvalidRequest: It has no version of this API in common with this client.
+            Unavailable: The broker is unreachable, or the request timed out.
+            InvalidRequest: The broker supports none of this client's versions of the API.
         """
         version = self._version(module)
         async with self._turn:
@@ -131,7 +132,7 @@ class Connection:
                 ) from error
 
     def _advice(self, module: str) -> str:
-        """Return advice for a connection that the broker closes at once."""
+        """Return a hint for a connection that the broker closed immediately."""
         if module == "api_versions" and not self._wire.is_encrypted:
             return ". The broker may require TLS (--tls)"
         if self._correlation_id == 2 and not module.startswith("sasl"):
@@ -139,7 +140,7 @@ class Connection:
         return ""
 
     async def learn_versions(self) -> None:
-        """Ask which versions the broker serves. This must be the first request."""
+        """Send ApiVersions. This must be the first request."""
         response = await self.ask("api_versions")
         check("ApiVersions", response.error_code)
         for api in response.api_keys:
@@ -216,7 +217,7 @@ class Connection:
 
 
 class _Stream:
-    """A connection through the network."""
+    """A network connection."""
 
     def __init__(
         self, address: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -232,7 +233,7 @@ class _Stream:
 
     async def exchange(self, frame: bytes) -> bytes:
         if self._writer.is_closing():
-            # asyncio would wait for the answer; uvloop would raise RuntimeError.
+            # asyncio would wait for the response, and uvloop would raise RuntimeError.
             raise ConnectionResetError("the broker closed it")
         self._writer.write(_SIZE.pack(len(frame)) + frame)
         await self._writer.drain()
@@ -246,17 +247,17 @@ class _Stream:
 
     def close(self) -> None:
         if self.is_encrypted:
-            # There is no need to wait for the other side, because all answers have arrived.
+            # There is no need to wait for the peer, because all responses have arrived.
             self._writer.transport.abort()
         self._writer.close()
 
 
 async def connect(host: str, port: int, security: ClientSecurity = OPEN) -> Connection:
-    """Connect to a broker, log in if needed, and read its versions.
+    """Connect to a broker, authenticate if needed, and read its API versions.
 
     Raises:
-        Unavailable: It cannot be reached or trusted, or gives no answer in time.
-        BrokerRefused, InvalidRequest: It refuses the login.
+        Unavailable: The broker is unreachable or untrusted, or timed out.
+        BrokerRefused, InvalidRequest: Authentication failed.
     """
     address = f"{host}:{port}"
     try:
@@ -276,7 +277,7 @@ async def connect(host: str, port: int, security: ClientSecurity = OPEN) -> Conn
     try:
         await connection.learn_versions()
         if security.login is not None:
-            # Imported late: most clients need no login.
+            # Imported lazily, since most clients need no login.
             from tidings.client.logging_in import log_in  # noqa: PLC0415
 
             is_encrypted = security.tls is not None

@@ -23,7 +23,7 @@ class Consumed(NamedTuple):
     offset: int
     fields: RecordFields
     transaction: str = ""
-    """`ABORTED` or `OPEN`, if its transaction was not committed and the reader asked for that."""
+    """`ABORTED` or `OPEN` for an uncommitted transaction, if the reader requested that."""
 
 
 ABORTED, OPEN = "aborted", "open"
@@ -46,7 +46,7 @@ async def consume(
 
     Raises:
         BrokerRefused: For example, an offset is out of range.
-        Unavailable: No answer.
+        Unavailable: A broker did not respond.
     """
     while True:
         wanted = {
@@ -74,18 +74,17 @@ class Fetched(NamedTuple):
     partition: int
     data: bytes
     aborted: Sequence[int]
-    """The base offsets of batches whose transactions were aborted, if only committed records are
-    wanted."""
+    """The base offsets of aborted batches. Set only when reading committed records."""
 
 
 class Marked(NamedTuple):
-    """The same, with all that is known of transactions."""
+    """The response for a partition, with the state of its transactions."""
 
     partition: int
     data: bytes
     aborted: Sequence[int] = ()
     is_open: bool = False
-    """Whether it is not decided what becomes of its transactions."""
+    """Whether its transactions are still undecided."""
 
 
 async def fetch(
@@ -123,7 +122,7 @@ async def fetch(
             )
             for leader, partitions in by_leader.items()
         ]
-    return [found for one in asked for found in one.result()]
+    return [fetched for task in asked for fetched in task.result()]
 
 
 async def fetch_marked(
@@ -135,8 +134,8 @@ async def fetch_marked(
     partition_bytes: int = PARTITION_BYTES_MAX,
     max_wait_ms: int = 0,
 ) -> list[Marked]:
-    """Fetch all records, with what is known of their transactions."""
-    found = await fetch(
+    """Fetch all records, including uncommitted ones, with the state of their transactions."""
+    committed = await fetch(
         cluster,
         topic,
         leaders,
@@ -146,8 +145,8 @@ async def fetch_marked(
         max_wait_ms=max_wait_ms,
     )
     # Committed records end before the first open transaction.
-    marked = [Marked(*each) for each in found if each.data]
-    empty = {each.partition: wanted[each.partition] for each in found if not each.data}
+    marked = [Marked(*each) for each in committed if each.data]
+    empty = {each.partition: wanted[each.partition] for each in committed if not each.data}
     if not empty:
         return marked
     others = await fetch(
@@ -183,9 +182,10 @@ def _found(topic: str, partition: Entity) -> Fetched:
 def _aborted_batches(data: bytes, transactions: Sequence[tuple[int, int]]) -> list[int]:
     """Return the base offsets of the batches of aborted transactions.
 
-    Kafka sends the producer and the first offset of each. It ends at the producer's next marker.
+    Kafka sends the producer id and first offset of each transaction. The transaction ends at that
+    producer's next marker.
     """
-    found: list[int] = []
+    offsets: list[int] = []
     to_come = sorted(transactions, reverse=True)
     open_ones: dict[int, None] = {}
     for base_offset, batch in batches_of(data):
@@ -195,8 +195,8 @@ def _aborted_batches(data: bytes, transactions: Sequence[tuple[int, int]]) -> li
         if header.is_control:
             open_ones.pop(header.producer_id, None)
         elif header.is_transactional and header.producer_id in open_ones:
-            found.append(base_offset)
-    return found
+            offsets.append(base_offset)
+    return offsets
 
 
 def records_of(number: int, data: bytes, aborted: Sequence[int] = ()) -> Iterator[Consumed]:

@@ -15,7 +15,7 @@ from tidings.protocol.wire.schema import Entity
 
 
 class Coordinator(Protocol):
-    """Answers requests about a group or a transactional id, as a `Connection` does."""
+    """Handles requests for a group or a transactional id, like a `Connection`."""
 
     async def ask(self, module: str, **values: object) -> Entity:
         """Send a request and return the response."""

@@ -22,7 +22,7 @@ ANSWER_BYTES_MAX = 4 * 1024 * 1024
 """The maximum bytes to fetch from a broker in one call. The rest is counted in later calls."""
 
 PARTITIONS_MAX = 100_000
-"""The most partitions whose counts are kept; all are counted again when there are more."""
+"""The maximum number of cached counts. Beyond it, the cache is cleared."""
 
 
 class _Counted(NamedTuple):
@@ -51,7 +51,7 @@ class RecordCounts:
         """Return the records of each partition in `ends`; offsets that were not read count, too.
 
         Raises:
-            Unavailable: No answer.
+            Unavailable: A broker did not respond.
         """
         places = {
             (topic.name, number): (topic, leader)
@@ -62,22 +62,22 @@ class RecordCounts:
         if len(self._known) > PARTITIONS_MAX:
             self._known.clear()
         wanted: dict[int, dict[str, list[dict[str, int]]]] = {}
-        found: dict[Place, _Counted] = {}
+        counts: dict[Place, _Counted] = {}
         for place, (topic, leader) in places.items():
             counted = self._counted(topic, place, starts[place], sizes.get(place, 0))
-            found[place] = counted
+            counts[place] = counted
             if counted.end < ends[place] and 0 < counted.size_bytes <= COUNTED_BYTES_MAX:
                 asked = wanted.setdefault(leader, {}).setdefault(topic.name, [])
                 asked.append(_asked(place[1], counted.end))
         for leader, by_topic in wanted.items():
             if leader >= 0:
-                await _read(cluster, leader, by_topic, found)
+                await _read(cluster, leader, by_topic, counts)
         for place, (topic, _) in places.items():
-            self._known[topic.name, topic.topic_id, place[1]] = found[place]
-        return {place: each.records + ends[place] - each.end for place, each in found.items()}
+            self._known[topic.name, topic.topic_id, place[1]] = counts[place]
+        return {place: each.records + ends[place] - each.end for place, each in counts.items()}
 
     def _counted(self, topic: TopicSummary, place: Place, start: int, size_bytes: int) -> _Counted:
-        """Return what is known of a partition; nothing if records were deleted since then."""
+        """Return a partition's cached count, or start over if records were deleted since."""
         known = self._known.get((topic.name, topic.topic_id, place[1]))
         if known is None or known.start != start or size_bytes < known.size_bytes:
             return _Counted(start, start, 0, size_bytes)
@@ -99,7 +99,7 @@ async def _read(
     by_topic: Mapping[str, list[dict[str, int]]],
     found: dict[Place, _Counted],
 ) -> None:
-    """Count the batches that one request gets. Partitions that may not be read are left out."""
+    """Count the batches of one fetch. Partitions that the user may not read are skipped."""
     connection = await cluster.broker(leader)
     answer = await connection.ask(
         "fetch",

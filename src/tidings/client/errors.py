@@ -13,11 +13,11 @@ _MEANING = {
     ErrorCode.unknown_topic_id: "the topic was deleted, and its name may have been reused",
     ErrorCode.unknown_topic_or_partition: "there is no such topic or partition",
 }
-"""What errors mean for the requests of this client, if the broker does not explain them."""
+"""Fallback explanations for error codes that come without a message."""
 
 
 class BrokerRefused(Exception):
-    """A broker answered with an error, whose Kafka name is in the text."""
+    """A broker returned an error. The message includes Kafka's name for it."""
 
     def __init__(self, what: str, code: int, text: str | None = None) -> None:
         self.code = ErrorCode(code)
@@ -26,6 +26,6 @@ class BrokerRefused(Exception):
 
 
 def check(what: str, code: int, text: str | None = None) -> None:
-    """Raise BrokerRefused unless `code` stands for success."""
+    """Raise BrokerRefused if `code` is an error."""
     if code != ErrorCode.none:
         raise BrokerRefused(what, code, text)

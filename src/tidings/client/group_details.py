@@ -1,4 +1,4 @@
-"""Consumer groups with the partitions of their members, and changes of their offsets."""
+"""Describes consumer groups with their assignments, and changes their offsets."""
 
 import struct
 from collections.abc import Iterable, Mapping, Sequence
@@ -57,13 +57,13 @@ class GroupOffset(NamedTuple):
     topic: str
     partition: int
     committed: int | None
-    """None: no committed offset yet."""
+    """None if there is no committed offset yet."""
     start: int
     end: int
 
     @property
     def lag(self) -> int:
-        """Readable records that it has not read; 0 if its start is unknown."""
+        """The number of available records that the group has not read, or 0 if it has no offset."""
         begin = self.end if self.committed is None else max(self.committed, self.start)
         return max(self.end - begin, 0)
 
@@ -77,19 +77,19 @@ async def listed_groups(cluster: Cluster) -> list[ListedGroup]:
     """Return the groups of all brokers, by name.
 
     Raises:
-        Unavailable: No answer.
+        Unavailable: A broker did not respond.
     """
 
     async def find() -> list[ListedGroup]:
-        found: dict[str, ListedGroup] = {}
+        by_name: dict[str, ListedGroup] = {}
         for connection in await cluster.brokers():
             answer = await connection.ask("list_groups", states_filter=[], types_filter=[])
             check("groups", answer.error_code)
             for group in answer.groups:
                 state = getattr(group, "group_state", "")
                 kind = getattr(group, "group_type", "").lower()
-                found[group.group_id] = ListedGroup(group.group_id, state, kind)
-        return sorted(found.values())
+                by_name[group.group_id] = ListedGroup(group.group_id, state, kind)
+        return sorted(by_name.values())
 
     return await patiently(find, _PASSING)
 
@@ -106,7 +106,7 @@ async def group_details(cluster: Cluster, group: str) -> GroupDetails:
         answer = await coordinator.ask("describe_groups", groups=[group])
         (found,) = answer.groups
         if found.error_code == ErrorCode.group_id_not_found or found.group_state == "Dead":
-            # Or it has the new protocol, which this API does not describe.
+            # It may also use the new protocol, which this API does not describe.
             if coordinator.serves("consumer_group_describe"):
                 return await _details_of_new_protocol(coordinator, group)
             raise _missing(group)
@@ -154,7 +154,7 @@ def _missing(group: str) -> BrokerRefused:
 def assigned(data: bytes) -> list[Place]:
     """Return the partitions in a member's assignment; none if the member is not a consumer."""
     cursor = Cursor(data)
-    found: list[Place] = []
+    partitions: list[Place] = []
     try:
         cursor.take(_LENGTH.size)
         (topics,) = _COUNT.unpack(cursor.take(_COUNT.size))
@@ -163,29 +163,28 @@ def assigned(data: bytes) -> list[Place]:
             topic = bytes(cursor.take(length)).decode()
             (count,) = _COUNT.unpack(cursor.take(_COUNT.size))
             numbers = struct.unpack(f">{count}i", cursor.take(4 * count))
-            found += [(topic, number) for number in numbers]
+            partitions += [(topic, number) for number in numbers]
     except (InvalidRequest, struct.error, UnicodeDecodeError):
         return []
-    return found
+    return partitions
 
 
 async def group_offsets(
     cluster: Cluster, group: str, also: Iterable[Place] = (), *, only: str | None = None
 ) -> list[GroupOffset]:
-    """Return a group's position in partitions with a committed offset, and in those of `also`.
+    """Return a group's position in each partition that has a committed offset or is in `also`.
 
-    With `only`, those of other topics are left out.
-
-    Partitions that are no longer there are left out. A new group has committed nothing.
+    `only` restricts the result to some topics. Deleted partitions are omitted. A new group has no
+    committed offsets.
 
     Raises:
-        BrokerRefused: This client lacks the right.
+        BrokerRefused: The client is not authorized.
     """
     committed: dict[Place, int] = {}
     try:
         committed = await admin.committed(cluster, group)
     except BrokerRefused as refused:
-        # Some brokers know only groups that exist.
+        # Some brokers return an error for a group that does not exist.
         if refused.code != ErrorCode.group_id_not_found:
             raise
     places = sorted(place for place in {*committed, *also} if only in (None, place[0]))
@@ -195,9 +194,9 @@ async def group_offsets(
 async def placed(
     cluster: Cluster, places: Sequence[Place], committed: Mapping[Place, int]
 ) -> list[GroupOffset]:
-    """Return a group's positions beside the first and end offsets of these partitions.
+    """Return a group's positions with the start and end offsets of these partitions.
 
-    Partitions that are no longer there are left out.
+    Deleted partitions are omitted.
     """
     topics = await summaries(cluster, dict.fromkeys(topic for topic, _ in places))
     starts = await offsets_of(cluster, topics.values(), admin.EARLIEST)
@@ -212,13 +211,13 @@ async def placed(
 async def offsets_at(
     cluster: Cluster, places: Sequence[GroupOffset], timestamp_ms: int
 ) -> dict[Place, int]:
-    """Return the first offset of each partition that is not older; its end if there is none."""
+    """Return each partition's first offset at or after a time, or its end if there is none."""
     topics = await summaries(cluster, dict.fromkeys(each.topic for each in places))
-    found = await offsets_of(cluster, topics.values(), timestamp_ms)
+    offsets = await offsets_of(cluster, topics.values(), timestamp_ms)
     return {
         (each.topic, each.partition): each.end if offset < 0 else offset
         for each in places
-        if (offset := found.get((each.topic, each.partition))) is not None
+        if (offset := offsets.get((each.topic, each.partition))) is not None
     }
 
 
@@ -231,8 +230,8 @@ async def commit_all(cluster: Cluster, group: str, offsets: Mapping[Place, int])
     by_topic: dict[str, dict[int, int]] = {}
     for (topic, number), offset in offsets.items():
         by_topic.setdefault(topic, {})[number] = offset
-    for topic, found in by_topic.items():
-        await admin.commit(cluster, group, topic, found)
+    for topic, partitions in by_topic.items():
+        await admin.commit(cluster, group, topic, partitions)
 
 
 async def forget_topic(cluster: Cluster, group: str, topic: str, numbers: Iterable[int]) -> None:

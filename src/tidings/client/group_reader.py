@@ -24,7 +24,7 @@ from tidings.protocol.batches.fetched import end_of
 REBALANCE_TIMEOUT_MS = 300_000
 
 POLL_RECORDS_MAX = 20_000
-"""The most records in one poll, however small they are."""
+"""The maximum number of records in one poll, however small they are."""
 
 EXPELLED = (
     ErrorCode.unknown_member_id,
@@ -190,7 +190,7 @@ class GroupReader:
             )
 
     async def _owned(self) -> list[dict[str, object]]:
-        """Return the partitions that it reads, as a heartbeat names them."""
+        """Return the owned partitions in the heartbeat's format."""
         by_topic = _by_topic(self.positions)
         ids = await self._topic_ids() if by_topic else {}
         names = {name: topic_id for topic_id, name in ids.items()}
@@ -201,12 +201,12 @@ class GroupReader:
         ]
 
     async def _topic_ids(self) -> dict[uuid.UUID, str]:
-        found = await self._cluster.metadata(None if self._pattern else self._topics)
-        return {each.topic_id: each.name for each in found.topics if each.error_code == 0}
+        response = await self._cluster.metadata(None if self._pattern else self._topics)
+        return {topic.topic_id: topic.name for topic in response.topics if topic.error_code == 0}
 
     async def _take(self, assigned: Mapping[uuid.UUID, Sequence[int]]) -> None:
-        """Stop reading partitions that others get, and begin to read new ones."""
-        # Until it knows where to begin it reads none of them, and asks for the assignment again.
+        """Apply an assignment: drop revoked partitions, and start reading new ones."""
+        # Until the start positions are known, read nothing, and request the assignment again.
         self._says_all = self._says_owned = True
         names = await self._topic_ids() if assigned else {}
         places = [
@@ -221,7 +221,7 @@ class GroupReader:
         self._says_all = False
 
     async def _begins(self, places: Sequence[Place]) -> dict[Place, int]:
-        """Return where to begin: at the committed offset, or else where the caller chose."""
+        """Return the start positions: the committed offsets, or else the caller's default."""
         if not places:
             return {}
         begins = await admin.committed(self._cluster, self._group, _by_topic(places))
@@ -232,8 +232,8 @@ class GroupReader:
         if not places:
             return {}
         topics = await summaries(self._cluster, dict.fromkeys(topic for topic, _ in places))
-        found = await offsets_of(self._cluster, topics.values(), timestamp_ms)
-        return {place: found[place] for place in places if place in found}
+        offsets = await offsets_of(self._cluster, topics.values(), timestamp_ms)
+        return {place: offsets[place] for place in places if place in offsets}
 
     async def offsets_at(self, times: Mapping[Place, int]) -> dict[Place, int]:
         """Return the first offsets at or after these times, or `admin.EARLIEST` or `admin.LATEST`.
@@ -321,7 +321,9 @@ class GroupReader:
             group_id=self._group,
             generation_id_or_member_epoch=self._epoch if self._is_member else -1,
             member_id=self._member_id if self._is_member else "",
-            topics=[{"name": name, "partitions": found} for name, found in by_topic.items()],
+            topics=[
+                {"name": name, "partitions": partitions} for name, partitions in by_topic.items()
+            ],
         )
         for topic in answer.topics:
             for partition in topic.partitions:

@@ -1,4 +1,4 @@
-"""Logs in on a connection that has just been made."""
+"""Authenticates a new connection with SASL."""
 
 import base64
 import hmac
@@ -17,7 +17,7 @@ from tidings.protocol.wire.schema import Entity
 NONCE_BYTES = 24
 
 ITERATIONS_MAX = 1_000_000
-"""The most iterations of a SCRAM login, so that a broker cannot keep the client busy."""
+"""The maximum SCRAM iteration count, so that a broker cannot keep the client busy."""
 
 
 class Asked(Protocol):
@@ -25,7 +25,7 @@ class Asked(Protocol):
 
     @property
     def address(self) -> str:
-        """Where the broker is."""
+        """The broker's address."""
 
     async def ask(self, module: str, **values: object) -> Entity:
         """See `Connection.ask`."""
@@ -42,7 +42,7 @@ async def log_in(connection: Asked, login: ClientLogin, *, is_encrypted: bool) -
     mechanism = login.mechanism or SCRAMS[0]
     answer = await connection.ask("sasl_handshake", mechanism=mechanism)
     if answer.error_code == ErrorCode.unsupported_sasl_mechanism and login.mechanism is None:
-        # Brokers of Apache Kafka close the connection now; ours, and others, let clients choose.
+        # Apache Kafka closes the connection at this point. Tidings and others let the client retry.
         mechanism = _best(connection.address, answer.mechanisms, is_encrypted=is_encrypted)
         answer = await connection.ask("sasl_handshake", mechanism=mechanism)
     if answer.error_code == ErrorCode.unsupported_sasl_mechanism:
@@ -70,12 +70,12 @@ async def log_in(connection: Asked, login: ClientLogin, *, is_encrypted: bool) -
 def _best(address: str, offered: Sequence[str], *, is_encrypted: bool) -> str:
     """Return the mechanism to use, never one that sends the password unencrypted."""
     wanted = (*SCRAMS, PLAIN) if is_encrypted else SCRAMS
-    found = next((each for each in wanted if each in offered), None)
-    if found is None:
+    best = next((mechanism for mechanism in wanted if mechanism in offered), None)
+    if best is None:
         raise InvalidRequest(
             f"{address} offers {', '.join(offered)}. Choose one with --mechanism, or use TLS."
         )
-    return found
+    return best
 
 
 async def _by_scram(

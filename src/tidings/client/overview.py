@@ -7,7 +7,7 @@ from typing import NamedTuple
 from tidings.client.scraping import Page, Sample
 
 LAGS_MAX = 10
-"""How many groups are shown: those with the largest lags."""
+"""The number of groups to show, largest lag first."""
 
 
 class Calls(NamedTuple):
@@ -52,7 +52,7 @@ class Overview(NamedTuple):
 
 
 def overview(before: Page, after: Page, seconds: float) -> Overview:
-    """Return what happened between two pages, read `seconds` apart."""
+    """Return the activity between two scrapes that are `seconds` apart."""
 
     def rate(name: str) -> float:
         return max(_sum(after, name) - _sum(before, name), 0) / seconds
@@ -112,11 +112,11 @@ def _buckets(
     page: Page, name: str, labels: tuple[str, ...]
 ) -> dict[tuple[str, ...], dict[float, float]]:
     """Return the counts of histogram buckets, by kind."""
-    found: dict[tuple[str, ...], dict[float, float]] = {}
+    by_kind: dict[tuple[str, ...], dict[float, float]] = {}
     for sample in page.get(name, ()):
         kind = tuple(sample.labels.get(label, "") for label in labels)
-        found.setdefault(kind, {})[float(sample.labels["le"])] = sample.value
-    return found
+        by_kind.setdefault(kind, {})[float(sample.labels["le"])] = sample.value
+    return by_kind
 
 
 def quantile(counts: Mapping[float, float], part: float) -> float | None:
@@ -139,16 +139,16 @@ def quantile(counts: Mapping[float, float], part: float) -> float | None:
 def _lags(before: Page, after: Page, seconds: float) -> list[GroupLag]:
     name = "tidings_group_lag_records"
     old = _by_group(before.get(name, []))
-    found = [
+    lags = [
         GroupLag(group, topic, int(lag), (lag - old.get((group, topic), lag)) / seconds)
         for (group, topic), lag in _by_group(after.get(name, [])).items()
     ]
-    return sorted(found, key=lambda one: (-one.lag, one.group, one.topic))[:LAGS_MAX]
+    return sorted(lags, key=lambda one: (-one.lag, one.group, one.topic))[:LAGS_MAX]
 
 
 def _by_group(samples: list[Sample]) -> dict[tuple[str, str], float]:
-    found: dict[tuple[str, str], float] = {}
+    totals: dict[tuple[str, str], float] = {}
     for labels, value in samples:
         key = (labels["group"], labels["topic"])
-        found[key] = found.get(key, 0) + value
-    return found
+        totals[key] = totals.get(key, 0) + value
+    return totals

@@ -11,11 +11,11 @@ Clients = Mapping[str, str | None]
 
 
 class Quota(NamedTuple):
-    """The limits of some clients."""
+    """The quotas of one entity."""
 
     clients: dict[str, str | None]
     limits: dict[str, float]
-    """By Kafka's names, such as `producer_byte_rate`."""
+    """Keyed by Kafka's names, such as `producer_byte_rate`."""
 
 
 async def quotas(cluster: Cluster) -> list[Quota]:
@@ -23,11 +23,11 @@ async def quotas(cluster: Cluster) -> list[Quota]:
 
     Raises:
         BrokerRefused: The user may not see them.
-        Unavailable: No answer.
+        Unavailable: A broker did not respond.
     """
     answer = await cluster.first.ask("describe_client_quotas", components=[], strict=False)
     check("the quotas", answer.error_code, answer.error_message)
-    found = [
+    listed = [
         Quota(
             {part.entity_type: part.entity_name for part in entry.entity},
             {each.key: each.value for each in entry.values},
@@ -35,18 +35,18 @@ async def quotas(cluster: Cluster) -> list[Quota]:
         for entry in answer.entries or ()
     ]
     return sorted(
-        found, key=lambda quota: [(kind, name or "") for kind, name in quota.clients.items()]
+        listed, key=lambda quota: [(kind, name or "") for kind, name in quota.clients.items()]
     )
 
 
 async def change_quota(
     cluster: Cluster, clients: Clients, limits: Mapping[str, float | None]
 ) -> None:
-    """Set limits of some clients; None removes one. The others stay.
+    """Set an entity's quotas, or remove them with None. Other quotas are unchanged.
 
     Raises:
-        BrokerRefused: A limit is refused, or the user lacks the right; nothing was changed.
-        Unavailable: No answer.
+        BrokerRefused: A quota is invalid, or the user is not authorized. Nothing was changed.
+        Unavailable: The broker did not respond.
     """
     entry = {
         "entity": [{"entity_type": kind, "entity_name": name} for kind, name in clients.items()],

@@ -8,22 +8,24 @@ _NOT_SAID = -(2**31)
 
 
 async def may_describe_cluster(cluster: Cluster) -> bool:
-    """Whether the user may see the whole cluster; true if the broker does not say.
+    """Whether the user may describe the cluster. True if the broker does not report it.
 
     Raises:
-        Unavailable: No answer.
+        Unavailable: A broker did not respond.
     """
     if not cluster.first.serves("describe_cluster"):
         return True
-    found = await cluster.first.ask("describe_cluster", include_cluster_authorized_operations=True)
-    return _has(found.cluster_authorized_operations, Operation.DESCRIBE)
+    response = await cluster.first.ask(
+        "describe_cluster", include_cluster_authorized_operations=True
+    )
+    return _has(response.cluster_authorized_operations, Operation.DESCRIBE)
 
 
 async def may_read(cluster: Cluster, topic: str) -> bool:
-    """Whether the user may read a topic, if there is one; true if the broker does not say.
+    """Whether the user may read a topic. True if it is missing or the broker does not report it.
 
     Raises:
-        Unavailable: No answer.
+        Unavailable: A broker did not respond.
     """
     found = await cluster.first.ask(
         "metadata",

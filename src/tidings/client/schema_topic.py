@@ -19,7 +19,7 @@ class SchemaTopic:
         """Read new records of the topic.
 
         Raises:
-            Unavailable: No answer.
+            Unavailable: A broker did not respond.
         """
         try:
             leaders = await cluster.leaders(TOPIC)

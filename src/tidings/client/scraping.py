@@ -39,11 +39,11 @@ class Answer(NamedTuple):
 
 
 def ask_page(url: str, security: ClientSecurity = OPEN) -> Answer:
-    """Fetch a page, by HTTPS if the URL says so or `security` has TLS.
+    """Fetch a page, over HTTPS if the URL or `security` requires it.
 
     Raises:
-        InvalidRequest: The URL is not one of HTTP.
-        Unavailable: There is no answer, or not from a broker.
+        InvalidRequest: The URL is not an HTTP URL.
+        Unavailable: There is no response, or it is not from a broker.
     """
     try:
         usual = "http" if security.tls is None else "https"
@@ -90,7 +90,7 @@ def _no_address(url: str) -> InvalidRequest:
 
 
 def read_page(url: str, security: ClientSecurity = OPEN) -> Page:
-    """Fetch and read a page of metrics.
+    """Fetch and parse a metrics page.
 
     Raises:
         InvalidRequest, Unavailable: See `ask_page`.

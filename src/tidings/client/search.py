@@ -1,4 +1,4 @@
-"""Full-text search in records. It ignores case, and sees through the escapes of JSON."""
+"""Full-text search in records, ignoring case and JSON escapes."""
 
 import re
 import unicodedata
@@ -46,7 +46,7 @@ class Search:
         """Bytes that occur in the lowercased bytes of every match."""
 
     def matches(self, text: str) -> bool:
-        """Return whether a text has all terms."""
+        """Return whether a string contains all terms."""
         text = fold(text)
         if self._is_json:
             text = _PUNCTUATION.sub(r"\1", text)

@@ -88,9 +88,9 @@ def security_of_file(file: Path) -> ClientSecurity:
     Raises:
         InvalidRequest: The file cannot be read, or has settings that this client does not support.
     """
-    told = read_client_file(file)
+    properties = read_client_file(file)
     try:
-        return _security(told)
+        return _security(properties)
     except InvalidRequest as error:
         raise InvalidRequest(f"In {file}: {error}") from error
 
@@ -102,7 +102,7 @@ def read_client_file(file: Path) -> dict[str, str]:
         InvalidRequest: The file cannot be read.
     """
     try:
-        told = read_properties(decode_text(file.read_bytes()))
+        properties = read_properties(decode_text(file.read_bytes()))
     except OSError as error:
         raise InvalidRequest(f"{file} cannot be read: {error.strerror}.") from error
     except UnicodeDecodeError as error:
@@ -110,7 +110,7 @@ def read_client_file(file: Path) -> dict[str, str]:
     except InvalidRequest as error:
         raise InvalidRequest(f"In {file}: {error}") from error
     # Kafka ignores spaces around values as well.
-    return {name: value.strip() for name, value in told.items()}
+    return {name: value.strip() for name, value in properties.items()}
 
 
 def _security(told: Mapping[str, str]) -> ClientSecurity:

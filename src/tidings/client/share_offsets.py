@@ -17,7 +17,7 @@ async def share_group_offsets(
     """Return a share group's start offset in some partitions, or wherever it has one.
 
     Raises:
-        BrokerRefused: There is no such group, or this client lacks the right.
+        BrokerRefused: There is no such group, or this client is not authorized.
     """
     coordinator = await cluster.coordinator(group)
     answer = await coordinator.ask(

@@ -27,7 +27,7 @@ class TopicSummary(NamedTuple):
     replicas: dict[int, list[int]]
     is_internal: bool
     topic_id: UUID | None = None
-    """None if the broker knows no ids."""
+    """None if the broker does not support topic ids."""
 
 
 async def summaries(
@@ -36,18 +36,21 @@ async def summaries(
     """Return the metadata of some topics or all, by name. Missing ones are left out.
 
     Raises:
-        Unavailable: No answer.
+        Unavailable: A broker did not respond.
     """
-    found = await cluster.metadata(names)
+    response = await cluster.metadata(names)
     return {
         topic.name: TopicSummary(
             topic.name,
-            {each.partition_index: each.leader_id for each in topic.partitions},
-            {each.partition_index: list(each.replica_nodes) for each in topic.partitions},
+            {partition.partition_index: partition.leader_id for partition in topic.partitions},
+            {
+                partition.partition_index: list(partition.replica_nodes)
+                for partition in topic.partitions
+            },
             topic.is_internal,
             getattr(topic, "topic_id", None),
         )
-        for topic in sorted(found.topics, key=lambda topic: str(topic.name))
+        for topic in sorted(response.topics, key=lambda topic: str(topic.name))
         if topic.error_code == 0
     }
 
@@ -57,23 +60,23 @@ async def summary(cluster: Cluster, name: str) -> TopicSummary:
 
     Raises:
         UnknownTopicOrPartition: There is none, or it has just been deleted.
-        Unavailable: No answer.
+        Unavailable: A broker did not respond.
     """
-    found = (await summaries(cluster, [name])).get(name)
-    if found is None:
+    topic = (await summaries(cluster, [name])).get(name)
+    if topic is None:
         raise UnknownTopicOrPartition(f"there is no topic {name}")
-    return found
+    return topic
 
 
 async def offsets_of(
     cluster: Cluster, topics: Iterable[TopicSummary], timestamp_ms: int = LATEST
 ) -> dict[Place, int]:
-    """Return an offset of each partition of several topics, like `admin.offsets` for one.
+    """Like `admin.offsets`, but for the partitions of several topics.
 
-    Partitions that their leader refuses, or that have none, are left out.
+    Partitions without a leader, or for which it returns an error, are omitted.
 
     Raises:
-        Unavailable: No answer.
+        Unavailable: A broker did not respond.
     """
     by_leader: dict[int, list[dict[str, object]]] = {}
     for topic in topics:
@@ -87,7 +90,7 @@ async def offsets_of(
             asked.setdefault(leader, []).append(place)
         for leader, partitions in asked.items():
             by_leader.setdefault(leader, []).append({"name": topic.name, "partitions": partitions})
-    found: dict[Place, int] = {}
+    offsets: dict[Place, int] = {}
     for leader, wanted in by_leader.items():
         if leader < 0:
             continue
@@ -98,8 +101,8 @@ async def offsets_of(
         for topic in answer.topics:
             for partition in topic.partitions:
                 if partition.error_code == 0:
-                    found[topic.name, partition.partition_index] = partition.offset
-    return found
+                    offsets[topic.name, partition.partition_index] = partition.offset
+    return offsets
 
 
 async def sizes(
@@ -116,7 +119,7 @@ async def sizes(
     wanted = None
     if topics is not None:
         wanted = [{"topic": topic.name, "partitions": list(topic.leaders)} for topic in topics]
-    found: dict[Place, int] = {}
+    by_partition: dict[Place, int] = {}
     for connection in await cluster.brokers():
         answer = await connection.ask("describe_log_dirs", topics=wanted)
         error_code = getattr(answer, "error_code", 0)
@@ -127,8 +130,8 @@ async def sizes(
             for topic in folder.topics:
                 for partition in topic.partitions:
                     place = (topic.name, partition.partition_index)
-                    found[place] = max(partition.partition_size, found.get(place, 0))
-    return found
+                    by_partition[place] = max(partition.partition_size, by_partition.get(place, 0))
+    return by_partition
 
 
 async def all_configs(cluster: Cluster, topic: str) -> list[Config] | None:
@@ -161,10 +164,10 @@ async def add_partitions(cluster: Cluster, topic: str, count: int) -> None:
 
 
 async def delete_all_records(cluster: Cluster, topic: str) -> None:
-    """Delete every record of a topic that is there now.
+    """Delete all current records of a topic.
 
     Raises:
-        BrokerRefused: There is no such topic, or a partition refuses; others may be empty.
+        BrokerRefused: There is no such topic, or a partition failed. Others may have been emptied.
     """
     await delete_records(cluster, topic, dict.fromkeys(await cluster.leaders(topic), _TO_THE_END))
 
@@ -173,7 +176,7 @@ async def delete_records(cluster: Cluster, topic: str, before: Mapping[int, int]
     """Delete the records of each partition before an offset.
 
     Raises:
-        BrokerRefused: There is no such topic, or a partition refuses; others may be shorter.
+        BrokerRefused: There is no such topic, or a partition failed. Others may have succeeded.
     """
     leaders = await cluster.leaders(topic)
     by_leader: dict[int, list[dict[str, int]]] = {}

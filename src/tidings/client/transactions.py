@@ -13,7 +13,7 @@ _PASSING = (
     ErrorCode.coordinator_load_in_progress,
     ErrorCode.coordinator_not_available,
     ErrorCode.not_coordinator,
-    # Kafka's answer while it aborts the transaction.
+    # Kafka returns this while it aborts the transaction.
     ErrorCode.concurrent_transactions,
 )
 
@@ -32,20 +32,20 @@ class TransactionInfo(NamedTuple):
     started_ms: int
     """Milliseconds since 1970; -1 if it had no transaction yet."""
     partitions: list[tuple[str, int]]
-    """Those of an open transaction."""
+    """The partitions of the open transaction."""
 
 
 async def transactional_ids(cluster: Cluster) -> list[tuple[str, int, str]]:
     """Return the name, producer id and state of every transactional id."""
-    found = []
+    listed = []
     for broker in await cluster.brokers():
         answer = await broker.ask("list_transactions", state_filters=[], producer_id_filters=[])
         check("transactions", answer.error_code)
-        found += [
+        listed += [
             (one.transactional_id, one.producer_id, one.transaction_state)
             for one in answer.transaction_states
         ]
-    return sorted(found)
+    return sorted(listed)
 
 
 async def describe(cluster: Cluster, transactional_id: str) -> TransactionInfo:
@@ -60,17 +60,17 @@ async def describe(cluster: Cluster, transactional_id: str) -> TransactionInfo:
         answer = await coordinator.ask(
             "describe_transactions", transactional_ids=[transactional_id]
         )
-        (one,) = answer.transaction_states
-        check(f"transactional id {transactional_id}", one.error_code)
-        started = one.transaction_start_time
+        (state,) = answer.transaction_states
+        check(f"transactional id {transactional_id}", state.error_code)
+        started = state.transaction_start_time
         return TransactionInfo(
             transactional_id,
-            one.transaction_state,
-            one.producer_id,
-            one.producer_epoch,
-            round(one.transaction_timeout.total_seconds() * 1000),
+            state.transaction_state,
+            state.producer_id,
+            state.producer_epoch,
+            round(state.transaction_timeout.total_seconds() * 1000),
             -1 if started is None else round(started.timestamp() * 1000),
-            [(topic.topic, number) for topic in one.topics for number in topic.partitions],
+            [(topic.topic, number) for topic in state.topics for number in topic.partitions],
         )
 
     return await patiently(find, _PASSING)
@@ -89,7 +89,7 @@ async def abort(cluster: Cluster, transactional_id: str) -> bool:
         return False
 
     async def take_over() -> None:
-        # Registering the id again ends the transaction of its former producer.
+        # Registering the id again ends the previous producer's transaction.
         coordinator = await cluster.coordinator(transactional_id, is_transaction=True)
         answer = await coordinator.ask(
             "init_producer_id",

@@ -1,4 +1,4 @@
-"""Users with a password, in any Kafka cluster.
+"""Manages the SCRAM users of any Kafka cluster.
 
 The client salts the password, so that it does not leave this process.
 """
@@ -18,17 +18,17 @@ async def users(cluster: Cluster) -> Mapping[str, Sequence[Scram]]:
 
     Raises:
         BrokerRefused: The client may not see them.
-        Unavailable: No answer.
+        Unavailable: A broker did not respond.
     """
-    found = await cluster.first.ask("describe_user_scram_credentials", users=None)
-    check("the users", found.error_code, found.error_message)
+    response = await cluster.first.ask("describe_user_scram_credentials", users=None)
+    check("the users", response.error_code, response.error_message)
     return {
         each.user: [
             scram
             for scram in Scram
             if scram.number in [info.mechanism for info in each.credential_infos]
         ]
-        for each in sorted(found.results, key=lambda result: result.user)
+        for each in sorted(response.results, key=lambda result: result.user)
         if each.error_code == ErrorCode.none
     }
 
@@ -37,8 +37,8 @@ async def set_password(cluster: Cluster, name: str, password: str) -> None:
     """Create a user, or change the password.
 
     Raises:
-        BrokerRefused: The client lacks the right, or the name is refused.
-        Unavailable: No answer.
+        BrokerRefused: The client is not authorized, or the name is refused.
+        Unavailable: A broker did not respond.
     """
     for scram in Scram:
         salt = secrets.token_bytes(SALT_BYTES)
@@ -54,18 +54,18 @@ async def set_password(cluster: Cluster, name: str, password: str) -> None:
 
 
 async def delete_user(cluster: Cluster, name: str, known: Sequence[Scram]) -> None:
-    """Delete a user with these SCRAM mechanisms.
+    """Delete a user who has these SCRAM mechanisms.
 
     Raises:
-        BrokerRefused: The client lacks the right, or another client was faster.
-        Unavailable: No answer.
+        BrokerRefused: The client is not authorized, or another client deleted the user first.
+        Unavailable: The broker did not respond.
     """
     for scram in known:
         await _alter(cluster, name, deletions=[{"name": name, "mechanism": scram.number}])
 
 
 async def _alter(cluster: Cluster, name: str, **wishes: object) -> None:
-    told = {"deletions": [], "upsertions": [], **wishes}
-    answer = await cluster.first.ask("alter_user_scram_credentials", **told)
+    request = {"deletions": [], "upsertions": [], **wishes}
+    answer = await cluster.first.ask("alter_user_scram_credentials", **request)
     for result in answer.results:
         check(f"user {name}", result.error_code, result.error_message)

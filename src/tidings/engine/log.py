@@ -125,20 +125,20 @@ class NewBatch(msgspec.Struct, frozen=True, gc=False):
     record_count: int = 1
     producer: ProducerStamp | None = None
     max_timestamp_ms: int = -1
-    """The highest timestamp of its records; -1 to take the time of the append."""
+    """The highest timestamp of its records, or -1 to use the append time."""
     transaction: InTransaction | None = None
-    """The open transaction of its producer; without one, readers of committed records see it."""
+    """Its producer's open transaction. Without one, `read_committed` readers see it at once."""
     expected_offset: int = ANY_OFFSET
-    """Refused with `Conflict` if its first record would get another offset. For `append_all`."""
+    """For `append_all`: fail with `Conflict` unless the first record gets this offset."""
     topic_id: bytes = ANY_TOPIC
-    """The id of its topic. By default, that of the topic which has the name now."""
+    """The id of its topic. Defaults to the topic that currently has the name."""
 
 
 class Log:
-    """The log, through one node. All data is in the stores, so any other node can replace it.
+    """One node's interface to the log. All data is in the stores, so any node can replace it.
 
-    Use it while `run` runs. Calls wait until the node has recovered. A write returns when its
-    outcome is known, and has no timeout: if yours ends it, it may or may not take effect.
+    Use it while `run` is running. Calls wait until the node has recovered. A write returns when its
+    outcome is known and has no timeout. If the caller cancels it, it may or may not take effect.
     """
 
     def __init__(
@@ -194,9 +194,9 @@ class Log:
                 tasks.create_task(run(), name=name)
 
     async def tidied(self) -> None:
-        """Wait until this node has tried a first round of upkeep.
+        """Wait until this node has attempted its first round of upkeep.
 
-        Call it in programs that run for seconds. Otherwise their garbage grows with each run.
+        Short-lived programs should call this. Otherwise their garbage grows with each run.
         """
         await self._parts.retention.has_looked.wait()
         await self._parts.compactor.has_looked.wait()
@@ -250,10 +250,10 @@ class Log:
         await self._do(DeleteTopic(topic, topic_id or await self._current_id(topic)), Done)
 
     async def _current_id(self, topic: str) -> bytes:
-        """Return the id of the topic that has a name now.
+        """Return the id of the topic that currently has a name.
 
-        With the id, the operation cannot change a topic that gets the name later. If the order
-        store does not answer, return the id that this node knows.
+        The id keeps an operation from affecting a topic that is recreated later. If the order store
+        does not respond, the id known to this node is returned.
         """
         with contextlib.suppress(Unavailable):
             await self.journal.barrier()
@@ -272,7 +272,7 @@ class Log:
     async def create_partitions(
         self, topic: str, partition_count: int, *, topic_id: bytes = ANY_TOPIC
     ) -> None:
-        """Give a topic more partitions, `partition_count` in all.
+        """Increase a topic's partition count to `partition_count`.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
@@ -297,17 +297,17 @@ class Log:
         self._parts.retention.topic_defaults = self._parts.compactor.topic_defaults = configs
 
     def hold_records(self, hold: Callable[[TopicPartition], Offset | None]) -> None:
-        """Let retention and compaction of this node keep records that somebody still needs.
+        """Protect records that are still needed from this node's retention and compaction.
 
         `hold` returns the first offset of a partition that must stay; None for no limit.
         """
         self._parts.retention.hold = self._parts.compactor.hold = hold
 
     async def check_space(self, size_bytes: int) -> None:
-        """Check that blobs beside the log leave the disk room for deletions.
+        """Check that extra blobs of this size leave enough disk space for deletions.
 
         Raises:
-            Unavailable: They do not, or the store gave no answer.
+            Unavailable: Space is short, or the store did not respond.
         """
         await self._parts.reserve.check(size_bytes)
 
@@ -356,14 +356,14 @@ class Log:
         create_topics: bool = False,
         commit: CommitOffsets | None = None,
     ) -> list[Offset | TidingsError]:
-        """Append batches in order; return the offset of each, or the error that refused it.
+        """Append batches in order, and return the offset or the error of each.
 
-        One entry takes all batches, and `commits` after them. If this raises, either nothing was
-        appended, or all of it is uncertain. With `create_topics`, topics that do not exist are
-        created with the one partition 0. `commit` is one more of `commits`.
+        One entry holds all batches, followed by `commits`. If this raises, either nothing was
+        appended or the outcome of everything is unknown. With `create_topics`, missing topics are
+        created with one partition. `commit` is appended to `commits`.
 
         Raises:
-            InvalidRequest: They are too many for one entry, or larger than the queue.
+            InvalidRequest: The batches do not fit one entry, or exceed the queue's size.
         """
         if commit is not None:
             commits = [*commits, commit]
@@ -378,15 +378,15 @@ class Log:
     def append_soon(
         self, batches: Sequence[NewBatch | Append], additions: Sequence[AddToTransaction] = ()
     ) -> asyncio.Future[list[Result]]:
-        """Start an `append_all`; return a future of the results, each for `outcome`.
+        """Start an `append_all`, and return a future of the results. Pass each to `outcome`.
 
-        `additions` to transactions take effect before the batches. Their results come first.
+        `additions` to transactions take effect before the batches, and their results come first.
 
-        It needs no task of the caller. If you cancel the future, the batches may or may not be
+        The caller needs no task for this. If the future is cancelled, the batches may or may not be
         appended.
 
         Raises:
-            InvalidRequest, Unavailable: See `append_all`, if the reason is known at once.
+            InvalidRequest, Unavailable: See `append_all`, if the reason is known immediately.
         """
         return self._submitter.submit_soon([*additions, *self._appends(batches)])
 
@@ -541,7 +541,7 @@ class Log:
     async def register_producer(
         self, registration: RegisterProducer, abort: EndTransaction | None = None
     ) -> ProducerRegistered:
-        """Make a client the only producer of a transactional id, after it did `abort`.
+        """Make a client the only producer of a transactional id, after applying `abort`.
 
         Raises:
             ProducerFenced: Another client has become the producer since.
@@ -649,7 +649,7 @@ class Log:
         Raises:
             UnknownTopicOrPartition: There is no such partition.
             OffsetOutOfRange: The offset is below the log start offset or beyond the end.
-            Unavailable: A store gave no answer.
+            Unavailable: A store did not respond.
             Corrupt: Stored data is damaged or lost.
         """
         await self.journal.recovered.wait()
@@ -662,13 +662,13 @@ class Log:
     def held(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int
     ) -> list[RecordBatch] | None:
-        """Return what `fetch` would return at once; None if it would have to wait, or fail."""
+        """Return the result of `fetch` if it is available immediately, otherwise None."""
         return self._reader.held(name, offset, size_bytes_max) if self.has_recovered else None
 
     async def batch_for_time(
         self, name: TopicPartition, timestamp_ms: int, start: int = 0
     ) -> RecordBatch | None:
-        """Return the first batch from offset `start` on that the index dates at or after a time.
+        """Return the first batch from offset `start` with a max timestamp at or after a time.
 
         Call `barrier` before, so that no record is missing.
 
@@ -698,23 +698,23 @@ class Log:
 
     @property
     def watchers(self) -> Watchers:
-        """Who waits for records."""
+        """The readers that are waiting for records."""
         return self._parts.watchers
 
     @property
     def has_recovered(self) -> bool:
-        """Whether this node has read the journal as it was at its start."""
+        """Whether this node has caught up with the journal since startup."""
         return self.journal.recovered.is_set()
 
     async def wait_until_recovered(self) -> None:
-        """Wait until this node has read the journal as it was at its start."""
+        """Wait until this node has caught up with the journal after startup."""
         await self.journal.recovered.wait()
 
     async def barrier(self) -> None:
         """Wait until this node has folded all entries that were stored when the call began.
 
         Raises:
-            Unavailable: The order store gave no answer.
+            Unavailable: The order store did not respond.
         """
         await self.journal.barrier()
 
@@ -727,7 +727,7 @@ class Log:
         """Return the current end offset: the one that the partition's next record gets.
 
         Raises:
-            Unavailable: The order store gave no answer.
+            Unavailable: The order store did not respond.
         """
         await self.journal.barrier()
         return self.state.end_offset(name)
@@ -738,11 +738,11 @@ class Log:
         """Return the group's current committed offset of each partition that has one.
 
         Raises:
-            Unavailable: The order store gave no answer.
+            Unavailable: The order store did not respond.
         """
         await self.journal.barrier()
-        found = {name: self.state.committed_offset(group, name) for name in names}
-        return {name: offset for name, offset in found.items() if offset is not None}
+        offsets = {name: self.state.committed_offset(group, name) for name in names}
+        return {name: offset for name, offset in offsets.items() if offset is not None}
 
 
 def outcome(result: Result) -> Offset | TidingsError:
@@ -751,7 +751,7 @@ def outcome(result: Result) -> Offset | TidingsError:
 
 
 def _taken(result: Result, kind: type[T]) -> T:
-    """Return a result that took effect; raise the error of one that did not."""
+    """Return a successful result, or raise the error of a rejected one."""
     if isinstance(result, Refused):
         raise refusal(result)
     assert isinstance(result, kind), f"{result} is no {kind}"

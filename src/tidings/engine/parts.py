@@ -1,4 +1,4 @@
-"""The parts of a node, each built from those above it."""
+"""Wires up the components of a node, in dependency order."""
 
 import random
 from collections.abc import Callable, Coroutine
@@ -30,7 +30,7 @@ from tidings.ports import BlobStore, Clock, OrderStore, Peers
 
 
 class Parts:
-    """What a `Log` consists of. Its arguments are those of `Log`."""
+    """The components of a `Log`. It takes the same arguments."""
 
     def __init__(
         self,
@@ -46,15 +46,15 @@ class Parts:
         known_level: Callable[[], int],
         batch_format: BatchFormat | None,
     ) -> None:
-        """Build all parts. Nothing runs yet."""
+        """Build all components without starting them."""
         incarnation = incarnation_of(peers.node_id, f"{rng.getrandbits(64):016x}")
 
-        # The folded journal, and how records are read.
+        # The folded journal and the read path.
         journal = self.journal = Journal(store, blobs, settings, page_format)
         fresh = FreshBlobs(settings)
         reader = self.reader = Reader(journal, blobs, fresh, settings)
 
-        # From an append to a filled slot.
+        # The write path.
         self.publisher = Publisher(
             incarnation, journal, clock, rng, settings, known_level=known_level
         )
@@ -77,7 +77,7 @@ class Parts:
                 settings=settings,
             )
 
-        # The first to hear of a folded entry are peers, then readers that wait for records.
+        # Peers are notified of a folded entry first, then waiting readers.
         self.watchers = Watchers()
         journal.observers += [self.gossip.observe, self.watchers.observe]
         journal.jump_observers.append(self.watchers.stir_all)
@@ -140,7 +140,7 @@ class Parts:
 
     @property
     def tasks(self) -> dict[str, Callable[[], Coroutine[None, None, None]]]:
-        """What runs as long as the node does."""
+        """Return the background tasks of the node, by name."""
         return {
             "journal": self.journal.run,
             "publisher": self.publisher.run,

@@ -1,4 +1,4 @@
-"""The broker as the handlers of all APIs see it."""
+"""The `Broker` object that all API handlers work on, and the context of a request."""
 
 import asyncio
 import logging
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 CATCH_UP_PATIENCE_S = 2.0
-"""How long a Metadata request waits for an order store that does not answer."""
+"""How long a Metadata request waits for an unresponsive order store."""
 
 
 @dataclass(slots=True)
@@ -64,70 +64,70 @@ class Broker:
     known: KnownBrokers | None = None
     """The brokers of the cluster; None if this one is alone."""
     rng: random.Random = field(default_factory=random.SystemRandom)
-    """Makes ids."""
+    """Generates ids."""
 
     workers: Workers = field(default_factory=NoThreads)
-    """Carry out what takes long and needs nothing of the broker."""
+    """Runs slow, self-contained work off the event loop."""
 
     refusals: Refusals = field(default_factory=Refusals)
-    """How often clients were refused something."""
+    """Counts recent authorization failures."""
 
     holds: Holds = field(default_factory=Holds)
-    """How long requests hold the event loop."""
+    """Measures how long requests block the event loop."""
 
     order: OrderStore = field(default_factory=MemoryOrderStore)
-    """Where the configs are kept that clients change."""
+    """Stores the dynamic configs."""
 
     blobs: BlobStore = field(default_factory=MemoryBlobStore)
-    """Where the files of tables are."""
+    """Stores the table files."""
 
     catalog: str = ""
-    """The address of the catalog of tables; empty if there is none."""
+    """The address of the Iceberg catalog; empty if there is none."""
 
     more_metrics: list[Callable[[], Iterable["Family"]]] = field(default_factory=list)
-    """Return the metrics of what runs beside the broker."""
+    """Callbacks that return the metrics of the hosted services."""
 
     fetch_turn: int = 0
-    """Counts Fetch requests. Each starts with another one of its partitions."""
+    """Counts Fetch requests, to rotate the partition that each reads first."""
 
     waiting_fetches: dict[tuple[int, bytes], object] = field(default_factory=dict)
     """Fetch requests that wait for records, for identical ones to share; see `fetch_few`."""
 
     fetch_sessions: FetchSessions = field(init=False)
-    """What clients with many partitions fetch."""
+    """The incremental fetch sessions."""
 
     large_answers: LargeAnswers = field(init=False)
-    """The answers that are being made."""
+    """The responses under construction."""
 
     encoded_topics: EncodedTopics = field(default_factory=EncodedTopics)
-    """What clients are told of topics in Metadata."""
+    """The cache of encoded topics for Metadata."""
 
     deadlines: Deadlines = field(default_factory=Deadlines)
-    """The time-outs of requests in progress."""
+    """The timeouts of in-flight requests."""
 
     configs: ClusterConfigs = field(init=False)
-    """The configs that clients changed."""
+    """The dynamic broker configs."""
 
     group_configs: GroupConfigs = field(init=False)
-    """The configs of groups."""
+    """The per-group configs."""
 
     coordinator: GroupCoordinator = field(init=False)
     """The consumer groups."""
 
     sharing: Sharing = field(init=False)
-    """The share groups, as far as this broker leads their partitions."""
+    """The share group state of the partitions that this broker leads."""
 
     transactions: TransactionCoordinator = field(init=False)
     """The transactions of producers."""
 
     authorizer: Authorizer = field(init=False)
-    """What clients may do."""
+    """Checks ACLs."""
 
     assignments: Assignments = field(init=False)
-    """Which brokers partitions were assigned to."""
+    """The manual replica assignments."""
 
     quotas: Quotas = field(init=False)
-    """How much clients may do."""
+    """Enforces client quotas."""
 
     brokers: KnownBrokers = field(init=False)
     """This broker and the others."""
@@ -190,9 +190,9 @@ class Broker:
 
     @property
     def users(self) -> "Users":
-        """Those who log in with a password."""
+        """The users with a password."""
         if self._users is None:
-            # Imported late: a broker without security starts faster without it.
+            # Imported lazily, so that a broker without security starts faster.
             from tidings.kafka.security.users import Users  # noqa: PLC0415
 
             self._users = Users(self.log, self.rng)
@@ -202,14 +202,14 @@ class Broker:
     def passwords(self) -> "Passwords":
         """The passwords of the users."""
         if self._passwords is None:
-            # Imported late: see above.
+            # Imported lazily: see above.
             from tidings.kafka.security.passwords import Passwords  # noqa: PLC0415
 
             self._passwords = Passwords(self.users, self.rng)
         return self._passwords
 
     async def is_operator(self, name: str, password: str, host: str) -> bool:
-        """Whether this is a user with the right password, who may see the whole cluster."""
+        """Whether the password is correct and the user may describe the cluster."""
         if not await self.passwords.is_right(name, password):
             return False
         return self.authorizer.allows(Client(host, user(name)), DESCRIBE_CLUSTER)
@@ -221,7 +221,7 @@ class Broker:
         return turn
 
     def is_transaction_coordinator_of(self, transactional_id: str) -> bool:
-        """Whether clients are sent to this broker with a transactional id."""
+        """Whether this broker is the preferred coordinator of a transactional id."""
         return self.brokers.preferred(transaction_key(transactional_id)) == self.settings.node_id
 
     def _leads(self, name: TopicPartition) -> bool:
@@ -231,10 +231,10 @@ class Broker:
         return self.brokers.preferred(group_key(group_id)) == self.settings.node_id
 
     async def catch_up(self) -> None:
-        """Fold what other brokers have written, unless the order store does not answer in time.
+        """Fold other brokers' writes, unless the order store does not respond in time.
 
-        This is for requests that clients repeat anyway. It first waits until the broker has read
-        the journal once.
+        This is for requests that clients repeat anyway. It first waits until the broker has
+        recovered.
         """
         if self.known is None:
             # No other broker writes, so this needs no call to the store.
@@ -260,7 +260,7 @@ class Broker:
 
 
 class Turn:
-    """Has the requests of a connection take effect in their order, if one takes several steps."""
+    """Keeps a connection's requests in order when one takes several steps to take effect."""
 
     __slots__ = ("_next", "_taken_count")
 
@@ -270,11 +270,11 @@ class Turn:
 
     @property
     def is_taken(self) -> bool:
-        """Whether a request has begun behind which the next one would be too early."""
+        """Whether a request is running that the next one must wait for."""
         return self._next is not None
 
     def take(self, then: Callable[[], object]) -> None:
-        """Hold back later requests; `then` is called when they may begin."""
+        """Hold back later requests. `then` is called when they may start."""
         self._next = then
         self._taken_count += 1
 
@@ -302,13 +302,13 @@ class Turn:
         return may_attempt
 
     def give_up(self) -> None:
-        """Hold back nothing more, and call nobody."""
+        """Release the turn without calling the callback."""
         self._next = None
 
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """A request without its body."""
+    """The header and connection state of a request."""
 
     api_version: int
     client_id: str | None
@@ -317,16 +317,17 @@ class Context:
     listener: Listener
     """The listener that the client used."""
     answer_bytes_max: int
-    """How large a response with records should be at most, by the memory that is left."""
+    """The recommended maximum size of a response with records, given the free memory."""
     turn: Turn = field(default_factory=Turn)
-    """Is ended by the handler of a pipelined API when what it does is in order."""
+    """The handler of a pipelined API ends it once the request's order is fixed."""
     refusals: Refusals = field(default_factory=Refusals)
-    """Those of all clients."""
+    """The broker's counter of authorization failures."""
     is_only_asked: bool = False
-    """Whether the client asks no other broker: lists then have what others coordinate as well."""
+    """Whether the client queries only this broker. Listings then include other coordinators' items.
+    """
 
     def allows(self, right: Right, name: str = CLUSTER_NAME) -> bool:
-        """Whether the client has a right to the resource of that name; log it if not."""
+        """Whether the client has a permission on the named resource. A denial is logged."""
         principal, authorizer = self.client.principal, self.authorizer
         if not authorizer.is_on:
             return True
@@ -337,5 +338,5 @@ class Context:
         return False
 
     def shows(self, right: Right, name: str = CLUSTER_NAME) -> bool:
-        """Do the same for a resource that the client did not ask for in particular."""
+        """Like `allows`, but without logging, for resources that the client did not name."""
         return self.authorizer.shows(self.client, right, name)

@@ -127,15 +127,15 @@ class Guard:
 
 def user_of(scope: Scope) -> User | None:
     """Return the authenticated user, or None if no login is required."""
-    found = scope.get(_KEY)
-    assert found is None or isinstance(found, User)
-    return found
+    user = scope.get(_KEY)
+    assert user is None or isinstance(user, User)
+    return user
 
 
 def check_of(scope: Scope) -> IsUser | None:
     """Return the function that authenticates users, or None if no login is required."""
-    found: IsUser | None = scope.get(_CHECK)
-    return found
+    check: IsUser | None = scope.get(_CHECK)
+    return check
 
 
 def host_name(host: str) -> str:
@@ -182,7 +182,7 @@ def _address(place: tuple[str, int] | None) -> str:
 
 def _plain(client: tuple[str, int] | None) -> tuple[str, int] | None:
     """Return the address of a client, with an IPv4-mapped address converted to IPv4."""
-    found = _ip_address(_address(client))
-    if client is None or not isinstance(found, ipaddress.IPv6Address) or not found.ipv4_mapped:
+    address = _ip_address(_address(client))
+    if client is None or not isinstance(address, ipaddress.IPv6Address) or not address.ipv4_mapped:
         return client
-    return str(found.ipv4_mapped), client[1]
+    return str(address.ipv4_mapped), client[1]

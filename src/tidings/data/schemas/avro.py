@@ -1,4 +1,4 @@
-"""Avro schemas. Their rules are those of Avro's library for Java, which other registries use."""
+"""Avro schemas, by the rules of Avro's Java library, which other registries use."""
 
 import io
 import json
@@ -19,19 +19,19 @@ from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema, Source, ide
 from tidings.types import Json
 
 _COMMENT = re.compile(r'("(?:[^"\\]|\\.)*")|//[^\n]*|/\*.*?\*/', re.DOTALL)
-"""Avro's library for Java allows comments. Texts come first, as a URL has two slashes."""
+"""Avro's Java library allows comments. Strings are matched first, since URLs contain `//`."""
 
 
 class AvroSchema:
-    """An Avro schema, with the types of other schemas that it names."""
+    """An Avro schema, with the types that it uses from referenced schemas."""
 
     def __init__(self, source: Source) -> None:
         """Parse a schema.
 
         Raises:
-            InvalidSchema: It is none.
+            InvalidSchema: The text is not a valid Avro schema.
         """
-        # Every schema that this one needs, in the order of their dependencies.
+        # All schemas that this one needs, in dependency order.
         self.documents = _documents(source)
         reader = AvroReader()
         try:
@@ -44,7 +44,7 @@ class AvroSchema:
             written = canonical(self.schema, self._known)
             check_depth(written)
             self.text = compact(written)
-            # References do not count: a schema that contains the types is equal.
+            # References are not part of the identity: a schema that inlines the types is equal.
             self.identity = identity_of(json.dumps(normalized(self.schema)).encode())
         except InvalidSchema as error:
             raise InvalidSchema(f"this is not an Avro schema: {error}") from error
@@ -68,7 +68,7 @@ class AvroSchema:
         return ()
 
     def rendered(self, form: str) -> str:
-        """See `ParsedSchema`. `resolved` has the definitions of all types in it."""
+        """See `ParsedSchema`. `resolved` inlines the definitions of all types."""
         match form:
             case "normalized":
                 return compact(normalized(self.schema, self._known))
@@ -82,7 +82,7 @@ class AvroSchema:
         if self._is_bytes:
             return payload
         if self._is_endless:
-            # It raises an error for what fastavro does not survive.
+            # Our own reader first rejects the payloads that would crash fastavro.
             json_of(payload, self.schema)
         stream = io.BytesIO(payload)
         try:
@@ -122,7 +122,7 @@ class AvroSchema:
 
     @property
     def _is_bytes(self) -> bool:
-        """Whether values are bytes and nothing else: serializers write them as they are."""
+        """Whether the schema is plain `bytes`, which serializers write without encoding."""
         return self.schema.kind == "bytes" and not self.schema.attributes
 
     @cached_property
@@ -135,14 +135,14 @@ class AvroSchema:
 
 
 def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
-    """Parse schemas; return each, or its error."""
-    found: list[ParsedSchema | InvalidSchema] = []
+    """Parse schemas, and return each schema or its error."""
+    results: list[ParsedSchema | InvalidSchema] = []
     for source in sources:
         try:
-            found.append(AvroSchema(source))
+            results.append(AvroSchema(source))
         except InvalidSchema as error:
-            found.append(error)
-    return found
+            results.append(error)
+    return results
 
 
 def _document(text: str) -> Json:
@@ -159,11 +159,11 @@ def _referenced(source: Source) -> Iterator[AvroSchema]:
 
 
 def _documents(source: Source) -> dict[str, Json]:
-    """Return all schemas that a schema refers to, directly or not, each once, by their text."""
-    found: dict[str, Json] = {}
+    """Return all directly and indirectly referenced schemas, keyed by their text."""
+    by_text: dict[str, Json] = {}
     for schema in _referenced(source):
-        found |= schema.documents
-    return found
+        by_text |= schema.documents
+    return by_text
 
 
 def _reason(error: Exception) -> str:

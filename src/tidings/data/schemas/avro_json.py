@@ -24,22 +24,23 @@ from tidings.data.schemas.avro_types import MISSING, AvroType, branch_name
 from tidings.types import Json
 
 EMPTY_MAX: Final = 1_000_000
-"""Values that take no bytes, such as nulls in an array: a short record could claim any number."""
+"""The maximum number of zero-length values, such as nulls. A short record could claim any number.
+"""
 
 BYTES_MAX: Final = 64 * 1024 * 1024
-"""Bytes of a value that is written: defaults inside defaults can have any number."""
+"""The maximum size of an encoded value. Nested defaults can expand without bound."""
 
 DIGITS_MAX: Final = 4000
-"""Zeros that are added to a decimal; a schema can ask for billions."""
+"""The maximum number of zeros appended to a decimal. A schema could demand billions."""
 
 _FLOATS: Final = {"float": struct.Struct("<f"), "double": struct.Struct("<d")}
 _DURATION: Final = struct.Struct("<III")
 _ENDLESS: Final = {"NaN": float("nan"), "Infinity": float("inf"), "-Infinity": float("-inf")}
-"""Numbers that JSON lacks, by their names in other languages."""
+"""The non-finite numbers, which JSON lacks, by their usual names."""
 
 
 class _Input:
-    """The bytes of a value."""
+    """A cursor over the bytes of a value."""
 
     def __init__(self, data: bytes, *, is_standard: bool) -> None:
         self.is_standard = is_standard
@@ -58,13 +59,13 @@ class _Input:
         return self._data[self._next - count : self._next]
 
     def nothing(self) -> None:
-        """Take a value that has no bytes."""
+        """Count a zero-length value."""
         self._empty += 1
         if self._empty > len(self._data) + EMPTY_MAX:
             raise ValueError("it has too many values without bytes")
 
     def number(self) -> int:
-        """Return a number as Avro writes it: the sign in the last bit, seven bits a byte."""
+        """Read a zigzag varint."""
         value = shift = 0
         while shift < 70:
             (byte,) = self.take(1)
@@ -83,12 +84,12 @@ def json_of(payload: bytes, schema: AvroType, *, is_standard: bool = False) -> J
     """
     data = _Input(payload, is_standard=is_standard)
     try:
-        found = _read(data, schema)
+        value = _read(data, schema)
     except RecursionError as error:
         raise ValueError("its values are too deep inside each other") from error
     if data.left:
         raise ValueError(f"{data.left} bytes follow the value")
-    return found
+    return value
 
 
 def _read(data: _Input, schema: AvroType) -> Json:
@@ -205,9 +206,9 @@ def payload_of(value: Json, schema: AvroType) -> bytes:
     Raises:
         ValueError: It does not fit the schema; the text names the place.
     """
-    found = bytearray()
-    _write(found, value, schema, "the value")
-    return bytes(found)
+    payload = bytearray()
+    _write(payload, value, schema, "the value")
+    return bytes(payload)
 
 
 def _write(out: bytearray, value: Json, schema: AvroType, where: str) -> None:
@@ -293,7 +294,7 @@ def from_standard(value: Json, schema: AvroType) -> Json:
     """
     match schema.kind, value:
         case (("bytes" | "fixed"), str()):
-            # No base64 has a character above U+00FF, so such a string is reported later.
+            # Base64 never has a character above U+00FF, so such a string is rejected later.
             return value.encode("latin-1") if max(value, default="") <= "\xff" else value
         case "record", dict():
             known = schema.by_name
@@ -318,9 +319,9 @@ def from_standard(value: Json, schema: AvroType) -> Json:
 
 
 def _misfit(value: Json, schema: AvroType, where: str) -> ValueError:
-    told = json.dumps(value, ensure_ascii=False, default=lambda data: data.decode("latin-1"))
-    told = told if len(told) < 100 else f"{told[:100]}…"
-    return ValueError(f"{where}: {told} is not of the type {branch_name(schema)}")
+    shown = json.dumps(value, ensure_ascii=False, default=lambda data: data.decode("latin-1"))
+    shown = shown if len(shown) < 100 else f"{shown[:100]}…"
+    return ValueError(f"{where}: {shown} is not of the type {branch_name(schema)}")
 
 
 def _write_number(out: bytearray, number: int) -> None:
@@ -337,7 +338,7 @@ def _write_bytes(out: bytearray, data: bytes) -> None:
 
 
 def _count(value: int | str, schema: AvroType, where: str) -> int:
-    """Return the number that stands for a time."""
+    """Convert a date or time to its encoded integer."""
     if isinstance(value, int):
         return value
     try:
@@ -367,7 +368,7 @@ def _number_of(text: str, logical: str) -> int:
 
 
 def _raw(value: Json, schema: AvroType, where: str) -> bytes:
-    """Return the bytes that a value stands for."""
+    """Convert a value to its encoded bytes."""
     try:
         match schema.logical, value:
             case "decimal", str() | int() | float() if type(value) is not bool:
@@ -413,7 +414,7 @@ def _scaled(number: Decimal, schema: AvroType) -> bytes:
 
 
 def _branch(value: Json, union: AvroType) -> tuple[AvroType | None, Json]:
-    """Return the member of a union that a value leads to, and its value there."""
+    """Return the union member that a value selects, and the value for that member."""
     if isinstance(value, dict) and len(value) == 1:
         for member in union.parts:
             if branch_name(member) in value:
@@ -425,7 +426,7 @@ def _branch(value: Json, union: AvroType) -> tuple[AvroType | None, Json]:
 
 
 def _suits(value: Json, member: AvroType) -> bool:
-    """Return whether a value looks as if it were of a type; its parts are not checked."""
+    """Return whether a value has the shape of a type. Nested values are not checked."""
     match member.kind, value:
         case "record", dict():
             return value.keys() <= member.by_name.keys() and all(

@@ -1,8 +1,8 @@
-"""The types of an Avro schema.
+"""The type graph of an Avro schema.
 
-A type that is named again is the same object, so a recursive schema is a circle. The rules are
-those of Avro's library for Java, whose verdicts other registries give. Some of them count only for
-new schemas: what an older registry accepted can still be used.
+Every reference to a named type is the same object, so a recursive schema is a cycle. The rules are
+those of Avro's Java library, which other registries use. Some apply only to new schemas, so that
+schemas accepted by an older registry stay usable.
 """
 
 import re
@@ -19,23 +19,23 @@ PRIMITIVES: Final = ("null", "boolean", "int", "long", "float", "double", "bytes
 NAMED: Final = ("record", "enum", "fixed")
 
 _UNKNOWN: Final = "unknown"
-"""The kind of a type that is named before its definition."""
+"""The kind of a type that is referenced before its definition."""
 
 _RESERVED: Final = frozenset(
     ("doc", "fields", "items", "name", "namespace", "size", "symbols", "values", "type", "aliases")
 )
 _OF_FIELDS: Final = frozenset(("default", "doc", "name", "order", "type", "aliases"))
-"""Attributes with a meaning. All others are kept as they are."""
+"""The reserved attributes of fields. All others are kept unchanged."""
 
 _ORDERS: Final = ("ascending", "descending", "ignore")
 
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 _SIZE_MAX: Final = 2**31 - 9
-"""Of a fixed type; the longest array in Java."""
+"""The maximum size of a fixed type: the longest array in Java."""
 
 MISSING: Final = object()
-"""Instead of a default: a default can be null."""
+"""The sentinel for a missing default, since a default can be null."""
 
 
 @dataclass(slots=True, eq=False)
@@ -49,7 +49,7 @@ class AvroField:
     aliases: list[str]
     attributes: dict[str, Json]
     written: bytes | None = None
-    """The default as it is written, once it was."""
+    """The encoded default, cached after its first use."""
 
 
 @dataclass(slots=True, eq=False)
@@ -59,23 +59,23 @@ class AvroType:
     kind: str
     """The name of a primitive type, or record, enum, fixed, array, map or union."""
     parts: list["AvroType"] = field(default_factory=list)
-    """The types of a record's fields or a union's members; that of items or values."""
+    """The types of a record's fields or a union's members, or the item or value type."""
     attributes: dict[str, Json] = field(default_factory=dict)
-    """Those without a meaning of their own, and those of logical types."""
+    """Custom attributes, and the attributes of logical types."""
     name: str = ""
-    """With its namespace."""
+    """The full name, including the namespace."""
     aliases: list[str] = field(default_factory=list)
-    """Other names, with their namespaces. One that begins with a dot has none."""
+    """The full names of the aliases. One that starts with a dot has no namespace."""
     doc: str | None = None
     fields: list[AvroField] = field(default_factory=list)
     is_error: bool = False
     """Whether a record is an error in a protocol."""
     symbols: list[str] = field(default_factory=list)
     default: str | None = None
-    """The symbol that stands for unknown ones."""
+    """An enum's fallback for unknown symbols."""
     size: int = 0
     by_name: dict[str, int] = field(default_factory=dict)
-    """The places of a record's fields."""
+    """The index of each record field."""
 
     @property
     def short_name(self) -> str:
@@ -89,7 +89,7 @@ class AvroType:
 
     @property
     def logical(self) -> str:
-        """The logical type; "" if there is none, or if it does not fit and is to be ignored."""
+        """The logical type, or "" if there is none or it is invalid and must be ignored."""
         name = self.attributes.get("logicalType")
         if not isinstance(name, str) or self.kind not in _LOGICAL.get(name, ()):
             return ""
@@ -120,7 +120,7 @@ _LOGICAL: Final[Mapping[str, tuple[str, ...]]] = {
     "uuid": ("string", "fixed"),
     "duration": ("fixed",),
 }
-"""The types that each logical type can have below it."""
+"""The underlying types that each logical type allows."""
 
 _SIZES: Final = {"uuid": 16, "duration": 12}
 
@@ -132,8 +132,8 @@ class AvroReader:
         self.types: dict[str, AvroType] = {}
         """The named types."""
         self.faults: list[str] = []
-        """What forbids a new schema, with its place."""
-        # Where types stand that were named before their definition.
+        """The problems, with locations, that prevent registration as a new schema."""
+        # The locations of forward references.
         self._open: list[tuple[list[AvroType], int, str]] = []
         self._defaults: list[tuple[AvroType, int, str]] = []
 
@@ -141,10 +141,10 @@ class AvroReader:
         """Return the type that a document defines.
 
         Raises:
-            InvalidSchema: It defines none; the text names the place.
+            InvalidSchema: The document is invalid. The message has the location.
         """
         self.faults, self._open, self._defaults = [], [], []
-        (found,) = top = self._parts([("#", document)], "")
+        (root,) = top = self._parts([("#", document)], "")
         self._check_defaults()
         if self._open:
             for parts, place, where in self._open:
@@ -152,16 +152,16 @@ class AvroReader:
                 if name not in self.types:
                     raise InvalidSchema(f"{where}: the type {name!r} is not known")
                 parts[place] = self.types[name]
-            (found,) = top
+            (root,) = top
             self._check_defaults()
-        return found
+        return root
 
     def _parts(self, documents: list[tuple[str, Json]], space: str) -> list[AvroType]:
-        found = [self._type(document, space, where) for where, document in documents]
-        for place, part in enumerate(found):
+        types = [self._type(document, space, where) for where, document in documents]
+        for place, part in enumerate(types):
             if part.kind == _UNKNOWN:
-                self._open.append((found, place, documents[place][0]))
-        return found
+                self._open.append((types, place, documents[place][0]))
+        return types
 
     def _type(self, document: Json, space: str, where: str) -> AvroType:
         match document:
@@ -214,27 +214,27 @@ class AvroReader:
     # Types with a name --------------------------------------------------------------------------
 
     def _definition(self, document: dict[str, Json], kind: str, space: str, where: str) -> AvroType:
-        name, told = document.get("name"), document.get("namespace")
+        name, namespace = document.get("name"), document.get("namespace")
         if not isinstance(name, str):
             raise InvalidSchema(f"{where}: the {kind} has no name")
-        full = _qualified(name, told if isinstance(told, str) else space)
+        full = _qualified(name, namespace if isinstance(namespace, str) else space)
         if full in PRIMITIVES:
             raise InvalidSchema(f"{where}: a type cannot have the name of the type {full!r}")
         doc = document.get("doc")
-        found = AvroType("record" if kind == "error" else kind, name=full)
-        found.doc = doc if isinstance(doc, str) else None
-        found.is_error = kind == "error"
-        found.aliases = [_qualified(each, found.space) for each in _aliases(document, where)]
+        defined = AvroType("record" if kind == "error" else kind, name=full)
+        defined.doc = doc if isinstance(doc, str) else None
+        defined.is_error = kind == "error"
+        defined.aliases = [_qualified(alias, defined.space) for alias in _aliases(document, where)]
         if kind == "enum":
-            self._fill_enum(found, document, where)
+            self._fill_enum(defined, document, where)
         elif kind == "fixed":
             size = document.get("size")
             if type(size) is not int or not 0 <= size <= _SIZE_MAX:
                 raise InvalidSchema(f"{where}: the size of {full} is not a whole number from 0 on")
-            found.size = size
+            defined.size = size
         else:
-            self._fill_record(found, document, where)
-        return found
+            self._fill_record(defined, document, where)
+        return defined
 
     def _fill_enum(self, found: AvroType, document: dict[str, Json], where: str) -> None:
         symbols, default = document.get("symbols"), document.get("default")
@@ -298,20 +298,20 @@ class AvroReader:
 
 
 def branch_name(member: AvroType) -> str:
-    """Return the name by which Avro tells a member of a union from the others."""
+    """Return the name that identifies a member within a union."""
     return member.name or member.kind
 
 
 def _qualified(name: str, space: str) -> str:
-    """Return a name with its namespace; one that begins with a dot keeps it."""
+    """Qualify a name with a namespace, unless it contains a dot."""
     return f"{space}.{name}" if space and "." not in name else name
 
 
 def _aliases(document: dict[str, Json], where: str) -> list[str]:
-    found = document.get("aliases", [])
-    if not isinstance(found, list) or not all(isinstance(each, str) for each in found):
+    aliases = document.get("aliases", [])
+    if not isinstance(aliases, list) or not all(isinstance(alias, str) for alias in aliases):
         raise InvalidSchema(f"{where}/aliases: this is not a list of names")
-    return list(dict.fromkeys(found))
+    return list(dict.fromkeys(aliases))
 
 
 def _field(document: Json, where: str) -> AvroField:
@@ -344,11 +344,11 @@ def _number(text: str, where: str) -> float | str:
 
 
 _Known = dict[tuple[int, int], bool]
-"""Whether defaults fit that were looked at before, by the identity of a record and the field."""
+"""Memoized results of default checks, by record identity and field index."""
 
 
 def _default_fits(record: AvroType, place: int, known: _Known) -> bool:
-    """Return whether a field has a default, and that is a value of its type."""
+    """Return whether a field has a default that is valid for its type."""
     key = id(record), place
     if key not in known:
         known[key] = False  # A default that contains itself has no end.
@@ -391,7 +391,7 @@ def _fits(value: Json, kind: AvroType, known: _Known) -> bool:
 
 
 def _is_same(one: AvroType, other: AvroType, assumed: set[tuple[int, int]]) -> bool:
-    """Return whether two definitions differ in nothing but what people read."""
+    """Return whether two definitions are equal except for documentation."""
     if one is other or (id(one), id(other)) in assumed:
         return True
     assumed.add((id(one), id(other)))

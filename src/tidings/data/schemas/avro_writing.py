@@ -1,4 +1,4 @@
-"""Writes Avro schemas as JSON: as Java does, or the same for all ways to write a schema."""
+"""Serializes Avro schemas to JSON, in Java's form or in a normalized form."""
 
 import sys
 from collections.abc import Iterable
@@ -12,9 +12,9 @@ _FIXED_ORDER: Final = "ascending"
 
 
 def canonical(schema: AvroType, known: Iterable[str] = ()) -> Json:
-    """Return a schema as Avro's library for Java writes it.
+    """Return a schema as Avro's Java library writes it.
 
-    Clients in Java send this form. `known` are the names of types that others define.
+    Java clients send this form. `known` are the names of types that other schemas define.
     """
     return _canonical(schema, "", set(known))
 
@@ -31,51 +31,51 @@ def _canonical(schema: AvroType, space: str, known: set[str]) -> Json:
     if schema.name in known:
         return _reference(schema.name, space)
     known.add(schema.name)
-    found: dict[str, Json] = {"type": "error" if schema.is_error else schema.kind}
-    found["name"] = schema.short_name
+    document: dict[str, Json] = {"type": "error" if schema.is_error else schema.kind}
+    document["name"] = schema.short_name
     if schema.space != space:
-        found["namespace"] = schema.space
+        document["namespace"] = schema.space
     if schema.doc is not None:
-        found["doc"] = schema.doc
+        document["doc"] = schema.doc
     if schema.kind == "enum":
-        found["symbols"] = schema.symbols
+        document["symbols"] = schema.symbols
         if schema.default is not None:
-            found["default"] = schema.default
+            document["default"] = schema.default
     elif schema.kind == "fixed":
-        found["size"] = schema.size
+        document["size"] = schema.size
     else:
-        found["fields"] = [
-            _field(each, _canonical(part, schema.space, known))
-            for each, part in zip(schema.fields, schema.parts, strict=True)
+        document["fields"] = [
+            _field(alias, _canonical(part, schema.space, known))
+            for alias, part in zip(schema.fields, schema.parts, strict=True)
         ]
-    found |= schema.attributes
+    document |= schema.attributes
     if schema.aliases:
-        found["aliases"] = [_reference(each, schema.space) for each in schema.aliases]
-    return found
+        document["aliases"] = [_reference(alias, schema.space) for alias in schema.aliases]
+    return document
 
 
 def _field(field: AvroField, kind: Json) -> Json:
-    found: dict[str, Json] = {"name": field.name, "type": kind}
+    document: dict[str, Json] = {"name": field.name, "type": kind}
     if field.doc is not None:
-        found["doc"] = field.doc
+        document["doc"] = field.doc
     if field.default is not MISSING:
-        found["default"] = field.default
+        document["default"] = field.default
     if field.order != _FIXED_ORDER:
-        found["order"] = field.order
+        document["order"] = field.order
     if field.aliases:
-        found["aliases"] = field.aliases
-    return found | field.attributes
+        document["aliases"] = field.aliases
+    return document | field.attributes
 
 
 def _reference(name: str, space: str) -> str:
-    """Return how a type is named within a namespace."""
+    """Return the name by which a type is referenced from a namespace."""
     # Java drops the dot of an alias without a namespace.
     outside, _, short = (name := name.removeprefix(".")).rpartition(".")
     return short if outside == space and short not in PRIMITIVES else name
 
 
 def normalized(schema: AvroType, known: Iterable[str] = ()) -> Json:
-    """Return the same for all schemas that differ only in their order and in ways of writing."""
+    """Return a form that is equal for schemas that differ only in order and notation."""
     return _normalized(schema, set(known))
 
 
@@ -91,49 +91,49 @@ def _normalized(schema: AvroType, known: set[str]) -> Json:
     if schema.name in known:
         return schema.name
     known.add(schema.name)
-    found: dict[str, Json] = {"name": schema.name, "type": schema.kind}
+    document: dict[str, Json] = {"name": schema.name, "type": schema.kind}
     if schema.kind == "enum":
-        found["symbols"] = schema.symbols
+        document["symbols"] = schema.symbols
     elif schema.kind == "fixed":
-        found["size"] = schema.size
+        document["size"] = schema.size
     else:
-        found["fields"] = [
+        document["fields"] = [
             _normalized_field(each, part, _normalized(part, known))
             for each, part in zip(schema.fields, schema.parts, strict=True)
         ]
     if schema.doc:
-        found["doc"] = schema.doc
+        document["doc"] = schema.doc
     if schema.aliases:
         # As `canonical` writes them, and Java then reads them.
-        found["aliases"] = sorted(
+        document["aliases"] = sorted(
             schema.space + each if each.startswith(".") else each for each in schema.aliases
         )
     if schema.default is not None:
-        found["default"] = schema.default
-    return found | attributes
+        document["default"] = schema.default
+    return document | attributes
 
 
 def _normalized_field(field: AvroField, kind: AvroType, written: Json) -> Json:
-    found: dict[str, Json] = {"name": field.name, "type": written, "order": field.order}
+    document: dict[str, Json] = {"name": field.name, "type": written, "order": field.order}
     if field.doc is not None:
-        found["doc"] = field.doc
+        document["doc"] = field.doc
     if field.aliases:
-        found["aliases"] = sorted(field.aliases)
+        document["aliases"] = sorted(field.aliases)
     if field.default is not MISSING:
-        found["default"] = _value(field.default, kind)
-    return found | {key: sorted_json(each) for key, each in sorted(field.attributes.items())}
+        document["default"] = _value(field.default, kind)
+    return document | {key: sorted_json(value) for key, value in sorted(field.attributes.items())}
 
 
 def _value(value: Json, kind: AvroType) -> Json:
-    """Return a default with a point in its floats, and its names in order."""
+    """Normalize a default: floats get a decimal point, and keys are sorted."""
     match value:
         case bool() | None:
             return value
         case int() if kind.kind in ("float", "double") and abs(value) <= sys.float_info.max:
             return float(value)
         case list() if kind.kind == "array":
-            return [_value(each, kind.parts[0]) for each in value]
+            return [_value(item, kind.parts[0]) for item in value]
         case dict() if kind.kind == "map":
-            return {key: _value(each, kind.parts[0]) for key, each in sorted(value.items())}
+            return {key: _value(item, kind.parts[0]) for key, item in sorted(value.items())}
         case _:
             return sorted_json(value)

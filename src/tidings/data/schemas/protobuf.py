@@ -28,17 +28,17 @@ from tidings.types import Json
 _IMPORT = re.compile(r"""\bimport\s+(?:public\s+|weak\s+)?["']([^"']+)["']""")
 
 MessageType: TypeAlias = Any
-"""The descriptor of a message: Protobuf has one class for it in Python and another in C."""
+"""A message descriptor. Protobuf's Python and C implementations use different classes."""
 
 _FIRST = b"\0"
 """The indexes of the first message."""
 
 
 class ProtobufSchema:
-    """A .proto file, with those that it imports."""
+    """A .proto file, with its imports."""
 
     def __init__(self, source: Source, text: str, file: FileDescriptorProto) -> None:
-        """Take a file that was compiled; its name does not matter."""
+        """Wrap a compiled file. Its name is ignored."""
         self.text = text
         self.references = source.references
         self.file = _plain(file)
@@ -46,11 +46,11 @@ class ProtobufSchema:
         self.imports = _imports(source, file.dependency)
         ordered = in_order(self.file).SerializeToString(deterministic=True)
         self.identity = identity_of(ordered, source.references)
-        # Of messages that were read, by their indexes.
+        # The classes of decoded messages, by their indexes.
         self._classes: dict[tuple[int, ...], type[Message]] = {}
 
     def faults(self) -> Sequence[str]:
-        """See `ParsedSchema`: none that protoc does not find in any schema."""
+        """See `ParsedSchema`: there are none, since protoc has validated the schema."""
         return ()
 
     def misreads(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
@@ -79,7 +79,7 @@ class ProtobufSchema:
                 raise InvalidSchema(f"Protobuf schemas have no format {form!r}, only 'serialized'")
 
     def decode(self, payload: bytes) -> Json | object:
-        """See `ParsedSchema`. Before the message are the indexes of its type."""
+        """See `ParsedSchema`. The payload starts with the message indexes."""
         return value_of(self._message(payload))
 
     def told(self, payload: bytes) -> str:
@@ -166,7 +166,7 @@ def _message_paths(messages: Sequence[DescriptorProto]) -> Iterator[tuple[int, .
 
 
 def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
-    """Parse schemas; return each, or its error. One run of protoc compiles them all."""
+    """Compile schemas in one protoc run, and return each schema or its error."""
     texts = [_readable(source) for source in sources]
     jobs = [
         Job(text, _set(_imports(source, _IMPORT.findall(text)).values()))
@@ -174,49 +174,49 @@ def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
         if isinstance(text, str)
     ]
     compiled = iter(compile_all(jobs))
-    found: list[ParsedSchema | InvalidSchema] = []
+    outcomes: list[ParsedSchema | InvalidSchema] = []
     for source, text in zip(sources, texts, strict=True):
         if isinstance(text, InvalidSchema):
-            found.append(text)
+            outcomes.append(text)
             continue
         result = next(compiled)
-        told = _descriptor(source.text)
+        descriptor = _descriptor(source.text)
         if isinstance(result, bytes):
             file = FileDescriptorSet.FromString(result).file[0]
-            # Text with another meaning must not replace the descriptor.
-            kept = text if told is None or _plain(told) == _plain(file) else source.text
-            found.append(ProtobufSchema(source, kept, told or file))
-        elif told is not None:
-            found.append(ProtobufSchema(source, source.text, told))
+            # The rendered text must not replace the descriptor if its meaning differs.
+            kept = text if descriptor is None or _plain(descriptor) == _plain(file) else source.text
+            outcomes.append(ProtobufSchema(source, kept, descriptor or file))
+        elif descriptor is not None:
+            outcomes.append(ProtobufSchema(source, source.text, descriptor))
         else:
-            found.append(InvalidSchema(f"this is not a Protobuf schema: {_errors(result)}"))
-    return found
+            outcomes.append(InvalidSchema(f"this is not a Protobuf schema: {_errors(result)}"))
+    return outcomes
 
 
 def _readable(source: Source) -> str | InvalidSchema:
     """Return the .proto text of a schema, also of one that is given as a descriptor."""
-    told = _descriptor(source.text)
-    if told is None:
+    descriptor = _descriptor(source.text)
+    if descriptor is None:
         return source.text
     try:
-        imports = _imports(source, told.dependency)
-        told.name = FILE_NAME
-        return proto_text(told, _pool_of([*imports.values(), told]))
+        imports = _imports(source, descriptor.dependency)
+        descriptor.name = FILE_NAME
+        return proto_text(descriptor, _pool_of([*imports.values(), descriptor]))
     except (TypeError, KeyError, ValueError) as error:
         return InvalidSchema(f"the descriptor cannot be used: {error}")
 
 
 def _descriptor(text: str) -> FileDescriptorProto | None:
-    """Return the descriptor that a text has in base64; None if it is something else."""
+    """Decode a base64 descriptor, or return None if the text is something else."""
     try:
-        found = FileDescriptorProto.FromString(base64.b64decode(text, validate=True))
+        descriptor = FileDescriptorProto.FromString(base64.b64decode(text, validate=True))
     except (binascii.Error, DecodeError, ValueError):
         return None
-    return found if found.ByteSize() else None
+    return descriptor if descriptor.ByteSize() else None
 
 
 def _plain(file: FileDescriptorProto) -> FileDescriptorProto:
-    """Remove what has no meaning: the file's name, and names that follow from others."""
+    """Remove insignificant parts: the file name, and derived names."""
     plain = FileDescriptorProto()
     plain.CopyFrom(file)
     plain.name = FILE_NAME
@@ -236,26 +236,26 @@ def _plain(file: FileDescriptorProto) -> FileDescriptorProto:
 
 
 def _imports(source: Source, names: Iterable[str]) -> dict[str, FileDescriptorProto]:
-    """Return the files that are imported by these names, after those that they import."""
-    found: dict[str, FileDescriptorProto] = {}
+    """Return the imported files and their own imports, in dependency order."""
+    files: dict[str, FileDescriptorProto] = {}
     known = {}
     for name, schema in source.references:
         assert isinstance(schema, ProtobufSchema), "schemas refer to those of their own format"
         known[name] = schema
     for name in names:
         if name in known:
-            found |= known[name].imports
+            files |= known[name].imports
             file = FileDescriptorProto()
             file.CopyFrom(known[name].file)
             file.name = name
-            found[name] = file
+            files[name] = file
         else:
-            _add_built_in(name, found)
-    return found
+            _add_built_in(name, files)
+    return files
 
 
 def _add_built_in(name: str, found: dict[str, FileDescriptorProto]) -> None:
-    """Add a file that every registry has; protoc tells of a missing one."""
+    """Add a built-in file. protoc reports one that is missing."""
     file = None if name in found else google_file(name) or _confluent_file(name)
     if file is not None:
         for dependency in file.dependency:

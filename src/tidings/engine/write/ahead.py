@@ -1,4 +1,4 @@
-"""Entries that arrived before their turn, bounded in slots and in bytes."""
+"""A buffer for entries that arrive out of order, bounded in slots and in bytes."""
 
 from typing import NamedTuple
 
@@ -13,11 +13,11 @@ class HeldEntry(NamedTuple):
     data: bytes
     entry: Entry
     is_stored: bool
-    """Whether the order store itself says that it follows what this node has folded."""
+    """Whether the order store itself confirmed that it follows the entries folded so far."""
 
 
 class Ahead:
-    """Holds such entries. Beyond its bounds it drops them; the order store has them."""
+    """Buffers early entries. It drops those beyond its bounds, since the order store has them."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -29,7 +29,7 @@ class Ahead:
         return slot in self._held
 
     def hold(self, slot: Slot, held: HeldEntry, next_slot: Slot) -> None:
-        """Hold an entry. That of `next_slot` is held whatever the bounds are."""
+        """Buffer an entry. The entry of `next_slot` is kept regardless of the bounds."""
         if slot in self._held and not held.is_stored:
             return
         is_far = slot - next_slot >= self._settings.ahead_slots_max
@@ -41,7 +41,7 @@ class Ahead:
         self.size_bytes += len(held.data)
 
     def take(self, slot: Slot) -> HeldEntry | None:
-        """Return the entry of a slot, and stop holding it."""
+        """Remove and return the entry of a slot."""
         held = self._held.pop(slot, None)
         if held is not None:
             self.size_bytes -= len(held.data)

@@ -1,4 +1,4 @@
-"""Pauses between tries, doubling up to a bound."""
+"""Exponential backoff with an upper bound."""
 
 import asyncio
 
@@ -6,14 +6,14 @@ from tidings.engine.settings import Settings
 
 
 class Backoff:
-    """The pauses of one loop that retries."""
+    """The backoff state of one retry loop."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._next_s = settings.retry_min_s
 
     async def pause(self) -> None:
-        """Wait; each time twice as long as the time before."""
+        """Sleep, and double the next pause."""
         pause_s = self._next_s
         self._next_s = min(2 * pause_s, self._settings.retry_max_s)
         await asyncio.sleep(pause_s)

@@ -1,9 +1,9 @@
-"""Stores the record bytes of submissions. While the blob store is away, other submissions go on.
+"""Stores the record bytes of submissions, without blocking others during a blob store outage.
 
 A submission waits for its blob, and later submissions wait behind it. So once a put has failed,
-only one blob at a time is tried. Its submission fails as soon as others wait that need no blob. The
-try itself goes on, because it shows when the store is back. A blob that it stores too late is
-deleted.
+only one blob is attempted at a time, and its submission fails as soon as others that need no blob
+are waiting. The attempt itself continues, because it shows when the store is back. A blob that it
+stores too late is deleted.
 """
 
 import asyncio
@@ -18,11 +18,11 @@ logger = logging.getLogger(__name__)
 
 
 class NotStored(Unavailable):
-    """A blob is not stored; nothing that names it was submitted."""
+    """A blob was not stored, and nothing that refers to it was submitted."""
 
 
 class _Try:
-    """A blob that is tried while the store is away."""
+    """An attempt to store a blob during an outage."""
 
     def __init__(self, name: str, data: bytes, deadline_s: float) -> None:
         self.name = name
@@ -40,18 +40,18 @@ class BlobWriter:
     def __init__(self, blobs: BlobStore, settings: Settings) -> None:
         self._blobs = blobs
         self._settings = settings
-        # Whether the newest put failed, and why.
+        # Whether the latest put failed, and why.
         self.is_away = False
         self._reason = ""
         # Whether others wait behind a submission that waits for its blob.
         self._others_wait = False
         self._try: _Try | None = None
         self._begun = asyncio.Event()
-        # Set when a try is over, or others wait.
+        # Set when an attempt ends, or when others start waiting.
         self._changed = asyncio.Event()
 
     def note_waiting(self, *, others_wait: bool) -> None:
-        """Note whether operations that need no blob wait behind some that do."""
+        """Record whether operations without a blob are waiting behind ones with a blob."""
         self._others_wait = others_wait
         if others_wait:
             self._changed.set()
@@ -71,7 +71,7 @@ class BlobWriter:
             else:
                 return
         while self._try is not None:
-            # That of another submission.
+            # The attempt belongs to another submission.
             await self._wait_for(self._try)
         own = self._try = _Try(name, data, deadline_s)
         self._begun.set()
@@ -83,17 +83,17 @@ class BlobWriter:
             raise NotStored(f"record bytes could not be stored: {self._reason}")
 
     async def delete(self, name: str) -> None:
-        """Delete a blob that no entry will name. If that fails, it may stay."""
+        """Delete a blob that no entry will refer to. If that fails, the blob may remain."""
         try:
             await self._blobs.delete(name)
         except Unavailable as error:
             logger.warning("could not delete the unused blob %s yet: %s", name, error)
 
     async def _wait_for(self, each: _Try) -> None:
-        """Return when a try is over.
+        """Wait until an attempt ends.
 
         Raises:
-            NotStored: Others must not wait so long.
+            NotStored: Other operations are waiting.
         """
         while not each.is_over:
             if self._others_wait:
@@ -102,7 +102,7 @@ class BlobWriter:
             await self._changed.wait()
 
     async def run(self) -> None:
-        """Carry out tries until cancelled."""
+        """Run attempts until cancelled."""
         while True:
             await self._begun.wait()
             self._begun.clear()

@@ -31,7 +31,7 @@ class Forward(msgspec.Struct, frozen=True, array_like=True, tag=0):
     next_slot: Slot
     """The first slot that the sender has not folded."""
     submission: msgspec.Raw
-    """As it is in an entry, so that the receiver need not encode it."""
+    """Already in an entry's encoding, so that the receiver need not encode it again."""
 
 
 class Entries(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -46,14 +46,14 @@ class Ping(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Pong(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """The answer to a ping."""
+    """The response to a `Ping`."""
 
     next_slot: Slot
     """The first slot that the sender has not folded."""
 
 
 class Blob(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """A blob that the sender has stored. An entry may name it soon."""
+    """A blob that the sender has stored. An entry may refer to it soon."""
 
     name: str
     data: bytes
@@ -66,7 +66,7 @@ _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
 
 def incarnation_of(node_id: str, nonce: str) -> str:
-    """Name one life of a node."""
+    """Return the name of one run of a node."""
     return f"{node_id}/{nonce}"
 
 
@@ -94,9 +94,9 @@ class Gossip:
         self._fresh = fresh
         self._preference = preference
         self._settings = settings
-        # The first slot that each peer is not known to have. Goes up only.
+        # The first slot that each peer is not known to have. It never decreases.
         self._known: dict[str, Slot] = {}
-        # The first slot after the newest that this node filled. It sends the entries below.
+        # The slot after the latest one that this node filled. The entries below it are sent.
         self._filled_here = Slot(0)
         self._filled = asyncio.Event()
 
@@ -114,7 +114,7 @@ class Gossip:
         self._peers.send(name, _encoder.encode(message))
 
     def ping(self, name: str) -> None:
-        """Ask a node for an answer."""
+        """Send a `Ping` to a node."""
         self._peers.send(name, _encoder.encode(Ping()))
 
     def spread_blob(self, name: str, data: bytes) -> None:
@@ -183,7 +183,7 @@ class Gossip:
             del self._known[name]
 
     def _send_entries(self, name: str) -> None:
-        """Send a peer the entries that it lacks, as far as they are in memory."""
+        """Send a peer the entries that it lacks, if they are still in memory."""
         known = self._known.get(name, Slot(0))
         if known >= self._filled_here or not self._is_peer(name):
             return

@@ -46,10 +46,10 @@ from tidings.types import Slot
 _DOOMED = Refused(Reason.BLOB_DOOMED)
 
 IsWanted = Callable[[], bool]
-"""Returns whether all callers still wait for their results."""
+"""Returns whether all callers are still waiting for their results."""
 
 HandOver = Callable[[list[Result]], None]
-"""Takes the results of all operations. It is called inside the fold, so it must be quick."""
+"""Receives the results of all operations. It is called inside the fold, so it must be fast."""
 
 
 class GivenUp(Exception):
@@ -80,7 +80,7 @@ class Lane:
         self._settings = settings
         self._loop = asyncio.get_running_loop()
         self._number = 0
-        # The number of the newest blob. Each try to store one takes a new number.
+        # The number of the latest blob. Each attempt to store one takes a new number.
         self._blob_number = 0
         # The first number that this lane has not tried to reserve.
         self._reserved_end = 1
@@ -101,17 +101,17 @@ class Lane:
         is_wanted: IsWanted = lambda: True,
         hand_over: HandOver = lambda _: None,
     ) -> list[Result]:
-        """Have operations applied together, in order; return the result of each.
+        """Apply operations atomically and in order, and return the result of each.
 
-        `hand_over` gets the results, too, and somewhat earlier.
+        `hand_over` also receives the results, slightly earlier.
 
         Record batches above `inline_bytes_max` go into a blob, as do rewritten pages and extents.
         With None, nothing needs a blob.
 
         Raises:
-            NotStored: Their blob could not be stored; they certainly have no effect.
-            Unavailable: Their entry was refused; they certainly have no effect.
-            Indeterminate: It is not known whether they took effect.
+            NotStored: Their blob could not be stored. They definitely had no effect.
+            Unavailable: Their entry was rejected. They definitely had no effect.
+            Indeterminate: It is unknown whether they took effect.
             GivenUp: `is_wanted` returned False before they took effect.
         """
         if inline_bytes_max is None:
@@ -127,7 +127,7 @@ class Lane:
             try:
                 results = await self._settle(moved, number if self._reserves else 0, is_wanted)
             except (Unavailable, GivenUp):
-                # No other node has the submission, so no entry will name the blob.
+                # No other node has the submission, so no entry will refer to the blob.
                 await self._writer.delete(name)
                 raise
             if results[0] != _DOOMED:
@@ -157,7 +157,7 @@ class Lane:
             await self._reserve()
 
     async def _reserve(self) -> None:
-        """Reserve numbers, or try to.
+        """Try to reserve blob numbers.
 
         Raises:
             Unavailable: Refused, here or by the fold.
@@ -168,7 +168,7 @@ class Lane:
         try:
             (result,) = await self._settle([wanted], 0, lambda: True)
         except Indeterminate:
-            # The next look at the state shows the outcome.
+            # The next read of the state shows the outcome.
             return
         if isinstance(result, Refused):
             raise Unavailable(result.reason.value)
@@ -180,7 +180,7 @@ class Lane:
         is_wanted: IsWanted,
         hand_over: HandOver | None = None,
     ) -> list[Result]:
-        """Submit operations, again whenever they expire, until they are in the journal."""
+        """Submit operations until they are in the journal, resubmitting whenever they expire."""
         self._hand_over = hand_over
         while True:
             self._number += 1
@@ -218,7 +218,7 @@ class Lane:
         return True
 
     def _refused(self, error: Unavailable) -> None:
-        """End the submission with an error: it is certainly not in the journal."""
+        """Fail the submission, which is definitely not in the journal."""
         if self._outcome is not None and not self._outcome.done():
             self._outcome.set_exception(error)
 
@@ -273,7 +273,7 @@ def _same(one: Submission, other: Submission) -> bool:
 def _move_to_blob(
     operations: list[Operation], name: str, inline_bytes_max: int
 ) -> tuple[list[Operation], bytes]:
-    """Replace large contents by references to a blob; return also the bytes of the blob."""
+    """Replace large contents with references to a blob, and also return the blob's bytes."""
     parts: list[bytes] = []
     position = 0
     moved: list[Operation] = []

@@ -1,6 +1,6 @@
-"""Submissions whose blobs were lost after they were stored, and before an entry named them.
+"""Handles submissions whose blobs were lost before an entry referred to them.
 
-That happens where order and blobs are in one store, and a replica of it takes over that lagged.
+This happens when one store holds both order and blobs, and a lagging replica takes over.
 """
 
 from collections.abc import Container, Sequence
@@ -12,7 +12,7 @@ from tidings.core.entry import MarkPagesDurable, Submission
 from tidings.engine.read.index_pages import page_blob
 
 _NEVER_RESERVED = -1
-"""A blob's number with which the fold refuses a submission (X1)."""
+"""A blob number that makes the fold reject a submission (X1)."""
 
 _NO_PAGES = MarkPagesDurable(-1)
 
@@ -34,7 +34,7 @@ def needed_blobs(submissions: Sequence[Submission]) -> list[str]:
 
 
 def without_blobs(submission: Submission, lost: Container[str]) -> Submission:
-    """Return what to publish instead of a submission if blobs are lost; itself if it needs none.
+    """Return the replacement for a submission with lost blobs, or the submission if unaffected.
 
     The fold refuses a submission without its data blob, as if the blob's number were doomed. Its
     lane then stores the same bytes again. Pages that are not marked as durable are written again.

@@ -1,8 +1,8 @@
-"""Which node should publish. This hint saves messages; safety does not depend on it.
+"""Chooses the preferred publisher. This hint saves messages; safety does not depend on it.
 
 All nodes compute the same ranking (rendezvous hashing, Thaler & Ravishankar 1998). Each prefers the
-highest node that it does not suspect. It suspects a node that was asked to publish and did not in
-time, until that node answers a ping. The answer proves that messages pass in both directions.
+highest-ranked node that it does not suspect. A node that fails to publish a forwarded submission in
+time is suspected until it responds to a ping, which proves that messages pass in both directions.
 """
 
 import hashlib
@@ -11,10 +11,10 @@ from collections.abc import Sequence
 from tidings.engine.settings import Settings
 
 SMOOTHING = 0.2
-"""Weight of the newest outcome in the smoothed time to an outcome."""
+"""The weight of the latest sample in the moving average of the publish latency."""
 
 PATIENCE_FACTOR = 4
-"""The preferred publisher has this many times the usual time to publish."""
+"""The timeout for the preferred publisher, as a multiple of its average latency."""
 
 
 class Preference:
@@ -28,10 +28,10 @@ class Preference:
         self._settings = settings
         self._journal = journal
         self._node_ids = node_ids
-        # What `node_ids` held when it was ranked, and the most preferred first.
+        # The snapshot of `node_ids` that was ranked, and the ranking, most preferred first.
         self._ranked_ids: list[str] = []
         self._ranked: list[str] = []
-        # The nodes that are passed over, and when (loop time) each may be pinged next.
+        # The suspected nodes, and the loop time at which each may be pinged next.
         self._suspected: dict[str, float] = {}
         # Smoothed seconds from forwarding to the outcome.
         self._usual_s = settings.forward_patience_max_s / PATIENCE_FACTOR
@@ -54,7 +54,7 @@ class Preference:
         return self._ranked
 
     def _weight(self, name: str) -> bytes:
-        """Return what ranks a node: a hash that mixes well, or some would be favoured."""
+        """Return a node's ranking key. The hash must mix well, or some nodes would be favored."""
         return hashlib.blake2b(f"{self._journal}/{name}".encode(), digest_size=16).digest()
 
     @property
@@ -75,7 +75,7 @@ class Preference:
         return min(max(wanted, low), high)
 
     def suspect(self, name: str, now: float) -> None:
-        """Note that a node was asked to publish and did not in time."""
+        """Suspect a node that did not publish a forwarded submission in time."""
         self._suspected[name] = now
         # The whole cluster may have become slower.
         self._usual_s = min(2 * self._usual_s, self._settings.forward_patience_max_s)
@@ -92,7 +92,7 @@ class Preference:
         return ranked[: ranked.index(self._node_id)]
 
     def trust(self, name: str) -> None:
-        """Stop suspecting a node, because it answered."""
+        """Stop suspecting a node, because it responded."""
         self._suspected.pop(name, None)
 
     def note_outcome(self, took_s: float) -> None:

@@ -51,13 +51,13 @@ Refuse = Callable[[Unavailable], None]
 """Called with the reason when a submission certainly reached neither the journal nor a node."""
 
 SMOOTHING = 0.2
-"""Weight of the newest append in the smoothed time that one takes."""
+"""The weight of the latest sample in the moving average of the append latency."""
 
 SLOW_APPEND_S = 1.0
 """After an append that took this long, callers may have given up."""
 
 FRUITLESS_TRIES = 2
-"""After this many lost slots in a row, the journal looks for its end meanwhile."""
+"""After this many consecutive lost slots, the journal searches for its end concurrently."""
 
 
 class _Offer(NamedTuple):
@@ -65,9 +65,9 @@ class _Offer(NamedTuple):
 
     submission: Submission
     encoded: msgspec.Raw
-    """The same, as it is in an entry. What another node forwarded is copied and not encoded."""
+    """Its encoding in an entry. A forwarded submission is copied instead of being encoded again."""
     refuse: Refuse | None
-    """Takes it back if no other node can have it (U4)."""
+    """Returns the submission to its lane, if no other node can have it (U4)."""
     is_wanted: Callable[[], bool] | None
     """Whether all callers still wait for it; None if another node's callers do."""
 
@@ -104,11 +104,11 @@ class Publisher:
         # The newest submission of each origin that still has to reach the journal.
         self._offered: dict[str, _Offer] = {}
         self._stirred = asyncio.Event()
-        # Between appends while the order store refuses them or gives no answer.
+        # The pause between appends while the order store rejects them or does not respond.
         self._pause = Backoff(settings)
-        # Whether an append since the last entry was made took long.
+        # Whether an append has been slow since the last entry was built.
         self._was_slow = False
-        # Smoothed seconds that the order store takes to answer an append.
+        # The moving average of the order store's append latency, in seconds.
         self._append_s = 0.0
 
     def offer(
@@ -323,7 +323,7 @@ class Publisher:
         return outcome
 
     async def _holds(self, slot: Slot, data: bytes) -> bool:
-        """Whether a filled slot holds exactly this; an earlier try may have put it there."""
+        """Whether a filled slot holds exactly this data, perhaps from an earlier attempt."""
         backoff = Backoff(self._settings)
         while True:
             try:

@@ -1,35 +1,35 @@
-"""Whether the order store answers this node, judged by its own calls.
+"""Tracks whether this node can reach the order store, based on its own calls.
 
-A node that cannot publish does not answer pings, so that others publish without it.
+A node that cannot publish does not respond to pings, so that others publish without it.
 """
 
 import asyncio
 
 
 class Reach:
-    """The outcome of this node's newest calls to the order store."""
+    """The outcome of this node's latest calls to the order store."""
 
     def __init__(self, patience_s: float) -> None:
-        """Take the time without an answer after which the node counts as cut off."""
+        """`patience_s` is the time without a response after which the node is cut off."""
         self._patience_s = patience_s
-        # Since when (loop time) an append waits for its answer; None if the store has answered.
+        # The loop time since which an append has been waiting, or None if the store has responded.
         self._asked_s: float | None = None
 
     def ask(self) -> None:
-        """Note that an append begins."""
+        """Record that an append starts."""
         if self._asked_s is None:
             self._asked_s = asyncio.get_running_loop().time()
 
     def hear(self) -> None:
-        """Note that the store has answered."""
+        """Record that the store has responded."""
         self._asked_s = None
 
     def miss(self) -> None:
-        """Note that the store has refused an append, or did not answer in time."""
+        """Record that the store rejected an append, or timed out."""
         self._asked_s = -self._patience_s
 
     @property
     def is_cut_off(self) -> bool:
-        """Whether this node could not publish now."""
+        """Whether this node is currently unable to publish."""
         now = asyncio.get_running_loop().time()
         return self._asked_s is not None and now - self._asked_s >= self._patience_s

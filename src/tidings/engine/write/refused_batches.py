@@ -29,7 +29,7 @@ from tidings.ports import Clock
 from tidings.types import Slot
 
 REFUSALS_MAX: Final = 100_000
-"""The most refusals that are remembered. The oldest are forgotten first."""
+"""The maximum number of refusals that are remembered. The oldest are forgotten first."""
 
 KNOWN_MS_MAX: Final = PRODUCER_IDLE_MS_MAX // 2
 """A producer idle for longer counts as unknown: it may be forgotten before its batch is folded."""

@@ -18,7 +18,7 @@ from tidings.ports import OrderStore, Room, room_of
 logger = logging.getLogger(__name__)
 
 RESERVE_BYTES = 64 * 1024 * 1024
-"""Enough for some index pages with their segments, and for the journal meanwhile."""
+"""Enough for a few index pages with their segments, and for the journal in the meantime."""
 
 RESERVE_SHARE = 0.25
 """The reserve takes at most this share of a small disk."""
@@ -26,29 +26,30 @@ RESERVE_SHARE = 0.25
 LOOK_INTERVAL_S = 1.0
 
 LOOK_SHARE = 0.1
-"""After this share of the reserve was written, free space is measured again."""
+"""Free space is measured again after this share of the reserve has been written."""
 
 CALM_S = 60.0
-"""The log says that a shortage is over after this time without one. A disk at its limit would
-otherwise fill the log."""
+"""The end of a shortage is logged only after this much time without one. Otherwise a disk at its
+limit would flood the log.
+"""
 
 _REFUSED = (
     frozenset[Space](),
     frozenset({Space.LASTING}),
     frozenset({Space.LASTING, Space.PASSING}),
 )
-"""What is refused at each degree of shortage."""
+"""The kinds of operations that are rejected at each degree of shortage."""
 
 
 class Reserve:
-    """Says whether the disk has space for operations."""
+    """Decides whether the disk has space for operations."""
 
     def __init__(self, store: OrderStore) -> None:
         self._store = store
         self._reserve_bytes = RESERVE_BYTES
         # An index into `_REFUSED`.
         self._shortage = 0
-        # The worst shortage that the log has named since the last calm, and when it was last short.
+        # The worst shortage logged since the last recovery, and when space was last short.
         self._logged_shortage = 0
         self._short_s = 0.0
         # When free space was measured (loop time), and how much was written since.
@@ -61,9 +62,9 @@ class Reserve:
         return self._shortage > 0
 
     def has_room_for(self, size_bytes: int) -> bool:
-        """Note how much is about to be written; return False if there may be no space for it.
+        """Count bytes that are about to be written, and return False if space may be short.
 
-        Then `look` and `refusal_of` tell.
+        In that case, call `look` and then `refusal_of`.
         """
         self._taken_bytes += size_bytes
         is_soon = self._loop.time() - self._looked_s < LOOK_INTERVAL_S
@@ -123,7 +124,7 @@ class Reserve:
             logger.info("the disk has space again, and all writes are accepted")
 
     def refusal_of(self, operations: Iterable[Operation]) -> Unavailable | None:
-        """Return why the disk has no space for operations; None if it has."""
+        """Return the error if the disk has no space for these operations, otherwise None."""
         refused = _REFUSED[self._shortage]
         if not self.is_short or not any(each.space in refused for each in operations):
             return None

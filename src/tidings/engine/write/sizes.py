@@ -13,7 +13,7 @@ ENVELOPE_BYTES = 256
 """The largest size of an entry with one submission, without its operations."""
 
 ALL_IN_BLOB = -1
-"""Instead of the largest batch that stays in an entry: every batch moves into a blob."""
+"""An inline limit that moves every batch into a blob."""
 
 
 class Sizes(msgspec.Struct, frozen=True, gc=False):

@@ -42,11 +42,12 @@ from tidings.errors import Indeterminate, InvalidRequest, TidingsError, Unavaila
 from tidings.types import TopicPartition
 
 PASSED_MAX = 1000
-"""The most requests that are looked at to find some that may pass others."""
+"""The maximum number of requests that are scanned for ones that may overtake others."""
 
 _MAY_PASS = Append, CommitOffsets, SaveGroup
-"""The frequent operations. Their callers wait for the answer before they ask for anything that
-depends on it, except for appends to the same partition."""
+"""The frequent operations. Their callers wait for the result before they send anything that depends
+on it, except for appends to the same partition.
+"""
 
 
 class Request(msgspec.Struct, frozen=True):
@@ -54,7 +55,7 @@ class Request(msgspec.Struct, frozen=True):
 
     operations: Sequence[Operation]
     results: asyncio.Future[list[Result]]
-    """Where their results go."""
+    """The future that receives their results."""
     sizes: Sizes
     needs_blob: bool
     """Whether they do not fit an entry without a blob."""
@@ -83,21 +84,21 @@ class Submitter:
         self._settings = settings
         self._entry_bytes_max = journal.store.entry_bytes_max - ENVELOPE_BYTES
         self._submission_bytes_max = min(settings.submission_bytes_max, self._entry_bytes_max)
-        # Kept, for Python 3.11 asks the kernel for the process id each time it is looked up.
+        # Cached, because Python 3.11 makes a `getpid` system call on every lookup.
         self._loop = asyncio.get_running_loop()
         self._queue: deque[Request] = deque()
         self._queued_operations = 0
         self._queued_bytes = 0
-        # Of the requests in the queue: how many need a blob.
+        # The number of queued requests that need a blob.
         self._queued_large = 0
-        # Whether the last submission had requests that passed others.
+        # Whether the last submission had requests that overtook others.
         self._has_passed = False
         self._stirred = asyncio.Event()
-        # Submissions on their way that need a blob.
+        # The in-flight submissions that need a blob.
         self._wanting_blobs = 0
 
     async def submit(self, operations: Sequence[Operation]) -> list[Result]:
-        """Have operations applied together, in order; return the result of each.
+        """Apply operations atomically and in order, and return the result of each.
 
         If the caller is cancelled, the operations may or may not take effect.
 
@@ -119,7 +120,7 @@ class Submitter:
         return await self.submit_soon(operations)
 
     def submit_soon(self, operations: Sequence[Operation]) -> asyncio.Future[list[Result]]:
-        """Begin what `submit` does; return a future for its results or its error.
+        """Like `submit`, but return a future for the results or the error.
 
         The values of operations must have the right types: this is not checked. An empty queue
         accepts any amount of record bytes, so the caller must bound them.
@@ -178,7 +179,7 @@ class Submitter:
             raise Unavailable("too many operations are waiting to be published: try again later")
 
     async def submit_in_parts(self, operations: Sequence[Operation]) -> list[Result]:
-        """Have operations applied in order, in as few submissions as possible.
+        """Apply operations in order, in as few submissions as possible.
 
         Raises:
             InvalidRequest, Unavailable, Indeterminate: See `submit`; those before have been
@@ -230,7 +231,7 @@ class Submitter:
         while self._queue and count < settings.submission_operations_max:
             request = self._queue[0]
             sizes = request.sizes
-            # While the blob store is away, a request that needs a blob is submitted alone.
+            # During a blob store outage, a request that needs a blob is submitted alone.
             is_apart = request.needs_blob and self._writer.is_away
             is_full = total + sizes.total > settings.submission_blob_bytes_max
             fits = not is_full and self._fit(inline + sizes.inline, bare + sizes.bare)
@@ -248,14 +249,14 @@ class Submitter:
         return gathered
 
     def _gather_passing(self) -> list[Request]:
-        """Take requests that need no blob from among those that do.
+        """Take the requests that need no blob, letting them overtake those that do.
 
-        Otherwise they would wait until the records of others are stored. Those for partitions to
-        which large records are appended, too, keep their places.
+        Otherwise they would wait until the records of others are stored. Requests for partitions
+        that also have large records queued keep their position.
         """
         settings = self._settings
         looked_at = list(takewhile(_may_pass, islice(self._queue, PASSED_MAX)))
-        # The partitions of requests that stay: nothing may pass them there.
+        # The partitions of the requests that stay queued, which nothing may overtake.
         taken = {
             name for request in looked_at if request.needs_blob for name in _partitions_of(request)
         }
@@ -296,7 +297,7 @@ class Submitter:
         return True
 
     def _put_back(self, requests: list[Request]) -> None:
-        """Have requests gathered again, before all others."""
+        """Put requests back at the front of the queue."""
         for request in reversed(requests):
             self._queue.appendleft(request)
             self._queued_operations += len(request.operations)
@@ -367,7 +368,7 @@ class Submitter:
                 self._wanting_blobs -= wants_blob
 
     def _without(self, requests: list[Request], results: Mapping[int, Refused]) -> list[Request]:
-        """Take out operations whose results are given; answer the requests that have none left."""
+        """Remove the operations with these results, and complete requests with none left."""
         remaining: list[Request] = []
         start = 0
         for request in requests:
@@ -385,14 +386,14 @@ class Submitter:
         return remaining
 
     def _note_waiting(self, requests: list[Request]) -> None:
-        """Tell the writer of blobs if requests that need none wait behind some that do."""
+        """Tell the blob writer whether requests without a blob wait behind ones with a blob."""
         if self._writer.is_away or any(request.needs_blob for request in requests):
             everybody = chain(requests, self._queue)
             others_wait = not all(request.needs_blob for request in everybody)
             self._writer.note_waiting(others_wait=others_wait)
 
     def _refuse(self, requests: list[Request], error: TidingsError) -> None:
-        """Tell the callers why their operations failed."""
+        """Fail the callers' requests with an error."""
         if isinstance(error, NotStored):
             # The requests that need no blob are submitted again.
             self._put_back([request for request in requests if not request.needs_blob])

@@ -74,7 +74,7 @@ class _Turn(NamedTuple):
     is_committed: bool
     """Whether the client reads committed records only."""
     held: Held
-    """The records that were read."""
+    """Accounts for the memory of the records that were read."""
 
 
 async def fetch(broker: Broker, context: Context, request: Entity) -> Encoded:
@@ -107,7 +107,7 @@ async def _fetch(broker: Broker, context: Context, request: Entity, held: Held) 
 async def _fetch_news(
     broker: Broker, context: Context, request: Entity, session: Session, held: Held
 ) -> Encoded:
-    """Apply the request's changes to its session, and fetch from partitions with news."""
+    """Apply the request's changes to its session, and fetch from the changed partitions."""
     wanted = await _wanted(broker.log, request)
     for topic_data in request.forgotten_topics_data:
         topic = named_topic(broker.log.state, topic_data, "topic")
@@ -205,7 +205,7 @@ async def _fetch_patiently(log: Log, request: Entity, turn: _Turn) -> list[Fetch
 
 @asynccontextmanager
 async def _watching(log: Log, items: Sequence[Wanted]) -> AsyncIterator[Watch]:
-    """Watch partitions; as for all that follows, there may be 100,000."""
+    """Watch partitions. Like the functions below, this must handle 100,000 of them."""
     few, others = items[:PARTITIONS_PER_TURN], items[PARTITIONS_PER_TURN:]
     with log.watch([item.name for item in few]) as watch:
         try:
@@ -222,7 +222,7 @@ async def _watching(log: Log, items: Sequence[Wanted]) -> AsyncIterator[Watch]:
 async def _fetch_in_session(
     log: Log, request: Entity, turn: _Turn, session: Session
 ) -> list[FetchedPartition]:
-    """Do the same in a session: for partitions with news, and for later arrivals."""
+    """Like `_fetch_patiently`, for a session's changed partitions and later arrivals."""
     fetched = await _fetch_all(log, turn)
     try:
         async with asyncio.timeout(request.max_wait.total_seconds()):
@@ -245,7 +245,7 @@ async def _fetch_arrivals(
     try:
         return await _fetch_again(log, turn, fetched + placeholders, stirred_by)
     except asyncio.CancelledError:
-        # The time was up during the read. The response leaves these arrivals to the next request.
+        # The time ran out during the read. These arrivals are left for the next request.
         del turn.wanted[len(fetched) :]
         session.watch.stir(*stirred_by)
         raise
@@ -288,10 +288,10 @@ async def _fetch_again(
 
 
 async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int, FetchedPartition]:
-    """Fetch once from the partitions at these places, which ascend.
+    """Fetch once from the partitions at these ascending indexes.
 
-    It begins with the first partition of this turn and wraps around. It does not await anything if
-    there is nothing to read in a few partitions.
+    It starts with this turn's first partition and wraps around. It never awaits if there are few
+    partitions and nothing to read.
     """
     left_bytes = turn.size_bytes_max
     fetched: dict[int, FetchedPartition] = {}
@@ -327,17 +327,17 @@ async def _fetch_one(
 ) -> FetchedPartition:
     """Read from one partition; with `may_exceed` at least one batch, if there is one."""
     size_bytes_max = min(item.size_bytes_max, left_bytes)
-    found: Sequence[RecordBatch] = ()
+    batches: Sequence[RecordBatch] = ()
     if size_bytes_max > 0 or may_exceed:
         try:
-            found = await log.fetch(item.name, item.offset, max(size_bytes_max, 0))
+            batches = await log.fetch(item.name, item.offset, max(size_bytes_max, 0))
         except TidingsError as error:
             return FetchedPartition(item.name.partition, code_of(error))
     return read_from(
         log.state,
         item.name,
         item.offset,
-        found,
+        batches,
         size_bytes_max,
         may_exceed=may_exceed,
         is_committed=is_committed,

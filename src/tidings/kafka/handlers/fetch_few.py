@@ -40,7 +40,7 @@ from tidings.protocol.wire.fetch_response import (
 from tidings.types import Offset, TopicPartition
 
 _LEADER_EPOCHS = (LEADER_EPOCH, NO_LEADER_EPOCH)
-"""The right ones."""
+"""The valid leader epochs."""
 
 _READ_COMMITTED = 1
 
@@ -48,10 +48,10 @@ _EVERY_RECORD = 1
 """The `min_bytes` of clients that want the next record at once, as most do."""
 
 _EMPTY = Partition()
-"""A partition to which nobody has written."""
+"""A partition that has never been written to."""
 
 _Known = dict[TopicPartition, FetchedPartition | None]
-"""What there is to say of partitions without new records for a client; None for others."""
+"""The result of each partition without new records, or None if it has some."""
 
 _CLIENT_ID_AT = 10
 """The position of the client id in a request, after its length."""
@@ -71,7 +71,7 @@ class _Wanted(msgspec.Struct, frozen=True, gc=False):
 def begin(
     broker: Broker, client: Client, prefix: Prefix, frame: bytes | memoryview
 ) -> "PendingFetch | None":
-    """Begin to handle such a request. For any other, do nothing and return None."""
+    """Start a request on the fast path, or do nothing and return None if it is ineligible."""
     key = _key_of(prefix, frame)
     shared = broker.waiting_fetches.get(key) if key else None
     if not isinstance(shared, SharedFetch):
@@ -82,7 +82,7 @@ def begin(
 
 
 def _key_of(prefix: Prefix, frame: bytes | memoryview) -> FetchKey | None:
-    """Return what identical requests have in common; None if the header needs a closer look."""
+    """Return the key that identical requests share, or None if the header needs full parsing."""
     if not _CLIENT_ID_AT < len(frame) <= REQUEST_BYTES_MAX:
         return None
     data = bytes(frame)
@@ -113,7 +113,7 @@ def _read_request(
             name = TopicPartition(topic, partition)
             wanted[name] = _Wanted(topic_id, Offset(offset), size_bytes_max)
         count += len(partitions)
-    # Fewer are wanted if one was named twice.
+    # The count is lower if a partition is listed twice.
     if not 0 < len(wanted) == count:
         return None
     if count >= PARTITIONS_MIN and asked.session_epoch == OPENS_SESSION:
@@ -202,7 +202,7 @@ class SharedFetch:
         wanted: Mapping[TopicPartition, _Wanted],
         key: FetchKey | None,
     ) -> None:
-        """Look at the partitions."""
+        """Check the current state of the partitions."""
         self._broker = broker
         self._version = version
         self._asked = asked
@@ -237,7 +237,7 @@ class SharedFetch:
             if self._key is not None:
                 broker.waiting_fetches[self._key] = self
         elif self._slot != broker.log.state.next_slot:
-            # Nothing stirs a partition whose log start offset moves.
+            # A move of the log start offset does not wake up waiters.
             self._slot, self._body = broker.log.state.next_slot, None
             self._known = {name: self._look(name) for name in self._wanted}
         self._waiting[results] = None
@@ -251,7 +251,7 @@ class SharedFetch:
             self._broker.large_answers.memory.release(len(self._wanted) * ITEM_BYTES)
 
     def _close(self) -> None:
-        """Let no more requests share this."""
+        """Stop sharing this fetch with new requests."""
         if self._key is not None:
             del self._broker.waiting_fetches[self._key]
             self._key = None
@@ -264,7 +264,7 @@ class SharedFetch:
         if not (stable if self._is_committed else end) <= wanted.offset <= end:
             return None
         if state.topic_ids.get(wanted.topic_id) != name.topic:
-            # It was deleted, and made again.
+            # The topic was deleted and recreated.
             return None
         start = partition.log_start_offset
         return FetchedPartition(name.partition, ErrorCode.none, end, stable, start)
@@ -283,12 +283,12 @@ class SharedFetch:
         """Return the body of the response; None if something is missing or not in memory."""
         broker = self._broker
         if self._body is None or self.body_bytes > broker.large_answers.memory.answer_bytes_max:
-            found = self._read()
-            if found is None:
+            by_partition = self._read()
+            if by_partition is None:
                 return None
             broker.next_fetch_turn()
             # In the order of the request.
-            left = map(found.__getitem__, self._known)
+            left = map(by_partition.__getitem__, self._known)
             topics = [
                 FetchedTopic("", topic_id, list(islice(left, len(partitions))))
                 for topic_id, partitions in self._asked.topics.items()
@@ -305,7 +305,7 @@ class SharedFetch:
             self._asked.size_bytes_max, self._broker.large_answers.memory.answer_bytes_max
         )
         has_batch = False
-        found: dict[TopicPartition, FetchedPartition] = {}
+        by_partition: dict[TopicPartition, FetchedPartition] = {}
         names = list(self._known)
         first = self._broker.fetch_turn % len(names)
         for name in (*names[first:], *names[:first]):
@@ -332,5 +332,5 @@ class SharedFetch:
                 if known.batches:
                     left_bytes -= known.size_bytes
                     has_batch = True
-            found[name] = known
-        return found
+            by_partition[name] = known
+        return by_partition

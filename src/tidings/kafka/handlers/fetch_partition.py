@@ -1,4 +1,4 @@
-"""What a Fetch response says of one partition."""
+"""The result for one partition in a Fetch response."""
 
 from collections.abc import Sequence
 
@@ -24,7 +24,7 @@ def check_topic(state: State, context: Context, topic: NamedTopic) -> ErrorCode 
     """Return the error for all partitions of a topic, if there is one."""
     is_by_id = topic.topic_id != NO_TOPIC_ID or topic.unknown is ErrorCode.unknown_topic_id
     if is_by_id and state.topic_ids.get(topic.topic_id) != topic.name:
-        # Ids are no secret, so clients without rights also learn that this one is unknown.
+        # Topic ids are not secret, so unauthorized clients also learn that this one is unknown.
         return ErrorCode.unknown_topic_id
     if not context.allows(READ_TOPIC, topic.name):
         return READ_TOPIC.refusal
@@ -49,7 +49,7 @@ def look_at(
 
 
 def _check(state: State, item: Wanted) -> ErrorCode | None:
-    """Return the error for a partition of a topic without one, if there is one."""
+    """Return a partition's own error, if any, given that its topic has none."""
     if not state.has_partition(item.name):
         return item.topic.unknown
     if item.leader_epoch == NO_LEADER_EPOCH:
@@ -68,9 +68,9 @@ def read_from(
     may_exceed: bool,
     is_committed: bool,
 ) -> FetchedPartition:
-    """Return the result for a partition in which these batches were found from an offset on.
+    """Return a partition's result, given the batches that were read from an offset.
 
-    There is none if the first exceeds `size_bytes_max`, unless it may do that.
+    No batch is included if the first exceeds `size_bytes_max`, unless that is allowed.
     """
     if found and not may_exceed and len(found[0].data) > size_bytes_max:
         found = ()
@@ -78,7 +78,7 @@ def read_from(
     end, stable = state.end_offset(name), state.stable_offset(name)
     aborted: Sequence[AbortedTransaction] = ()
     if is_committed and batches:
-        # Records below the last stable offset are committed or aborted for good.
+        # Records below the last stable offset are permanently committed or aborted.
         batches = [batch for batch in batches if batch.base_offset < stable]
         if batches:
             end_read = Offset(batches[-1].base_offset + 1)

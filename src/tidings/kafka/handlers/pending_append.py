@@ -15,14 +15,14 @@ from tidings.types import Offset
 T = TypeVar("T")
 
 TAKEN_OVER = "others may have taken over, because this broker did not reach the order store in time"
-"""Why a broker refuses batches that clients may have sent to another one as well."""
+"""Why a broker rejects batches that clients may also have sent to another broker."""
 
 Outcome = Offset | TidingsError
 """The offset of a batch's first record, or why the batch was not appended."""
 
 
 class PendingAppend(Generic[T]):
-    """Batches that are being appended, and the function that makes a response of their outcomes."""
+    """Batches being appended, with the function that builds a response from their outcomes."""
 
     __slots__ = (
         "_answer_of",
@@ -40,14 +40,14 @@ class PendingAppend(Generic[T]):
         timeout_s: float,
         answer_of: Callable[[Sequence[Outcome]], T],
     ) -> None:
-        """Begin to append at once: batches get their offsets in the order of these calls."""
+        """Start the append immediately, so that batches get their offsets in call order."""
         self._answer_of = answer_of
         self._batches = batches
         self._timeout_s = timeout_s
         # The requests that time out together with this one.
         self._bucket: TimeoutBucket = {}
         self._failure: TidingsError | None = None
-        # Done when the outcomes are known, or at the time-out; cancelled if no response is wanted.
+        # Done when the outcomes are known or on timeout. Cancelled if no response is wanted.
         self.results: asyncio.Future[list[Result]]
         try:
             if batches:
@@ -60,7 +60,7 @@ class PendingAppend(Generic[T]):
         self.results.set_result([])
 
     async def wait(self) -> T:
-        """Return the response when it is there.
+        """Wait for the response.
 
         Cancelling the caller stops the wait; the append may still happen. The brokers of tests use
         this, to delay a response or to replace it.
@@ -108,7 +108,7 @@ class PendingAppend(Generic[T]):
         return Indeterminate(f"no outcome within {self._timeout_s} s; it may be appended still")
 
     def answer(self) -> T:
-        """Return the response; `results` is done.
+        """Return the response. `results` must be done.
 
         Raises:
             InvalidRequest: There is none; see the function that makes the response.

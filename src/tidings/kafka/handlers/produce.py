@@ -63,10 +63,10 @@ TIMEOUT_S_MIN = 1.0
 """Shorter timeouts are raised to this one, because they are meant for replicas."""
 
 BYTES_ON_LOOP_MAX = 2 * 1024 * 1024
-"""A request with more bytes of records, decompressed, would hold the event loop for long …"""
+"""A request with more decompressed record bytes would block the event loop for too long."""
 
 PARTITIONS_ON_LOOP_MAX = 200
-"""… and so would one with more partitions."""
+"""A request with more partitions would block the event loop for too long."""
 
 TRANSACTIONAL_ID_BYTES_PER_ENTRY = 512 * 1024
 """Half of an entry. A transactional id may have 32 KiB."""
@@ -108,7 +108,7 @@ PASSING = (
     ErrorCode.request_timed_out,
     ErrorCode.network_exception,
 )
-"""After these a producer sends a batch again."""
+"""The errors after which a producer resends a batch."""
 
 
 class Item(NamedTuple):
@@ -171,7 +171,7 @@ def batches_per_entry(request: Entity) -> int:
 
 
 def _check_size(request: Entity) -> None:
-    """Raise TakesLong if a request has much to check, by the headers of its batches."""
+    """Raise TakesLong if the batch headers show that a request is slow to validate."""
     partitions_max = min(PARTITIONS_ON_LOOP_MAX, batches_per_entry(request))
     partitions = compressed_bytes = 0
     for topic in request.topic_data:
@@ -189,12 +189,12 @@ class Wanted(NamedTuple):
     topic: NamedTopic
     data: Entity
     refusal: Refusal | None
-    """Why they are refused, whatever they are."""
+    """Why the records are rejected, regardless of their content."""
     rules: AppendRules
 
 
 def wanted(broker: Broker, context: Context, request: Entity) -> Iterator[Wanted]:
-    """Yield what a request wants to append, by partition."""
+    """Yield the records of each partition in a request."""
     refused = _refuse_all(request)
     for topic_data in request.topic_data:
         state = broker.log.state
@@ -235,7 +235,7 @@ def judged(
         if outcome.header.is_transactional:
             outcome = _refuse_transaction(context, request) or outcome
         elif broker.brokers.may_count_as_dead and not outcome.header.is_idempotent:
-            # If the client asked another broker as well, it would be stored twice.
+            # If the client also sent it to another broker, it would be stored twice.
             outcome = _TAKEN_OVER
     if isinstance(outcome, Refusal):
         note_refused(broker, records.topic, records.data, may_skip=True)
@@ -333,7 +333,7 @@ def result_of(
     outcome: Outcome,
     log_append_time_ms: int = NO_TIME_MS,
 ) -> ProducedPartition:
-    """Return what a response says about a batch that was given to the log."""
+    """Return the response for a batch that was passed to the log."""
     name = batch.partition
     if not isinstance(outcome, TidingsError):
         start = broker.log.state.log_start_offset(name)

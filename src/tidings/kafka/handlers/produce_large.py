@@ -35,8 +35,9 @@ BATCHES_PER_PART = 50
 """Batches that are checked and appended together."""
 
 DECOMPRESSED_RATIO_MAX = 100
-"""The batches of a request have at most so many times its bytes when they are decompressed, or
-`DECOMPRESSED_BYTES_MAX` if that is more."""
+"""The decompressed size of a request is limited to this multiple of its size, or to
+`DECOMPRESSED_BYTES_MAX` if that is larger.
+"""
 
 
 async def produce(

@@ -51,7 +51,7 @@ from tidings.protocol.wire.framing import SIZE_BYTES, FrameReader
 logger = logging.getLogger(__name__)
 
 DEPARTED_PATIENCE_S = 60.0
-"""The time that requests have after their client has left. Then the broker cancels them."""
+"""How long requests may run after their client has disconnected, before they are cancelled."""
 
 UNKNOWN_HOST = "unknown"
 """The address of a client that left before the broker could read its address."""
@@ -61,30 +61,30 @@ _PRODUCE_PREFIX = PRODUCE_KEY.to_bytes(2)
 
 
 class State(IntEnum):
-    """What the broker still does for the client. From CLOSING on, a state only goes up."""
+    """The state of a connection. From CLOSING on, it only increases."""
 
     OPEN = 0
     """It reads requests and sends responses."""
     FULL = 1
-    """It reads no more until there is room, or until the client may go on by its quotas."""
+    """Reading is paused until memory is available, or until the client's throttle time ends."""
     CLOSING = 2
-    """It reads no more, and answers what it has. Then it closes the connection."""
+    """It reads no more, responds to the pending requests, and then closes."""
     CUT = 3
-    """It sends nothing more, and finishes the requests that change something."""
+    """It sends nothing more, but finishes the requests that change state."""
     LOST = 4
-    """The same, after the transport has ended."""
+    """Like CUT, after the transport has closed."""
 
 
 class PendingResponse(msgspec.Struct):
-    """The place of one response in the order of responses."""
+    """A slot in the queue of responses."""
 
     api: Api
     size_bytes: int
-    """Of the request, with its size."""
+    """The size of the request, including its length prefix."""
     work: asyncio.Task[None] | Begun | None = None
     """None for a request in a round."""
     held_s: float = 0.0
-    """How long its beginning held the event loop, if it has no task."""
+    """How long starting the request blocked the event loop, if it has no task."""
     buffers: Buffers | None = None
     """None until the response is known."""
 
@@ -121,14 +121,14 @@ class Connection(asyncio.Protocol):
         self._waiting: deque[bytes | memoryview] = deque()
         # Requests that have begun, in order; all of one API.
         self._slots: deque[PendingResponse] = deque()
-        # The last of them holds it until it has its place in the order.
+        # The last in-flight request holds this until its order is fixed.
         self._turn = Turn()
-        # Bytes of requests without a response: those in the three above.
+        # The bytes of all requests without a response, in the three queues above.
         self._received_bytes = 0
         # Bytes that wait for the client to read; 0 if the transport has room for more.
         self._unsent_bytes = 0
         self._state = State.OPEN
-        # Ends the delay of a client that has exceeded its quotas.
+        # The timer that ends a throttle time.
         self._silence: asyncio.TimerHandle | None = None
         self._silent_until_s = 0.0
         # Loop time when the client last sent or read something, or could do so again.
@@ -141,7 +141,7 @@ class Connection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See `asyncio.Protocol`."""
-        # Not asserted: the transports of uvloop are of no class of asyncio's.
+        # A cast, because uvloop's transports do not subclass asyncio's.
         wire = cast("asyncio.Transport", transport)
         is_encrypted = wire.get_extra_info("sslcontext") is not None
         self._transport = wire = EncryptedOutput(wire) if is_encrypted else wire
@@ -205,22 +205,22 @@ class Connection(asyncio.Protocol):
         try:
             frames = self._frames.feed(data)
         except InvalidRequest as error:
-            # What came before is carried out and answered.
+            # The earlier requests are still handled and answered.
             if self._slots or self._waiting:
                 self.stop()
             else:
                 self._refuse(error)
             return
-        # While a request arrives, its beginning is what counts.
+        # While a request is arriving, the timeout counts from its first byte.
         if frames or not was_amid:
             self._last_s = self._loop.time()
         self._waiting.extend(frames)
         self.go_on()
 
     def eof_received(self) -> bool:
-        """See `asyncio.Protocol`. A client that has only stopped sending still gets its responses.
+        """See `asyncio.Protocol`. A client that has half-closed still gets its responses.
 
-        Except to requests that wait for something: most clients that stop sending have gone.
+        Requests that wait for something are the exception: most clients that stop sending are gone.
         """
         is_encrypted = self._transport.get_extra_info("sslcontext") is not None
         if is_encrypted or not self._slots:
@@ -367,7 +367,7 @@ class Connection(asyncio.Protocol):
                 and self._rounds.join(broker, peer, frame, self, slot)
             )
         except Exception:
-            # This may run while a round is answered, and its other requests must not suffer.
+            # This may run while a round is being completed, and must not fail its other requests.
             logger.exception("a produce request could not join a round, and is handled alone")
             return False
         if has_joined:
@@ -425,7 +425,7 @@ class Connection(asyncio.Protocol):
             self._begin_task(slot, pending)
             return
         else:
-            # Nobody reads what it would return.
+            # The result would never be read.
             slot.buffers = ()
         self._send_what_is_ready()
 
@@ -442,19 +442,19 @@ class Connection(asyncio.Protocol):
             self._send_what_is_ready()
 
     def _end_turn(self, slot: PendingResponse) -> None:
-        """Let the next request begin if this one was the last and got no place in the order."""
+        """Let the next request start if this one still holds the turn."""
         if self._slots and self._slots[-1] is slot:
             self._turn.give_up()
 
     def _fail(self, slot: PendingResponse, error: Exception) -> None:
-        """End the connection, because a request has no response; drop those that have not begun."""
+        """Close the connection after a failure, and drop the requests that have not started."""
         slot.buffers = ()
         if isinstance(error, InvalidRequest):
             self._refuse(error)
             return
         module = slot.api.module
         if isinstance(error, Unavailable):
-            # Clients connect again, and may reach a broker that can answer.
+            # The client reconnects, and may reach a healthy broker.
             logger.warning("a %s request cannot be answered: %s", module, error)
         else:
             # The broker survives a bug, and the client sees only a closed connection.
@@ -489,7 +489,7 @@ class Connection(asyncio.Protocol):
             self.go_on()
 
     def _be_silent(self, duration_s: float) -> None:
-        """Begin no request for a while, and read at most once more."""
+        """Mute the connection: start no request for a while, and read at most once more."""
         until_s = self._loop.time() + duration_s
         if not duration_s or self._state >= State.CLOSING:
             return
@@ -510,7 +510,7 @@ class Connection(asyncio.Protocol):
         self._connections.release(size_bytes)
 
     def _finish_if_done(self) -> None:
-        """Close when all requests are carried out and answered."""
+        """Close the connection once all requests are complete."""
         if self._slots or self._waiting:
             return
         if self._state is State.LOST:

@@ -18,13 +18,13 @@ from tidings.kafka.settings import BrokerSettings
 logger = logging.getLogger(__name__)
 
 FAVOURED_PATIENCE_S = 5.0
-"""The longest time for which the other connections wait for the rest of one request."""
+"""How long the other connections wait for the rest of the favored request."""
 
 UNSERVED_MAX = 1000
-"""The most unserved requests that the broker remembers, to log each once."""
+"""The maximum number of unsupported requests that are remembered, to log each once."""
 
 SWEEP_INTERVAL_S = 5.0
-"""The time between two searches for idle or stalled connections."""
+"""The interval between checks for idle or stalled connections."""
 
 
 class Held(Protocol):
@@ -42,10 +42,10 @@ class Held(Protocol):
         """Whether only a part of a request has arrived."""
 
     def go_on(self) -> None:
-        """Try again to begin requests and to read, because there may be room now."""
+        """Retry starting requests and reading, because memory may be available now."""
 
     def check_patience(self, now_s: float) -> None:
-        """Close the connection if its client takes too long, or the requests of one that left."""
+        """Enforce the idle and stall timeouts, and the timeout of a departed client's requests."""
 
     def requests_at_work(self) -> list[str]:
         """Return the APIs of the requests in progress."""
@@ -54,10 +54,10 @@ class Held(Protocol):
         """Read no more, answer the requests that have arrived, and close."""
 
     def abort(self) -> None:
-        """End the connection at once, and carry out the requests that have arrived whole."""
+        """Close the connection immediately, but finish the fully received requests."""
 
     def cancel(self) -> None:
-        """End the connection and its requests at once."""
+        """Close the connection and cancel its requests immediately."""
 
 
 class Guests(Protocol):
@@ -65,15 +65,15 @@ class Guests(Protocol):
 
     @property
     def count(self) -> int:
-        """Their number."""
+        """The number of unauthenticated connections."""
 
     @property
     def turned_away(self) -> int:
-        """The number of clients that were refused since the start."""
+        """The number of rejected clients since startup."""
 
     @property
     def certificate_expires_s(self) -> float | None:
-        """When the broker's certificate expires, in seconds since 1970."""
+        """When the broker's certificate expires, as a Unix timestamp."""
 
 
 class Connections:
@@ -86,7 +86,7 @@ class Connections:
         self._settings = settings
         self.is_ready = True
         """Whether requests that need stored data may begin; see `begin`."""
-        # The hosts of clients, with what they asked for that the broker does not serve.
+        # Pairs of a client host and an unsupported request that it sent.
         self._unserved: set[tuple[str, str]] = set()
         self.guests: Guests | None = None
         """The guests of listeners with TLS or a login, if there are such listeners."""
@@ -95,13 +95,13 @@ class Connections:
         self.arrivals = 0
         """The number of clients that have connected since the start."""
         self.is_ending = False
-        """Whether the broker takes no more clients, though the system may have accepted some."""
+        """Whether the broker admits no more clients, although the kernel may have accepted some."""
         self._open: dict[Held, None] = {}
         # Connections without a client that still have requests in progress.
         self._departed: dict[Held, None] = {}
         self._nobody = asyncio.Event()
         self._nobody.set()
-        # Bytes of requests that are not answered, and of answers that are not sent.
+        # The bytes of in-flight requests and unsent responses.
         self._held_bytes = 0
         # The connection from which the broker reads although memory is full.
         self._favoured: Held | None = None
@@ -120,7 +120,7 @@ class Connections:
         return True
 
     def is_new(self, host: str, unserved: str) -> bool:
-        """Whether a client asks for the first time for something that the broker does not serve."""
+        """Whether this is the first time that a client sends this unsupported request."""
         if (host, unserved) in self._unserved:
             return False
         if len(self._unserved) >= UNSERVED_MAX:
@@ -155,11 +155,11 @@ class Connections:
             self._nobody.set()
 
     def hold(self, size: int) -> None:
-        """Count bytes."""
+        """Add bytes to the usage."""
         self._held_bytes += size
 
     def release(self, size: int) -> None:
-        """Take back a `hold`."""
+        """Undo a `hold`."""
         self._held_bytes -= size
         assert self._held_bytes >= 0, "only bytes that were held are released"
         if self._stalled:
@@ -185,12 +185,12 @@ class Connections:
 
     @property
     def held_bytes(self) -> int:
-        """Bytes of requests that are not answered, and of answers that are not sent."""
+        """The bytes of in-flight requests and unsent responses."""
         return self._held_bytes
 
     @property
     def is_full(self) -> bool:
-        """Whether these are more than the limit allows."""
+        """Whether usage exceeds the limit."""
         return self._held_bytes > self._settings.memory_bytes_max
 
     @property
@@ -257,7 +257,7 @@ class Connections:
         self._wake()
 
     def _wake(self) -> None:
-        """Have stalled connections try again: all if there is room, else until one is favoured."""
+        """Resume stalled connections: all if memory is available, or else until one is favored."""
         for connection in list(self._stalled):
             if self.is_full and self._favoured is not None:
                 break

@@ -1,8 +1,8 @@
-"""Answers the logins of clients: the first one of a guest, and renewals on a connection.
+"""Handles SASL authentication of guests, and re-authentication on connections.
 
-Before its login, a client may send ApiVersions, SaslHandshake and SaslAuthenticate, in this order.
-With version 0 of SaslHandshake, the messages of the exchange have no header: four bytes of size and
-the message, both ways.
+Before it is authenticated, a client may send ApiVersions, SaslHandshake and SaslAuthenticate, in
+this order. With SaslHandshake v0, the messages in both directions have no header, only a four-byte
+length.
 """
 
 import asyncio
@@ -29,23 +29,23 @@ from tidings.protocol.wire.codec import API_VERSIONS_KEY, Buffers, decode
 from tidings.protocol.wire.refusing import refusing
 
 LOGIN_BYTES_MAX = 64 * 1024
-"""The most bytes that a client may send before its login; the largest tokens need a quarter."""
+"""The maximum number of bytes before authentication. The largest tokens need a quarter of it."""
 
 HANDSHAKES_MAX = 3
-"""The most attempts of a client to choose a mechanism."""
+"""The maximum number of attempts to choose a mechanism."""
 
 Answer = Callable[[Pending], Awaitable[Buffers]]
-"""Answers an ApiVersions request."""
+"""Handles an ApiVersions request."""
 
 
 async def log_in(guest: Guest, login: Login, settings: BrokerSettings, answer: Answer) -> None:
-    """Answer a guest until it has logged in.
+    """Handle a guest's requests until it has authenticated.
 
     Raises:
-        LoginRefused: Its login failed, or it asked for something else amid its login. It got a
-            response that says so.
-        InvalidRequest: It asks for something else before.
-        EOFError: It has left.
+        LoginRefused: Authentication failed, or the client sent another request during it. The error
+            response has been sent.
+        InvalidRequest: The client sent another request before authenticating.
+        EOFError: The client disconnected.
     """
     handshakes = 0
     while True:
@@ -82,7 +82,7 @@ async def _exchange_bare(guest: Guest, login: Login) -> None:
 
 
 def _refused(pending: Pending) -> Buffers:
-    """Return the response to a request that has no place in a login."""
+    """Return the error response to a request that is not allowed during authentication."""
     module, version = pending.api.module, pending.prefix.api_version
     request = decode(module, version, pending.frame)
     reason = f"a {module} request has no place in a login"
@@ -105,17 +105,18 @@ def _answered(pending: Pending, reply: Reply) -> Buffers:
 
 
 class Renewals:
-    """Handles the requests of a client whose login has an end (KIP-368).
+    """Handles the requests of a client whose session expires (KIP-368).
 
-    The client may log in again at any time. When the login has ended it must, before anything else.
+    The client may re-authenticate at any time. Once the session has expired, it must do so before
+    any other request.
     """
 
     def __init__(self, login: Login, inner: RequestHandler) -> None:
-        """Leave all other requests to `inner`."""
+        """All other requests are passed to `inner`."""
         self._login = login
         self._inner = inner
         self.stop: Callable[[], None]
-        """Reads no more requests of the client, and closes when it has its responses."""
+        """Stops reading the client's requests, and closes once its responses are sent."""
 
     @property
     def request_handler(self) -> RequestHandler:
@@ -146,7 +147,7 @@ class Renewals:
         return await self._inner.answer(broker, peer, pending, answer_bytes_max)
 
     def _check(self, pending: Pending) -> None:
-        """Raise InvalidRequest for a request that needs a login, if that has ended."""
+        """Raise InvalidRequest if the request needs a session and that has expired."""
         if pending.api.key not in (SASL_HANDSHAKE_KEY, SASL_AUTHENTICATE_KEY) and self._has_ended():
             raise InvalidRequest("its login has ended, and it has not renewed it")
 

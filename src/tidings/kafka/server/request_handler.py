@@ -1,4 +1,4 @@
-"""From the bytes of a request to those of its response: decodes, calls the handler, encodes."""
+"""Decodes a request, calls its handler, and encodes the response."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -42,10 +42,10 @@ DECODED_ON_LOOP_BYTES_MAX = 4096
 """Larger requests are decoded on another thread."""
 
 ITEMS_DROPPED_AT_ONCE_MAX = 10_000
-"""To free more objects would hold the event loop."""
+"""Freeing more objects at once would block the event loop."""
 
 ITEMS_ON_LOOP_MAX = 1000
-"""So are Produce requests with more items in their arrays."""
+"""Produce requests with more array items are decoded on another thread."""
 
 
 class Peer(NamedTuple):
@@ -56,11 +56,12 @@ class Peer(NamedTuple):
     turn: Turn = Turn()
     """The turn of the connection's pipelined requests."""
     is_only_asked: bool = False
-    """Whether the client asks no other broker: lists then have what others coordinate as well."""
+    """Whether the client queries only this broker. Listings then include other coordinators' items.
+    """
 
 
 class Pending(msgspec.Struct, frozen=True, gc=False):
-    """A request that can begin."""
+    """A request that is ready to start."""
 
     api: Api
     prefix: Prefix
@@ -68,7 +69,7 @@ class Pending(msgspec.Struct, frozen=True, gc=False):
 
 
 class Begun(Protocol):
-    """A request that has begun and has no task."""
+    """A request that has started without a task."""
 
     @property
     def results(self) -> asyncio.Future[Any]:
@@ -84,7 +85,7 @@ class Begun(Protocol):
         """
 
     def cancel(self) -> None:
-        """Stop waiting; what the request changes may still happen."""
+        """Stop waiting. The request may still take effect."""
 
 
 class RequestHandler(NamedTuple):
@@ -102,7 +103,7 @@ class RequestHandler(NamedTuple):
 
 
 def accept(frame: bytes | memoryview, settings: BrokerSettings) -> Pending:
-    """Return the request in a frame, of which only the first bytes are read.
+    """Parse the header of a frame, and return the pending request.
 
     Raises:
         UnsupportedRequest: The broker does not support the API or version.
@@ -121,10 +122,10 @@ def accept(frame: bytes | memoryview, settings: BrokerSettings) -> Pending:
 
 
 async def answer(broker: Broker, peer: Peer, pending: Pending, answer_bytes_max: int) -> Buffers:
-    """Handle a request; return the whole response, or nothing if the client expects none.
+    """Handle a request, and return the complete response, or nothing if none is expected.
 
     Raises:
-        InvalidRequest: The bytes are no such request.
+        InvalidRequest: The request is malformed.
     """
     api, prefix, frame = pending.api, pending.prefix, pending.frame
     if not api.serves(prefix.api_version):
@@ -164,13 +165,13 @@ async def _body(broker: Broker, context: Context, api: Api, request: Entity) -> 
 
 
 def begin(broker: Broker, peer: Peer, pending: Pending) -> Begun | None:
-    """Begin to handle a request; return None if it needs a task.
+    """Start a request without a task, or return None if it needs one.
 
-    The effect is that of `answer`. Requests take effect in the order of these calls. A request that
-    would hold the event loop for long needs a task.
+    The effect is the same as with `answer`. Requests take effect in the order of these calls. A
+    request that would block the event loop for long needs a task.
 
     Raises:
-        InvalidRequest: The bytes are no such request.
+        InvalidRequest: The request is malformed.
     """
     api, prefix, frame = pending.api, pending.prefix, pending.frame
     if api.key == FETCH_KEY:
@@ -203,7 +204,7 @@ def has_quotas(broker: Broker, peer: Peer) -> bool:
 def context_of(
     broker: Broker, peer: Peer, prefix: Prefix, client_id: str | None, answer_bytes_max: int
 ) -> Context:
-    """Return what a handler knows of a request besides its body."""
+    """Build the context that a handler gets along with the request body."""
     return Context(
         prefix.api_version,
         client_id,

@@ -1,10 +1,12 @@
-"""Fetch sessions: what a client fetches, so that it need only say what changes (KIP-227).
+"""Incremental fetch sessions, in which a client sends only what has changed (KIP-227).
 
-A consumer of a thousand partitions asks for all of them several times a second, though most have
-nothing new. In a session it names only those whose offset has changed, and is told only of those
-with news. The broker looks only where something has arrived since: an idle partition costs nothing.
+A consumer of a thousand partitions fetches all of them several times a second, although most have
+nothing new. In a session it lists only the partitions whose offset has changed, and the response
+lists only those with changes. The broker checks only partitions that received records, so an idle
+partition costs nothing.
 
-Sessions are in memory. A client whose session is gone is told so, and lists everything once more.
+Sessions are in memory. A client whose session is gone gets an error, and lists all partitions
+again.
 """
 
 import asyncio
@@ -23,34 +25,35 @@ from tidings.protocol.wire.pacing import slices
 from tidings.types import Offset, TopicPartition
 
 SESSIONS_MAX = 1000
-"""The most sessions; the same as in Kafka."""
+"""The maximum number of sessions, as in Kafka."""
 
 PARTITIONS_PER_TURN = 250
-"""Partitions that are looked at in one turn of the event loop."""
+"""The number of partitions that are checked per event loop iteration."""
 
 PARTITIONS_MIN = 20
-"""Clients with fewer partitions get no session: to list them costs less than to remember them."""
+"""Clients with fewer partitions get no session, since listing them is cheaper than tracking them.
+"""
 
 PARTITIONS_MAX = 100_000
-"""The most partitions of all sessions together."""
+"""The maximum number of partitions in all sessions together."""
 
 NAME_MAX = 256
-"""Clients that ask for longer names get no session: there are no such topics."""
+"""Clients that request longer topic names get no session, since no such topic can exist."""
 
 IDLE_S = 120.0
-"""A session that was not used for so long makes room for another."""
+"""A session that has been idle for this long may be evicted."""
 
 LOOK_AT_ALL_S = 30.0
-"""How often the broker looks at all partitions, also where nothing has arrived.
+"""How often the broker checks all partitions, including idle ones.
 
-Only so it notices a log start offset that has moved.
+This is the only way to notice that a log start offset has moved.
 """
 
 OPENS_SESSION = 0
 """The epoch in a request for a new session."""
 
 NO_EPOCH = -1
-"""The epoch of clients that want no session, or end one."""
+"""The epoch of clients that want no session, or close one."""
 
 EPOCH_MAX = 2**31 - 1
 
@@ -67,12 +70,12 @@ class Wanted(NamedTuple):
 
 
 def name_in_session(topic: NamedTopic, partition: int) -> TopicPartition:
-    """Return the name of a partition; of a topic with an unknown id, one that no topic has."""
+    """Return a partition's key. An unknown topic id gets a name that no topic can have."""
     return TopicPartition(topic.name or f"/{topic.topic_id.hex()}", partition)
 
 
 class Session:
-    """The partitions of one client, and what it knows of them."""
+    """The partitions of one client, and the state that it last saw of them."""
 
     def __init__(self, session_id: int, log: Log, *, has_ids: bool) -> None:
         self.session_id = session_id
@@ -81,9 +84,9 @@ class Session:
         self.epoch = 1
         """The epoch of the next request."""
         self.used_s = _now_s()
-        """When a request came last."""
+        """The time of the last request."""
         self.wanted: dict[TopicPartition, Wanted] = {}
-        # Where there may be something to tell.
+        # The partitions that may have changed.
         self._due: dict[TopicPartition, None] = {}
         # High watermark and log start offset that the client knows; None after an error.
         self._told: dict[TopicPartition, tuple[int, int] | None] = {}
@@ -92,13 +95,13 @@ class Session:
         self.watch = self._closing.enter_context(log.watch([]))
 
     def close(self) -> None:
-        """Watch the partitions no more."""
+        """Stop watching the partitions."""
         self._closing.close()
 
     async def change(
         self, wanted: Sequence[Wanted], forgotten: Iterable[TopicPartition] = ()
     ) -> None:
-        """Leave out partitions, and add others or change where they are read."""
+        """Remove partitions, add others, or change their fetch positions."""
         self._change(wanted[:PARTITIONS_PER_TURN], forgotten)
         for start in range(PARTITIONS_PER_TURN, len(wanted), PARTITIONS_PER_TURN):
             await asyncio.sleep(0)
@@ -117,7 +120,7 @@ class Session:
             self._due[item.name] = None
 
     def due(self, state: State) -> list[Wanted]:
-        """Return the partitions to look at now."""
+        """Return the partitions to check now."""
         now_s = _now_s()
         self._due.update(self.watch.take())
         if now_s - self._looked_s >= LOOK_AT_ALL_S:
@@ -143,28 +146,28 @@ class Session:
     def news(
         self, items: Sequence[Wanted], fetched: Sequence[FetchedPartition], *, is_committed: bool
     ) -> list[tuple[Wanted, FetchedPartition]]:
-        """Return what the client does not know yet, and remember that it is told."""
-        found = []
+        """Return the results that the client has not seen yet, and mark them as sent."""
+        changes = []
         for item, partition in zip(items, fetched, strict=True):
             is_well = partition.error_code == ErrorCode.none
             position = partition.high_watermark, partition.log_start_offset
             if not is_well or partition.batches or self._told.get(item.name) != position:
-                found.append((item, partition))
+                changes.append((item, partition))
             self._told[item.name] = position if is_well else None
             end = partition.end_offset(is_committed=is_committed)
             if is_well and not partition.batches and item.offset >= end:
                 self._due.pop(item.name, None)
-        return found
+        return changes
 
 
 class FetchSessions:
     """The sessions of a broker."""
 
     def __init__(self, log: Log, rng: Random) -> None:
-        """`rng` makes the ids, which nobody may guess."""
+        """`rng` generates the session ids, which must be unguessable."""
         self._log = log
         self._rng = rng
-        # The one that was used longest ago comes first.
+        # Least recently used first.
         self._sessions: dict[int, Session] = {}
 
     async def open(
@@ -175,9 +178,9 @@ class FetchSessions:
         is_committed: bool,
         has_ids: bool,
     ) -> Session | None:
-        """Begin a session with these partitions, of which the client is told what was fetched.
+        """Open a session for these partitions, given the results that the client is sent.
 
-        None if it is not worth it, or there is no room.
+        Returns None if a session is not worthwhile, or the limits are reached.
         """
         if len(wanted) < PARTITIONS_MIN or await has_long_name(wanted):
             return None
@@ -193,7 +196,7 @@ class FetchSessions:
             session.news(wanted[start:end], fetched[start:end], is_committed=is_committed)
             if end < len(wanted):
                 await asyncio.sleep(0)
-        # More may have arrived since they were looked at.
+        # More records may have arrived since they were checked.
         await session.change(wanted)
         return session
 
@@ -212,11 +215,11 @@ class FetchSessions:
 
     @property
     def is_full(self) -> bool:
-        """Whether the sessions have more partitions than they may."""
+        """Whether the sessions exceed the partition limit."""
         return self._partition_count > PARTITIONS_MAX
 
     def resume(self, session_id: int, epoch: int, *, has_ids: bool) -> Session | ErrorCode:
-        """Return the session of a request, or why the client has to begin again."""
+        """Return a request's session, or the error that makes the client start over."""
         session = self._sessions.get(session_id)
         if session is None:
             return ErrorCode.fetch_session_id_not_found
@@ -237,7 +240,7 @@ class FetchSessions:
 
 
 async def has_long_name(wanted: Iterable[Wanted]) -> bool:
-    """Whether a client asks for a topic that cannot be, and whose name would take much room."""
+    """Whether a request has a topic name that is too long to exist, and would waste memory."""
     async for some in slices(wanted):
         if any(len(item.name.topic) > NAME_MAX for item in some):
             return True

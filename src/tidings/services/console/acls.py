@@ -33,7 +33,7 @@ from tidings.services.console.fresh import Fresh
 from tidings.services.visitors import ForEach
 
 COUNT_MAX = 200
-"""The most rules in a response."""
+"""The maximum number of rules in a response."""
 
 RESOURCES = {word(kind): kind for kind in OPERATIONS_OF}
 """The resource types that a rule can apply to."""
@@ -110,8 +110,8 @@ async def _rules(cluster: Cluster, wanted: AclFilter) -> list[Rule] | None:
 
 def _joined(acls: Iterable[Acl]) -> Iterator[Rule]:
     def but_for_the_operation(acl: Acl) -> tuple[object, ...]:
-        found = msgspec.structs.astuple(acl)
-        return acl.principal, *found[:5], acl.permission
+        fields = msgspec.structs.astuple(acl)
+        return acl.principal, *fields[:5], acl.permission
 
     ordered = sorted(acls, key=lambda acl: (but_for_the_operation(acl), acl.operation))
     for _, some in itertools.groupby(ordered, but_for_the_operation):
@@ -128,10 +128,10 @@ def _joined(acls: Iterable[Acl]) -> Iterator[Rule]:
 
 
 def _told(rules: Sequence[Rule] | None, words: Search | None = None, begin: int = 0) -> object:
-    found = [rule for rule in rules or () if words is None or words.matches(_text_of(rule))]
+    matching = [rule for rule in rules or () if words is None or words.matches(_text_of(rule))]
     return {
-        "acls": found[begin : begin + COUNT_MAX],
-        "count": len(found),
+        "acls": matching[begin : begin + COUNT_MAX],
+        "count": len(matching),
         "is_checked": rules is not None,
         "operations": {
             name: [word(each) for each in operations_on(kind)] for name, kind in RESOURCES.items()

@@ -77,24 +77,24 @@ def routes(access: Access, metrics_url: str | None) -> list[Route]:
 
     async def listed(_request: Request) -> Response:
         async with access.cluster() as cluster:
-            found = await _brokers(cluster)
-            found["size_bytes"] = (await size.own().get(lambda: _size(cluster))).all_bytes
+            result = await _brokers(cluster)
+            result["size_bytes"] = (await size.own().get(lambda: _size(cluster))).all_bytes
             sees_all = await may_describe_cluster(cluster)
         # The metrics have the names and lags of all topics and groups.
         metrics = await _from_metrics(activity) if sees_all else {}
-        return Json({**found, **metrics})
+        return Json({**result, **metrics})
 
     async def configs(_request: Request) -> Response:
         """Return the configs of one broker, with their descriptions."""
         async with access.cluster() as cluster:
             node_id = (await cluster.metadata([])).controller_id
             asked = await cluster.broker(node_id)
-            found = await describe_configs(cluster, Owner.BROKER, str(node_id), at=asked)
+            configs_now = await describe_configs(cluster, Owner.BROKER, str(node_id), at=asked)
         return Json(
             {
                 "broker": node_id,
-                "configs": [each._asdict() for each in found],
-                "known": [explained(each) for each in BROKER_CONFIGS.values()],
+                "configs": [config._asdict() for config in configs_now],
+                "known": [explained(config) for config in BROKER_CONFIGS.values()],
             }
         )
 
@@ -123,17 +123,17 @@ def _told(seen: Overview) -> object:
 
 
 async def _brokers(cluster: Cluster) -> dict[str, object]:
-    found = await cluster.metadata([])
+    metadata = await cluster.metadata([])
     return {
-        "cluster_id": getattr(found, "cluster_id", None),
-        "controller": found.controller_id,
+        "cluster_id": getattr(metadata, "cluster_id", None),
+        "controller": metadata.controller_id,
         "brokers": [
             {
                 "node_id": each.node_id,
                 "address": write_address(each.host, each.port),
                 "rack": each.rack,
             }
-            for each in sorted(found.brokers, key=lambda each: int(each.node_id))
+            for each in sorted(metadata.brokers, key=lambda each: int(each.node_id))
         ],
     }
 
@@ -150,15 +150,15 @@ async def _from_metrics(activity: Activity) -> dict[str, object]:
     """Return the data of `tidings top` and `tidings cluster`, or why it is missing."""
     if activity.url is None:
         return {"metrics": None}
-    found: dict[str, object] = {"metrics": without_password(activity.url)}
+    result: dict[str, object] = {"metrics": without_password(activity.url)}
     try:
-        found["activity"] = await activity.told()
+        result["activity"] = await activity.told()
         look = partial(cluster_state, activity.url)
         state = await asyncio.get_running_loop().run_in_executor(None, look)
-        found["states"] = [each._asdict() for each in state.brokers]
+        result["states"] = [broker._asdict() for broker in state.brokers]
     except InvalidRequest:
         # A single broker has no cluster.
-        found["states"] = []
+        result["states"] = []
     except TidingsError as error:
-        found["trouble"] = str(error)
-    return found
+        result["trouble"] = str(error)
+    return result

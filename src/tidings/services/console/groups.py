@@ -24,10 +24,10 @@ from tidings.services.console.lag_history import LagHistory, Pace
 from tidings.services.visitors import ForEach
 
 COUNT_MAX = 50
-"""The most groups in a response, because each needs requests of its own."""
+"""The maximum number of groups in a response, because each needs requests of its own."""
 
 READERS_MAX = 500
-"""The most groups that are checked for reading a topic, or sorted by their lag."""
+"""The maximum number of groups that are checked for reading a topic, or sorted by their lag."""
 
 Row = dict[str, object]
 """A group in a list."""
@@ -57,23 +57,23 @@ def routes(access: Access, history: LagHistory) -> list[Route]:
         page = slice(begin, begin + COUNT_MAX)
         async with access.cluster() as cluster:
             every = await group_details.listed_groups(cluster)
-            found = [each for each in every if words.matches(each.group)]
+            matching = [each for each in every if words.matches(each.group)]
             if sort == "lag":
                 some = partial(_rows, cluster, every[:READERS_MAX])
                 lags = {each["group"]: _lag_of(each) for each in await figures.own().get(some)}
                 # Groups whose lag was not read come last.
-                found.sort(key=lambda each: -lags.get(each.group, -2))
-            rows = await _rows(cluster, found[page])
-        told = [{**each, "pace": _told(history.pace(str(each["group"])))} for each in rows]
-        return Json({"groups": told, "count": len(found)})
+                matching.sort(key=lambda each: -lags.get(each.group, -2))
+            rows = await _rows(cluster, matching[page])
+        with_pace = [{**each, "pace": _told(history.pace(str(each["group"])))} for each in rows]
+        return Json({"groups": with_pace, "count": len(matching)})
 
     async def readers(request: Request) -> Response:
         """Return the groups with committed offsets in a topic."""
         topic = request.path_params["topic"]
         async with access.cluster() as cluster:
-            found = await group_details.listed_groups(cluster)
-            rows = [await _reader(cluster, each, topic) for each in found[:READERS_MAX]]
-        return Json({"groups": [row for row in rows if row], "is_cut": len(found) > READERS_MAX})
+            groups = await group_details.listed_groups(cluster)
+            rows = [await _reader(cluster, group, topic) for group in groups[:READERS_MAX]]
+        return Json({"groups": [row for row in rows if row], "is_cut": len(groups) > READERS_MAX})
 
     async def described(request: Request) -> Response:
         group = _id_of(request)
@@ -138,10 +138,10 @@ def _told(pace: Pace | None) -> object:
 
 
 def _id_of(request: Request) -> str:
-    found = request.query_params.get("id")
-    if found is None:
+    group_id = request.query_params.get("id")
+    if group_id is None:
         raise HTTPException(400, "The parameter id is required.")
-    return found
+    return group_id
 
 
 async def _rows(cluster: Cluster, groups: Sequence[ListedGroup]) -> list[Row]:
@@ -202,7 +202,7 @@ async def _moved(
     """Return the new offset of each partition, within its range."""
     if wanted.to == "time":
         return await group_details.offsets_at(cluster, offsets, max(wanted.value, 0))
-    found: dict[Place, int] = {}
+    targets: dict[Place, int] = {}
     for each in offsets:
         now = each.start if each.committed is None else each.committed
         target = {
@@ -211,5 +211,5 @@ async def _moved(
             "offset": wanted.value,
             "by": now + wanted.value,
         }[wanted.to]
-        found[each.topic, each.partition] = min(max(target, each.start), each.end)
-    return found
+        targets[each.topic, each.partition] = min(max(target, each.start), each.end)
+    return targets

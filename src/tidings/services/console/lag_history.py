@@ -24,7 +24,7 @@ GROUPS_MAX = 50
 """The most recorded groups; the least recently viewed is dropped first."""
 
 SAMPLES_MAX = 2000
-"""The most samples of a group: each view of its page adds one."""
+"""The maximum number of samples per group. Each view of its page adds one."""
 
 PACE_MS = 60_000
 """The window over which the consumption rate is measured."""
@@ -38,9 +38,9 @@ class Sample(NamedTuple):
     time_ms: int
     lag: int
     read: int
-    """How many records it has read since the first sample."""
+    """The number of records that it has read since the first sample."""
     written: int
-    """How many were written since then, in the partitions that it reads."""
+    """The number of records written since then to the partitions that it reads."""
 
 
 class Pace(NamedTuple):
@@ -133,11 +133,11 @@ class LagHistory:
 
     def pace(self, group: str) -> Pace | None:
         """Return how fast a group reads; None if it is not known."""
-        found = self._recordings.get((visitor.get(), group))
-        return None if found is None else found.pace()
+        recording = self._recordings.get((visitor.get(), group))
+        return None if recording is None else recording.pace()
 
     def moved(self, group: str) -> None:
-        """Note that somebody moved the offsets of a group."""
+        """Record that a group's offsets were reset."""
         for (_, name), recording in self._recordings.items():
             if name == group:
                 recording.moved(SystemClock().now_ms())
@@ -169,11 +169,11 @@ class LagHistory:
         visitor.set(who)
         try:
             async with self._access.cluster() as cluster:
-                found = await listed_groups(cluster)
+                groups = await listed_groups(cluster)
         except (TidingsError, BrokerRefused, ExceptionGroup) as error:
             logger.debug("no groups: %s", error)
             return
-        new = [each.group for each in found if (who, each.group) not in self._looked]
+        new = [listed.group for listed in groups if (who, listed.group) not in self._looked]
         for group in new[: GROUPS_MAX - len(self._looked)]:
             self._looked[who, group] = looked_s
 

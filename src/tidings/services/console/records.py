@@ -29,13 +29,13 @@ from tidings.services.console.registered import Schemas
 
 COUNT = 50
 COUNT_MAX = 500
-"""The most records of a response."""
+"""The maximum number of records of a response."""
 
 LOOK_S = 5.0
 """How long a search may take before it reports its progress."""
 
 LIVE_STEP_MAX = 50
-"""The most records that a live view gets at a time. Others are only counted."""
+"""The maximum number of records per live view update. The rest are only counted."""
 
 LIVE_PAUSE_S = 0.25
 """The pause between two updates."""
@@ -149,9 +149,9 @@ async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> Async
     loop = asyncio.get_running_loop()
     until_s = loop.time() + LOOK_S
     while left > 0 and not browsing.is_over and loop.time() < until_s:
-        found = await browsing.step(left)
-        left -= len(found)
-        for match in found:
+        matches = await browsing.step(left)
+        left -= len(matches)
+        for match in matches:
             yield match.kept
         yield _progress(browsing)
     warnings = wanted.selection.warnings()
@@ -178,8 +178,8 @@ async def _file(access: Access, schemas: Schemas, request: Request) -> AsyncIter
             starts = {number: span.start for number, span in spans.items()}
             ends = {number: span.stop for number, span in spans.items()}
             wanted = _filter(known, request, for_file)
-            async for found in follow(cluster, topic, leaders, starts, wanted, ends=ends):
-                yield b"".join(match.kept for match in found)
+            async for matches in follow(cluster, topic, leaders, starts, wanted, ends=ends):
+                yield b"".join(match.kept for match in matches)
     except FAILURES as error:
         # The file ends early with a message.
         yield _failed(error)
@@ -231,8 +231,8 @@ async def _spans(
     if offset is not None:
         at = dict.fromkeys(leaders, offset)
     elif time_ms is not None:
-        found = await admin.offsets(cluster, topic, leaders, max(time_ms, 0))
-        at = {number: ends[number] if each < 0 else each for number, each in found.items()}
+        offsets = await admin.offsets(cluster, topic, leaders, max(time_ms, 0))
+        at = {number: ends[number] if each < 0 else each for number, each in offsets.items()}
     if request.query_params.get("order") == _OLDEST:
         return {n: range(max(starts[n], at.get(n, 0)), ends[n]) for n in leaders}
     return {n: range(starts[n], min(ends[n], at.get(n, ends[n]))) for n in leaders}
@@ -242,12 +242,12 @@ async def _follow(
     cluster: Cluster, topic: str, leaders: Mapping[int, int], wanted: Filter[Line]
 ) -> AsyncIterator[Line]:
     positions = await admin.offsets(cluster, topic, leaders, admin.LATEST)
-    async for found in follow(cluster, topic, leaders, positions, wanted):
-        newest: list[Match[Line]] = found[-LIVE_STEP_MAX:]
+    async for matches in follow(cluster, topic, leaders, positions, wanted):
+        newest: list[Match[Line]] = matches[-LIVE_STEP_MAX:]
         for match in newest:
             yield match.kept
         # Also sent without records, to detect that the page was closed.
-        yield {"skipped": len(found) - len(newest)}
+        yield {"skipped": len(matches) - len(newest)}
         await asyncio.sleep(LIVE_PAUSE_S)
 
 

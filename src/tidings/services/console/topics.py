@@ -27,7 +27,7 @@ from tidings.services.visitors import ForEach
 from tidings.topics.configs import TOPIC_CONFIGS
 
 COUNT_MAX = 100
-"""The most topics of a response."""
+"""The maximum number of topics of a response."""
 
 RATE_MS = 60_000
 """The time over which rates are measured."""
@@ -172,8 +172,8 @@ async def _check_id(cluster: Cluster, request: Request) -> None:
     topic, wanted = request.path_params["topic"], _id_in(request)
     if wanted is None:
         return
-    found = (await topics.summaries(cluster, [topic])).get(topic)
-    if found is not None and found.topic_id != wanted:
+    current = (await topics.summaries(cluster, [topic])).get(topic)
+    if current is not None and current.topic_id != wanted:
         raise HTTPException(409, f"{topic} was deleted and created again. Reload the page.")
 
 
@@ -182,8 +182,8 @@ async def _places(cluster: Cluster, topic: str, time_ms: int) -> dict[int, int]:
     leaders = await cluster.leaders(topic)
     # The order matters: records that arrive between the two calls are later than the time.
     ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
-    found = await admin.offsets(cluster, topic, leaders, max(time_ms, 0))
-    return {number: ends[number] if at < 0 else at for number, at in found.items()}
+    offsets = await admin.offsets(cluster, topic, leaders, max(time_ms, 0))
+    return {number: ends[number] if at < 0 else at for number, at in offsets.items()}
 
 
 async def _listed(cluster: Cluster, known: KnownTopics, request: Request) -> object:
@@ -191,31 +191,31 @@ async def _listed(cluster: Cluster, known: KnownTopics, request: Request) -> obj
     query = request.query_params
     words, sort = Search(query.get("find", "")), query.get("sort", "name")
     every = await known.summaries.get(lambda: topics.summaries(cluster))
-    found = [
+    matching = [
         topic
         for topic in every.values()
         if words.matches(topic.name) and (words.terms or not topic.is_internal)
     ]
     # Tools use such names for their own topics.
-    found.sort(key=lambda topic: (topic.name.startswith("_"), topic.name))
+    matching.sort(key=lambda topic: (topic.name.startswith("_"), topic.name))
     begin = number_of(request, "from") or 0
     page = range(begin, begin + COUNT_MAX)
     if sort == "name":
-        rows = await _figures(cluster, known.counts, found[page.start : page.stop])
+        rows = await _figures(cluster, known.counts, matching[page.start : page.stop])
     elif sort == "partitions":
-        found.sort(key=lambda topic: -len(topic.leaders))
-        rows = await _figures(cluster, known.counts, found[page.start : page.stop])
+        matching.sort(key=lambda topic: -len(topic.leaders))
+        rows = await _figures(cluster, known.counts, matching[page.start : page.stop])
     elif sort in ("records", "per_s", "size_bytes"):
         figures = await known.figures.get(
             lambda: _figures(cluster, known.counts, list(every.values()))
         )
-        names = {topic.name for topic in found}
+        names = {topic.name for topic in matching}
         chosen = [each for each in figures if each.name in names]
         chosen.sort(key=lambda each: -(getattr(each, sort) or 0))
         rows = chosen[page.start : page.stop]
     else:
         raise HTTPException(400, f"Topics cannot be sorted by {sort!r}.")
-    return {"topics": rows, "count": len(found)}
+    return {"topics": rows, "count": len(matching)}
 
 
 class _Measured(NamedTuple):

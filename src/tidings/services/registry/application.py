@@ -25,7 +25,7 @@ CONTENT_TYPES = (
     "application/vnd.schemaregistry+json",
     "application/json",
 )
-"""The types of replies, all of which are the same JSON."""
+"""The response content types, which all carry the same JSON."""
 
 NOTES_MAX = 1000
 """The maximum length of the Warning header's text."""
@@ -81,7 +81,7 @@ async def _answer(find: Callable[[], Answers], asked: HttpRequest, rights: Right
     except Refused as error:
         return _error(error.status, error.code, str(error))
     except HTTPException as error:
-        # The server takes no body that is too large or too slow.
+        # The server rejects a body that is too large or too slow.
         return _error(error.status_code, error.status_code, error.detail)
     except ClientDisconnect:
         return _error(400, 400, "The client disconnected")
@@ -101,7 +101,7 @@ async def _answer(find: Callable[[], Answers], asked: HttpRequest, rights: Right
 def _header(notes: Sequence[str]) -> str:
     """Return notes as a quoted header value: ASCII only, and of limited length."""
     text = "; ".join(notes)[:NOTES_MAX].replace("\\", "/").replace('"', "'")
-    return "".join(each if " " <= each <= "~" else "?" for each in text)
+    return "".join(character if " " <= character <= "~" else "?" for character in text)
 
 
 def _kind(asked: HttpRequest) -> str:
@@ -115,12 +115,12 @@ def _kind(asked: HttpRequest) -> str:
         name, *options = (each.strip() for each in part.split(";"))
         weight = next((each[2:] for each in options if each.startswith("q=")), "1")
         accepted[name.lower()] = float(weight) if re.fullmatch(r"[01](\.\d*)?", weight) else 1
-    found = {
+    acceptable = {
         each: max(accepted.get(name, 0) for name in (each, "application/*", "*/*"))
         for each in CONTENT_TYPES
     }
-    best = max(found, key=lambda each: found[each])
-    if not found[best]:
+    best = max(acceptable, key=lambda each: acceptable[each])
+    if not acceptable[best]:
         raise Refused(406, f"The Accept header must allow one of: {', '.join(CONTENT_TYPES)}")
     return best
 

@@ -1,4 +1,4 @@
-"""Checks whether a schema is compatible with those that its subject has."""
+"""Checks whether a schema is compatible with the versions of its subject."""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -13,7 +13,7 @@ PROBLEMS_MAX = 50
 """The number of problems after which a comparison stops."""
 
 AT_ONCE = 100
-"""How many versions are parsed at a time: protoc takes long to start."""
+"""The number of versions that are parsed in one batch, since protoc is slow to start."""
 
 
 def check_all(registry: Registry, request: Request, subject: str) -> Reply:
@@ -42,12 +42,12 @@ def _check(
         if not is_verbose:
             raise
         return Reply({"is_compatible": False, "messages": [str(error)]})
-    found = compare(registry, schema, parsed, others)
-    told = {"messages": found.problems} if is_verbose else {}
-    if is_verbose and found.notes:
+    findings = compare(registry, schema, parsed, others)
+    details = {"messages": findings.problems} if is_verbose else {}
+    if is_verbose and findings.notes:
         # Keep notes out of `messages`: Confluent's Maven plugin treats any message as a failure.
-        told["notes"] = found.notes
-    return Reply({"is_compatible": not found.problems, **told}, notes=found.notes)
+        details["notes"] = findings.notes
+    return Reply({"is_compatible": not findings.problems, **details}, notes=findings.notes)
 
 
 class Findings(NamedTuple):
@@ -65,28 +65,32 @@ def compare(
     parsed: ParsedSchema,
     others: Sequence[SchemaVersion] | None = None,
 ) -> Findings:
-    """Compare a schema with some versions, or with those that its subject's level names."""
+    """Compare a schema with the given versions, or with those that its subject's level requires."""
     level = registry.level(new.subject)
     if not (level.reads_old or level.is_read):
         return Findings([], [])
-    found = Findings([], [])
+    findings = Findings([], [])
     is_lenient = registry.setting(CONFIG, new.subject).get("compatibilityPolicy") == "LENIENT"
     for other, old in _parsed(registry, _to_check(registry, new) if others is None else others):
         if other.schema_type != new.schema_type:
-            told = f"version {other.version} is {other.schema_type}, not {new.schema_type}"
-            found.problems.append(told)
+            relation = f"version {other.version} is {other.schema_type}, not {new.schema_type}"
+            findings.problems.append(relation)
         elif isinstance(old, InvalidSchema):
-            found.problems.append(f"version {other.version} cannot be compared: {old}")
+            findings.problems.append(f"version {other.version} cannot be compared: {old}")
         else:
             pairs = [(parsed, old, "cannot read")] * level.reads_old
             pairs += [(old, parsed, "cannot be read by")] * level.is_read
-            for reader, writer, told in pairs:
+            for reader, writer, relation in pairs:
                 _add(
-                    found, reader, writer, f"{told} version {other.version}", is_lenient=is_lenient
+                    findings,
+                    reader,
+                    writer,
+                    f"{relation} version {other.version}",
+                    is_lenient=is_lenient,
                 )
-        if len(found.problems) >= PROBLEMS_MAX:
+        if len(findings.problems) >= PROBLEMS_MAX:
             break
-    return found if not found.problems else found._replace(notes=[])
+    return findings if not findings.problems else findings._replace(notes=[])
 
 
 def _add(

@@ -11,7 +11,7 @@ from tidings.services.registry.requests import Request
 
 
 def subject_name(subject: str) -> str:
-    """Return the one name of a subject: `:.:orders` is `orders`, and `:.test` is `:.test:`."""
+    """Return a subject's canonical name: `:.:orders` is `orders`, and `:.test` is `:.test:`."""
     if not subject.startswith(":."):
         return subject
     context, _, name = subject[1:].partition(":")

@@ -48,24 +48,24 @@ def delete_version(registry: Registry, request: Request, subject: str, version: 
     """Delete a version; return its number."""
     registry.check_writable(subject)
     is_for_good = request.flag("permanent")
-    found = registry.version(subject, version, deleted=True)
-    if is_for_good and not found.deleted:
+    schema = registry.version(subject, version, deleted=True)
+    if is_for_good and not schema.deleted:
         raise Refused(
             40407,
-            f"Subject '{subject}' Version {found.version} was not deleted first before being "
+            f"Subject '{subject}' Version {schema.version} was not deleted first before being "
             "permanently deleted",
         )
-    if not is_for_good and found.deleted:
+    if not is_for_good and schema.deleted:
         raise Refused(
             40406,
-            f"Subject '{subject}' Version {found.version} was soft deleted.Set permanent=true to "
+            f"Subject '{subject}' Version {schema.version} was soft deleted.Set permanent=true to "
             "delete permanently",
         )
-    _check_unused(registry, [found], for_good=is_for_good)
-    changes: dict[Key, Json] = {Key(SCHEMA, subject, found.version): replace(found, deleted=True)}
+    _check_unused(registry, [schema], for_good=is_for_good)
+    changes: dict[Key, Json] = {Key(SCHEMA, subject, schema.version): replace(schema, deleted=True)}
     if is_for_good:
-        changes = _without(registry, subject, [found])
-    return Reply(found.version, registry.catalog.records(changes))
+        changes = _without(registry, subject, [schema])
+    return Reply(schema.version, registry.catalog.records(changes))
 
 
 def _without(

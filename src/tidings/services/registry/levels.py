@@ -69,7 +69,7 @@ def set_config(registry: Registry, request: Request, subject: str | None = None)
 
 
 def delete_config(registry: Registry, _request: Request, subject: str | None = None) -> Reply:
-    """Remove settings, so that the defaults hold again; return what they were."""
+    """Remove settings, so that the defaults apply again, and return the old ones."""
     subject = subject or GLOBAL
     registry.check_writable(subject)
     before = registry.catalog.settings[CONFIG].get(subject)
@@ -86,12 +86,12 @@ def _removing(registry: Registry, kind: str, subject: str | None) -> Sequence[Re
 
 
 def _told(settings: dict[str, Json]) -> dict[str, Json]:
-    told = {key: value for key, value in settings.items() if key != "subject"}
-    return {"compatibilityLevel": DEFAULT_LEVEL} | told
+    fields = {key: value for key, value in settings.items() if key != "subject"}
+    return {"compatibilityLevel": DEFAULT_LEVEL} | fields
 
 
 def _named(subject: str | None) -> dict[str, Json]:
-    """Return how the value of a record names its subject."""
+    """Return the subject field of a record's value."""
     return {} if subject is None else {"subject": subject}
 
 
@@ -131,7 +131,7 @@ def _clearing(registry: Registry, subject: str | None) -> dict[Key, Json]:
         for each in catalog.subjects
         if (context_of(each) == context_of(subject) if is_context else each == subject)
     ]
-    found: dict[Key, Json] = {}
+    removals: dict[Key, Json] = {}
     for name in names:
         if catalog.live(name):
             raise Refused(
@@ -145,12 +145,12 @@ def _clearing(registry: Registry, subject: str | None) -> dict[Key, Json]:
                 raise Refused(
                     42206, f"Version {each.version} of subject '{name}' is referenced by another"
                 )
-            found[Key(SCHEMA, name, each.version)] = None
-    return found
+            removals[Key(SCHEMA, name, each.version)] = None
+    return removals
 
 
 def delete_mode(registry: Registry, _request: Request, subject: str | None = None) -> Reply:
-    """Remove a mode, so that the default holds again; return what it was."""
+    """Remove a mode, so that the default applies again, and return the old one."""
     subject = subject or GLOBAL
     before = registry.catalog.settings[MODE].get(subject, {})
     return Reply({"mode": before.get("mode", READWRITE)}, _removing(registry, MODE, subject))

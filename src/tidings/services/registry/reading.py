@@ -46,11 +46,11 @@ def server_version(_registry: Registry, _request: Request) -> Reply:
 
 
 def by_id(registry: Registry, request: Request, schema_id: str) -> Reply:
-    """Return the schema of an id; this is what deserializers ask for."""
-    found = _with_id(registry, request, schema_id)
-    body = content(_rendered(registry, request, found[0]), request)
+    """Return the schema with an id. Deserializers send this request."""
+    matching = _with_id(registry, request, schema_id)
+    body = content(_rendered(registry, request, matching[0]), request)
     if request.flag("fetchMaxId"):
-        body["maxId"] = registry.catalog.next_id(context_of(found[0].subject)) - 1
+        body["maxId"] = registry.catalog.next_id(context_of(matching[0].subject)) - 1
     return Reply(body)
 
 
@@ -61,33 +61,33 @@ def text_by_id(registry: Registry, request: Request, schema_id: str) -> Reply:
 
 def subjects_of_id(registry: Registry, request: Request, schema_id: str) -> Reply:
     """Return the subjects that have an id."""
-    found = _shown(request, _with_id(registry, request, schema_id))
-    return Reply(request.page(list(dict.fromkeys(each.subject for each in found))))
+    matching = _shown(request, _with_id(registry, request, schema_id))
+    return Reply(request.page(list(dict.fromkeys(schema.subject for schema in matching))))
 
 
 def versions_of_id(registry: Registry, request: Request, schema_id: str) -> Reply:
     """Return the versions that have an id."""
-    found = _shown(request, _with_id(registry, request, schema_id))
-    places = [{"subject": each.subject, "version": each.version} for each in found]
+    matching = _shown(request, _with_id(registry, request, schema_id))
+    places = [{"subject": schema.subject, "version": schema.version} for schema in matching]
     return Reply(request.page(places))
 
 
 def by_guid(registry: Registry, request: Request, guid: str) -> Reply:
-    """Return the schema of a GUID, which records have in a header."""
+    """Return the schema with a GUID, which records carry in a header."""
     return Reply(content(_rendered(registry, request, _with_guid(registry, guid)[0]), request))
 
 
 def ids_of_guid(registry: Registry, _request: Request, guid: str) -> Reply:
     """Return the ids of a GUID: each context may have one."""
-    found = {context_of(each.subject): each.id for each in _with_guid(registry, guid)}
-    return Reply([{"context": context, "id": number} for context, number in found.items()])
+    ids = {context_of(schema.subject): schema.id for schema in _with_guid(registry, guid)}
+    return Reply([{"context": context, "id": number} for context, number in ids.items()])
 
 
 def _with_guid(registry: Registry, guid: str) -> list[SchemaVersion]:
-    found = registry.catalog.with_guid(guid.lower())
-    if not found:
+    matching = registry.catalog.with_guid(guid.lower())
+    if not matching:
         raise Refused(40403, f"Schema {guid} not found")
-    return found
+    return matching
 
 
 def _shown(request: Request, schemas: list[SchemaVersion]) -> list[SchemaVersion]:
@@ -95,7 +95,7 @@ def _shown(request: Request, schemas: list[SchemaVersion]) -> list[SchemaVersion
 
 
 def _with_id(registry: Registry, request: Request, text: str) -> list[SchemaVersion]:
-    """Return the versions with an id, those of the subject that was named first."""
+    """Return the versions with an id, starting with those of the requested subject."""
     if not text.isascii() or not text.isdigit() or len(text) > len(str(VERSION_MAX)):
         raise Refused(404, f"A schema id is a number up to {VERSION_MAX}, not {text!r}")
     subject = request.text("subject")
@@ -108,12 +108,12 @@ def _with_id(registry: Registry, request: Request, text: str) -> list[SchemaVers
             if f":{each}:{subject}" in registry.catalog.subjects
         ]
     for context in contexts:
-        found = registry.catalog.with_id(context, int(text))
-        if found:
-            # The first is what the id stands for, also for `consume --decode`.
+        matching = registry.catalog.with_id(context, int(text))
+        if matching:
+            # The first one defines the id, also for `consume --decode`.
             owner = registry.catalog.owner(context, int(text))
             return sorted(
-                found,
+                matching,
                 key=lambda each: (
                     each.subject != subject,
                     owner is not None and not same(each, owner),
@@ -124,7 +124,7 @@ def _with_id(registry: Registry, request: Request, text: str) -> list[SchemaVers
 
 
 def _rendered(registry: Registry, request: Request, schema: SchemaVersion) -> SchemaVersion:
-    """Return a schema in the format that was asked for."""
+    """Return a schema in the requested format."""
     form = request.text("format")
     if not form:
         return schema
@@ -140,32 +140,32 @@ def _rendered(registry: Registry, request: Request, schema: SchemaVersion) -> Sc
 def schemas(registry: Registry, request: Request) -> Reply:
     """Return all schemas."""
     prefix = request.text("subjectPrefix")
-    found = []
+    matching = []
     for subject, versions in registry.catalog.subjects.items():
         shown = _shown(request, list(versions.values()))
         if subject.startswith(prefix) or prefix == ":*:":
-            found += shown[-1:] if request.flag("latestOnly") else shown
-    return Reply([told(each, request) for each in request.page(found)])
+            matching += shown[-1:] if request.flag("latestOnly") else shown
+    return Reply([told(each, request) for each in request.page(matching)])
 
 
 def subjects(registry: Registry, request: Request) -> Reply:
     """Return the names of all subjects."""
     prefix = request.text("subjectPrefix")
     only_deleted = request.flag("deletedOnly")
-    found = []
+    names = []
     for subject, versions in registry.catalog.subjects.items():
         is_live = any(not each.deleted for each in versions.values())
         is_wanted = not is_live if only_deleted else is_live or request.flag("deleted")
         if is_wanted and (subject.startswith(prefix) or prefix == ":*:"):
-            found.append(subject)
-    return Reply(request.page(sorted(found)))
+            names.append(subject)
+    return Reply(request.page(sorted(names)))
 
 
 def versions(registry: Registry, request: Request, subject: str) -> Reply:
     """Return the numbers of a subject's versions."""
     only_deleted = request.flag("deletedOnly")
-    found = registry.versions(subject, deleted=only_deleted or request.flag("deleted"))
-    numbers = [each.version for each in found if each.deleted or not only_deleted]
+    stored = registry.versions(subject, deleted=only_deleted or request.flag("deleted"))
+    numbers = [schema.version for schema in stored if schema.deleted or not only_deleted]
     if not numbers:
         raise Refused(40401, f"Subject '{subject}' has no deleted versions.")
     return Reply(request.page(numbers))
@@ -173,12 +173,12 @@ def versions(registry: Registry, request: Request, subject: str) -> Reply:
 
 def version(registry: Registry, request: Request, subject: str, version: str) -> Reply:
     """Return a version of a subject."""
-    found = _version(registry, request, subject, version)
-    return Reply(told(_rendered(registry, request, found), request))
+    schema = _version(registry, request, subject, version)
+    return Reply(told(_rendered(registry, request, schema), request))
 
 
 def _version(registry: Registry, request: Request, subject: str, version: str) -> SchemaVersion:
-    """Return a version, also of another context if a subject is named without one."""
+    """Return a version. An unqualified subject is also looked up in other contexts."""
     is_deleted = request.flag("deleted")
     for name in registry.names(subject):
         with suppress(Refused):
@@ -188,19 +188,19 @@ def _version(registry: Registry, request: Request, subject: str, version: str) -
 
 def version_text(registry: Registry, request: Request, subject: str, version: str) -> Reply:
     """Return only the text of the schema of a version."""
-    found = _version(registry, request, subject, version)
-    return Reply(_rendered(registry, request, found).schema)
+    schema = _version(registry, request, subject, version)
+    return Reply(_rendered(registry, request, schema).schema)
 
 
 def referenced_by(registry: Registry, request: Request, subject: str, version: str) -> Reply:
     """Return the ids of the schemas that refer to a version."""
-    found = registry.version(subject, version, deleted=True)
-    referring = _shown(request, registry.catalog.referring(subject, found.version))
-    return Reply(request.page(sorted({each.id for each in referring})))
+    target = registry.version(subject, version, deleted=True)
+    referring = _shown(request, registry.catalog.referring(subject, target.version))
+    return Reply(request.page(sorted({schema.id for schema in referring})))
 
 
 def with_metadata(registry: Registry, request: Request, subject: str) -> Reply:
-    """Return the latest version that has properties in its metadata."""
+    """Return the latest version whose metadata has the requested properties."""
     keys, values = request.query.get("key", ()), request.query.get("value", ())
     wanted = dict(zip(keys, values, strict=False)).items()
     for each in reversed(registry.versions(subject, deleted=request.flag("deleted"))):

@@ -15,11 +15,11 @@ from tidings.services.registry.state import IMPORT, READWRITE, Registry, not_in_
 from tidings.types import Json
 
 SCHEMA_BYTES_MAX = 900_000
-"""The largest schema with its metadata: a record of a topic has up to a megabyte."""
+"""The maximum size of a schema with its metadata, since a record is limited to a megabyte."""
 
 
 def register(registry: Registry, request: Request, subject: str) -> Reply:
-    """Give a schema a version in a subject, and an id if its content has none."""
+    """Register a schema as a new version, with a new id unless its content already has one."""
     check_name(subject)
     body = request.read(Body)
     new = schema_of(registry, subject, body)
@@ -48,13 +48,13 @@ def register(registry: Registry, request: Request, subject: str) -> Reply:
     check_new(parsed)
     is_normalized = _is_normalized(registry, request, subject)
     new = replace(new, schema=parsed.rendered("normalized") if is_normalized else parsed.text)
-    found = compare(registry, new, parsed)
-    if found.problems:
+    findings = compare(registry, new, parsed)
+    if findings.problems:
         raise Refused(
             40901,
             # Clients recognize this error by its first words.
             "Schema being registered is incompatible with an earlier schema for subject "
-            f'"{subject}": ' + "; ".join(found.problems),
+            f'"{subject}": ' + "; ".join(findings.problems),
         )
     new = replace(
         new,
@@ -63,7 +63,7 @@ def register(registry: Registry, request: Request, subject: str) -> Reply:
     )
     if (body.version or 0) > 0 and body.version != new.version:
         raise Refused(42201, f"The next version of subject '{subject}' is {new.version}")
-    return dataclasses.replace(_stored(registry, request, new), notes=found.notes)
+    return dataclasses.replace(_stored(registry, request, new), notes=findings.notes)
 
 
 def _is_asked_for(registry: Registry, known: SchemaVersion, body: Body) -> bool:
@@ -75,18 +75,18 @@ def _is_asked_for(registry: Registry, known: SchemaVersion, body: Body) -> bool:
 
 
 def _id_of(registry: Registry, new: SchemaVersion, parsed: ParsedSchema) -> int:
-    """Return the id of a content: one that it has already, or a new one (I3)."""
+    """Return the existing id of a schema's content, or a new one (I3)."""
     catalog, context = registry.catalog, context_of(new.subject)
     deleted = _known(registry, new, parsed, deleted=True)
     for each in [*catalog.same_content(new), *([] if deleted is None else [deleted])]:
-        # The id may belong to another schema, if a backup was restored beside newer schemas.
+        # The id may belong to another schema if a backup was restored on top of newer schemas.
         owner = catalog.owner(context, each.id)
         if owner is not None and same(owner, each):
             return each.id
-    found = catalog.next_id(context)
-    if found > VERSION_MAX:
+    next_id = catalog.next_id(context)
+    if next_id > VERSION_MAX:
         raise Refused(50001, f"All schema ids up to {VERSION_MAX} are used")
-    return found
+    return next_id
 
 
 def _import(registry: Registry, request: Request, new: SchemaVersion, body: Body) -> Reply:
@@ -171,8 +171,8 @@ def _known(
     return next(
         (
             each
-            for each, found in zip(versions, identities, strict=True)
-            if found == parsed.identity
+            for each, identity in zip(versions, identities, strict=True)
+            if identity == parsed.identity
         ),
         None,
     )

@@ -27,14 +27,14 @@ from tidings.services.registry.routes import handle
 from tidings.services.registry.state import Registry
 
 TIMEOUT_S = 30.0
-"""How long a registry may take to answer."""
+"""The timeout of a request to a registry."""
 
 _HOW_TO_CHANGE = (
     "Schemas are read-only. Start the console with --schema-registry URL to change them."
 )
 
 RESPONSE_BYTES_MAX = 64 * 1024 * 1024
-"""The longest response that is passed on: all schemas of a large registry."""
+"""The maximum size of a forwarded response: enough for all schemas of a large registry."""
 
 
 def remote_registry(connect: Callable[[], Awaitable[Cluster]], url: str | None) -> ASGIApp:
@@ -44,7 +44,7 @@ def remote_registry(connect: Callable[[], Awaitable[Cluster]], url: str | None) 
 
 
 class TopicRegistry:
-    """Answers read requests from the topic `_schemas` of a cluster."""
+    """Serves read requests from the topic `_schemas` of a cluster."""
 
     def __init__(self, connect: Callable[[], Awaitable[Cluster]]) -> None:
         """Read with the client that `connect` returns."""
@@ -54,11 +54,11 @@ class TopicRegistry:
         self._asking = asyncio.Lock()
 
     async def ask(self, request: Request, *, may_change: bool = True) -> Reply:
-        """Answer a request.
+        """Handle a request.
 
         Raises:
-            Refused: It gets an error instead.
-            Unavailable: The cluster does not answer.
+            Refused: The response is an error.
+            Unavailable: The cluster did not respond.
         """
         del may_change
         if request.method != "GET":
@@ -95,11 +95,11 @@ class UrlRegistry:
         )
 
     async def ask(self, request: Request, *, may_change: bool = True) -> Reply:
-        """Return the answer of the registry.
+        """Forward a request, and return the registry's response.
 
         Raises:
-            Refused: It is an error.
-            Unavailable: There is none.
+            Refused: The response is an error.
+            Unavailable: The registry did not respond.
         """
         del may_change
         return await asyncio.get_running_loop().run_in_executor(None, self.call, request)
@@ -131,14 +131,14 @@ class UrlRegistry:
 def _refused(error: HTTPError) -> Refused:
     """Return the error of a registry."""
     try:
-        told = msgspec.json.decode(error.read(RESPONSE_BYTES_MAX), type=_ErrorBody)
+        body = msgspec.json.decode(error.read(RESPONSE_BYTES_MAX), type=_ErrorBody)
     except (OSError, HTTPException, ValueError, RecursionError):
         return Refused(
             error.code, f"the schema registry responded with {error.code} {error.reason}"
         )
-    # Others than Confluent's may have codes that do not begin with the status.
-    is_usual = str(told.error_code).startswith(str(error.code))
-    return Refused(told.error_code if is_usual else error.code, told.message)
+    # Registries other than Confluent's may use codes that do not start with the status.
+    is_usual = str(body.error_code).startswith(str(error.code))
+    return Refused(body.error_code if is_usual else error.code, body.message)
 
 
 class _ErrorBody(msgspec.Struct):

@@ -60,10 +60,10 @@ ROUTES: dict[str, dict[str, Handler]] = {
 
 
 def handle(registry: Registry, request: Request) -> Reply:
-    """Answer a request.
+    """Route a request to its handler.
 
     Raises:
-        Refused: It gets an error instead.
+        Refused: The response is an error.
     """
     request = without_context(replace(request, path=[each for each in request.path if each]))
     parts = request.path
@@ -74,19 +74,19 @@ def handle(registry: Registry, request: Request) -> Reply:
             handler = handlers.get(request.method)
             if handler is None:
                 raise Refused(405, f"Method {request.method} is not allowed for this path")
-            told = [
+            arguments = [
                 subject_name(part) if name == "{subject}" else part
                 for name, part in zip(pattern, parts, strict=True)
                 if name.startswith("{")
             ]
-            return handler(registry, request, *told)
+            return handler(registry, request, *arguments)
     raise Refused(404, "HTTP 404 Not Found")
 
 
 @cache
 def _patterns() -> list[tuple[list[str], dict[str, Handler]]]:
-    found = [
+    patterns = [
         ([each for each in path.split("/") if each], routes) for path, routes in ROUTES.items()
     ]
-    # Names before parameters.
-    return sorted(found, key=lambda each: sum(name.startswith("{") for name in each[0]))
+    # Literal segments take precedence over parameters.
+    return sorted(patterns, key=lambda each: sum(name.startswith("{") for name in each[0]))

@@ -31,7 +31,7 @@ PATIENCE_S = 30.0
 """The timeout of a request."""
 
 RECORDS_AT_ONCE = 1000
-"""How many records are read before they are applied."""
+"""The number of records that are read before they are applied."""
 
 _POLICY = "cleanup.policy"
 _PARTITION = TopicPartition(TOPIC, 0)
@@ -67,16 +67,16 @@ class RegistryService:
         self._topic_id = b""
         self._next = 0
         self._reading = asyncio.Lock()
-        # Changes of one broker would only conflict with each other.
+        # Serializes this broker's changes, which would only conflict with each other.
         self._changing = asyncio.Lock()
 
     async def ask(self, request: Request, *, may_change: bool = True) -> Reply:
-        """Answer a request; its changes are durable on return.
+        """Handle a request. Its changes are durable when this returns.
 
-        Without `may_change`, requests that change something are refused.
+        Without `may_change`, requests that change something are rejected.
 
         Raises:
-            Refused: It gets an error instead.
+            Refused: The response is an error.
             Unavailable: Nothing was changed; try again later.
             Indeterminate: Something may have been changed.
         """
@@ -151,7 +151,7 @@ class RegistryService:
         """Read the topic to its end, or to an open transaction.
 
         Raises:
-            Unavailable: A store gave no answer, or the topic cannot be used.
+            Unavailable: A store did not respond, or the topic cannot be used.
         """
         async with self._reading:
             await self._engine.barrier()
@@ -176,13 +176,13 @@ class RegistryService:
 
     async def _read_to(self, end: int) -> None:
         start = max(self._next, self._engine.state.log_start_offset(_PARTITION))
-        found: list[Record] = []
+        records: list[Record] = []
         async for record in self._log.read(TOPIC, start=start):
-            found.append((record.key or b"", record.value))
-            if len(found) >= RECORDS_AT_ONCE:
-                await self._fold(found)
-                self._next, found = record.offset + 1, []
-        await self._fold(found)
+            records.append((record.key or b"", record.value))
+            if len(records) >= RECORDS_AT_ONCE:
+                await self._fold(records)
+                self._next, records = record.offset + 1, []
+        await self._fold(records)
         self._next = end
 
     async def _fold(self, records: list[Record]) -> None:

@@ -14,14 +14,14 @@ DEFAULT_LEVEL = "BACKWARD"
 
 
 class Level(NamedTuple):
-    """What a compatibility level checks of a new schema."""
+    """The checks that a compatibility level applies to a new schema."""
 
     reads_old: bool
-    """It reads what older ones wrote."""
+    """The new schema must read old data (backward)."""
     is_read: bool
-    """Older ones read what it writes."""
+    """Old schemas must read new data (forward)."""
     is_transitive: bool
-    """It applies to all older versions, not only the latest."""
+    """The checks cover all earlier versions, not only the latest."""
 
 
 LEVELS = {
@@ -36,7 +36,7 @@ LEVELS = {
 
 READWRITE, READONLY, IMPORT = "READWRITE", "READONLY", "IMPORT"
 READONLY_OVERRIDE = "READONLY_OVERRIDE"
-"""As the mode of a context it also applies to subjects that have their own."""
+"""As a context's mode, this also overrides the modes of its subjects."""
 
 MODES = (READWRITE, READONLY, READONLY_OVERRIDE, IMPORT)
 
@@ -54,14 +54,14 @@ class Registry:
         """The id of the Kafka cluster."""
 
     def names(self, subject: str) -> list[str]:
-        """Return where a client finds a subject: without a context, other contexts follow."""
+        """Return the names to try for a subject. An unqualified one may be in any context."""
         if subject.startswith(":"):
             return [subject]
         contexts = self.catalog.contexts()
         return [subject, *(within(each, subject) for each in contexts if each != DEFAULT_CONTEXT)]
 
     def version(self, subject: str, text: str, *, deleted: bool = False) -> SchemaVersion:
-        """Return the version of a subject that a client names; with `deleted` also a deleted one.
+        """Return the requested version of a subject. `deleted` includes soft-deleted ones.
 
         Raises:
             Refused: There is none.
@@ -73,10 +73,10 @@ class Registry:
             if live:
                 return live[-1]
             raise Refused(40402, "Version -1 not found.")
-        found = self.catalog.version(subject, number)
-        if found is None or (found.deleted and not deleted):
+        schema = self.catalog.version(subject, number)
+        if schema is None or (schema.deleted and not deleted):
             raise Refused(40402, f"Version {number} not found.")
-        return found
+        return schema
 
     def versions(self, subject: str, *, deleted: bool = False) -> Sequence[SchemaVersion]:
         """Return the versions of a subject.
@@ -84,12 +84,12 @@ class Registry:
         Raises:
             Refused: There are none.
         """
-        found = self.catalog.live(subject)
+        versions = self.catalog.live(subject)
         if deleted:
-            found = list(self.catalog.subjects.get(subject, {}).values())
-        if not found:
+            versions = list(self.catalog.subjects.get(subject, {}).values())
+        if not versions:
             raise Refused(40401, f"Subject '{subject}' not found.")
-        return found
+        return versions
 
     def setting(self, kind: str, subject: str | None) -> dict[str, Json]:
         """Return the effective settings of a subject.
@@ -99,9 +99,9 @@ class Registry:
         known = self.catalog.settings[kind]
         context = context_of(subject)
         shared = GLOBAL if context == DEFAULT_CONTEXT else f":{context}:"
-        found: dict[str, Json] = known.get(shared) or known.get(ALL_CONTEXTS) or {}
+        defaults: dict[str, Json] = known.get(shared) or known.get(ALL_CONTEXTS) or {}
         own = {} if subject == shared else known.get(subject, {})
-        return found | {name: value for name, value in own.items() if value is not None}
+        return defaults | {name: value for name, value in own.items() if value is not None}
 
     def level(self, subject: str) -> Level:
         """Return the compatibility level of a subject.
@@ -132,32 +132,32 @@ class Registry:
 def not_in_mode(subject: str | None, why: str) -> Refused:
     """Return the error for a request that the subject's mode forbids."""
     context = context_of(subject)
-    told = "" if context == DEFAULT_CONTEXT else f":{context}:"
-    return Refused(42205, f"Subject {subject or ''} in context {told} {why}")
+    prefix = "" if context == DEFAULT_CONTEXT else f":{context}:"
+    return Refused(42205, f"Subject {subject or ''} in context {prefix} {why}")
 
 
 def told(schema: SchemaVersion, request: Request) -> dict[str, Json]:
     """Return a version in the form that responses have."""
-    found: dict[str, Json] = {
+    fields: dict[str, Json] = {
         "subject": schema.subject,
         "version": schema.version,
         "id": schema.id,
         **content(schema, request),
     }
-    return found
+    return fields
 
 
 def content(schema: SchemaVersion, request: Request) -> dict[str, Json]:
     """Return the content of a schema, without subject and version."""
-    found: dict[str, Json] = {"schema": schema.schema}
+    fields: dict[str, Json] = {"schema": schema.schema}
     if request.knows_guids:
-        found["guid"] = guid_of(schema)
+        fields["guid"] = guid_of(schema)
     if schema.schema_type != "AVRO":
-        found["schemaType"] = schema.schema_type
+        fields["schemaType"] = schema.schema_type
     if schema.references:
-        found["references"] = schema.references
+        fields["references"] = schema.references
     if schema.metadata is not None:
-        found["metadata"] = schema.metadata
+        fields["metadata"] = schema.metadata
     if schema.rule_set is not None:
-        found["ruleSet"] = schema.rule_set
-    return found
+        fields["ruleSet"] = schema.rule_set
+    return fields

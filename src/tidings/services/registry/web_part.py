@@ -14,12 +14,12 @@ if TYPE_CHECKING:
     from starlette.types import ASGIApp
 
 PORT = 8081
-"""Where clients expect a registry."""
+"""The conventional port of a schema registry."""
 
 NAME = "schema registry"
 
 BODY_BYTES_MAX = 4 * 1024 * 1024
-"""The largest body of a request: schemas are text inside JSON, so that quotes take two bytes."""
+"""The maximum size of a request body. Schemas are strings inside JSON, so quotes take two bytes."""
 
 
 class BrokerRegistry:
@@ -33,7 +33,7 @@ class BrokerRegistry:
         self._made: ASGIApp | None = None
 
     def application(self, broker: Broker) -> "ASGIApp":
-        """Return the ASGI application; call it in a thread, as it imports much."""
+        """Return the ASGI application. Call this in a thread, because its imports are slow."""
         with self._making:
             if self._made is None:
                 self._made = _application(broker)

@@ -29,31 +29,31 @@ def routes(access: Access) -> list[Route]:
 
     async def brokers(_request: Request) -> Response:
         async with access.cluster() as cluster:
-            found = await cluster.metadata([])
-        return json_response({"brokers": sorted(each.node_id for each in found.brokers)})
+            metadata = await cluster.metadata([])
+        return json_response({"brokers": sorted(node.node_id for node in metadata.brokers)})
 
     async def topics(_request: Request) -> Response:
         async with access.cluster() as cluster:
-            found = await summaries(cluster)
-        return json_response([name for name, topic in found.items() if not topic.is_internal])
+            by_name = await summaries(cluster)
+        return json_response([name for name, topic in by_name.items() if not topic.is_internal])
 
     async def topic(request: Request) -> Response:
         name = request.path_params["topic"]
         async with access.cluster() as cluster:
-            found = _existing(await summaries(cluster, [name]), name)
+            summary = _existing(await summaries(cluster, [name]), name)
             configs = await all_configs(cluster, name) or []
-        values = {each.name: each.value for each in configs}
-        return json_response({"name": name, "configs": values, "partitions": _partitions(found)})
+        values = {config.name: config.value for config in configs}
+        return json_response({"name": name, "configs": values, "partitions": _partitions(summary)})
 
     async def partitions(request: Request) -> Response:
         name = request.path_params["topic"]
         async with access.cluster() as cluster:
-            found = _partitions(_existing(await summaries(cluster, [name]), name))
+            rows = _partitions(_existing(await summaries(cluster, [name]), name))
         if "partition" not in request.path_params:
-            return json_response(found)
-        for each in found:
-            if each["partition"] == request.path_params["partition"]:
-                return json_response(each)
+            return json_response(rows)
+        for row in rows:
+            if row["partition"] == request.path_params["partition"]:
+                return json_response(row)
         raise Failure(PARTITION_NOT_FOUND, "Partition not found.")
 
     async def offsets(request: Request) -> Response:

@@ -13,26 +13,27 @@ from tidings.stores.sqlite.rows import SCHEMA, boundary_crc
 from tidings.types import Slot
 
 APPLICATION_ID = 0x54444E47
-"""`TDNG`: marks a file of this program."""
+"""`TDNG`: identifies a Tidings file."""
 
 FORMAT_VERSION = 2
-"""Of new files. Version 1 differs only in its pages of 16 KiB, and is used as it is."""
+"""The format of new files. Version 1 differs only in its 16 KiB pages, and is used unchanged."""
 
 PAGE_BYTES = 4 * 1024
-"""Of new files. Each commit writes at least one whole page, however small its entry is.
+"""The page size of new files. Each commit writes at least one whole page.
 
 See docs/decisions/0010.
 """
 
 WAL_BYTES_MAX = 8 * 1024 * 1024
-"""A log that has grown so long is written into the file: after each few entries, or thousands."""
+"""The log size that triggers a checkpoint, which takes from a few entries to thousands."""
 
 WAL_BYTES_KEPT = 2 * WAL_BYTES_MAX
-"""To this size a log is cut when it begins anew. It is larger than most logs ever get: to cut one
-and let it grow again costs more than to write over it."""
+"""The size to which a log is truncated when it restarts. Most logs never reach it, because
+truncating and regrowing a log costs more than overwriting it.
+"""
 
 CACHE_KIBIBYTES = 4 * 1024
-"""Memory for pages, in each connection."""
+"""The page cache size of each connection."""
 
 BUSY_TIMEOUT_MS = 2000
 """How long the writer waits for readers: to open, to close and to restart the log."""
@@ -166,7 +167,7 @@ def connect_writer(path: Path, vfs: str | None = None) -> apsw.Connection:
         connection.execute("PRAGMA wal_autocheckpoint = 0")
         connection.execute(f"PRAGMA page_size = {PAGE_BYTES}")
         connection.execute(f"PRAGMA cache_size = -{CACHE_KIBIBYTES}")
-        # On macOS a plain sync ends in the disk's own cache.
+        # On macOS a plain fsync does not flush the disk's cache.
         connection.execute("PRAGMA fullfsync = ON")
         connection.execute("PRAGMA checkpoint_fullfsync = ON")
         is_new = _is_new(connection)
@@ -251,5 +252,5 @@ def _check_file(connection: apsw.Connection, path: Path) -> None:
 
 
 def quick_check(connection: apsw.Connection) -> list[str]:
-    """Return what SQLite finds wrong with the structure of the file."""
+    """Return the structural problems that SQLite finds in the file."""
     return [text for (text,) in connection.execute("PRAGMA quick_check") if text != "ok"]

@@ -27,17 +27,17 @@ _READ = "SELECT slot, entry, crc FROM slot WHERE slot >= ? ORDER BY slot LIMIT ?
 
 
 def entry_crc(entry: bytes) -> int:
-    """Return the checksum beside an entry."""
+    """Return the checksum that is stored with an entry."""
     return zlib.crc32(entry)
 
 
 def cell_crc(name: str, value: bytes) -> int:
-    """Return the checksum beside a cell's value."""
+    """Return the checksum that is stored with a cell."""
     return zlib.crc32(b"\0" + value, zlib.crc32(name.encode()))
 
 
 def boundary_crc(below: int) -> int:
-    """Return the checksum beside the boundary."""
+    """Return the checksum that is stored with the boundary."""
     return zlib.crc32(b"%d" % below)
 
 
@@ -62,11 +62,11 @@ def read_entries(connection: apsw.Connection, start: Slot, count_max: int) -> li
     """
     if start < read_boundary(connection):
         return Trimmed()
-    found: list[bytes] = []
+    entries: list[bytes] = []
     for slot, entry, crc in connection.execute(_READ, (start, count_max)):
-        check_slot(Slot(start + len(found)), slot, entry, crc)
-        found.append(entry)
-    return found
+        check_slot(Slot(start + len(entries)), slot, entry, crc)
+        entries.append(entry)
+    return entries
 
 
 def check_slot(expected: Slot, slot: int, entry: object, crc: object) -> None:

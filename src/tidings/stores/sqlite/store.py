@@ -61,7 +61,7 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 ENTRY_BYTES_MAX = 1024 * 1024
-"""As large as a message between nodes allows; larger ones are slower here than a blob."""
+"""The most that a message between nodes allows. Larger entries would be slower than a blob."""
 
 INLINE_BYTES_MAX = 64 * 1024
 """SQLite writes everything twice: into its log, and later into the file.
@@ -73,7 +73,8 @@ TRIM_STEP_SLOTS = 256
 """Rows that one transaction deletes, so that appends can run between two of them."""
 
 SECOND_LOOKS_AFTER_S = (0.05, 0.5)
-"""When to look again at what SQLite calls damaged: it says so of a disk that fails to read, too."""
+"""The delays before rechecking what SQLite reports as corrupt, which it also does for read errors.
+"""
 
 _APPEND = """
 INSERT INTO slot (slot, entry, crc)
@@ -95,7 +96,7 @@ ON CONFLICT (name) DO UPDATE SET value = excluded.value, crc = excluded.crc
 
 
 class SqliteOrderStore:
-    """Slots and cells in one file. Make it in the event loop that uses it."""
+    """Slots and cells in one file. Create it in the event loop that uses it."""
 
     entry_bytes_max = ENTRY_BYTES_MAX
     inline_bytes_max = INLINE_BYTES_MAX
@@ -113,7 +114,7 @@ class SqliteOrderStore:
             Unavailable: It cannot be opened, or SQLite is a version that damages files.
         """
         self._path, self._vfs = path, vfs
-        # Why nothing may be written any more; empty if writes are allowed.
+        # Why writes are disabled; empty if they are allowed.
         self._broken = ""
         try:
             self._writer_connection = _looking_again(lambda: connect_writer(path, vfs))
@@ -122,8 +123,7 @@ class SqliteOrderStore:
         self._reader_connection = _looking_again(lambda: connect_reader(path, vfs))
         with translated():
             self._page_bytes = page_bytes_of(self._writer_connection)
-        # The size of the log, which SQLite reports after each commit, and the one up to which its
-        # file has room.
+        # The size of the log, which SQLite reports after each commit, and its preallocated size.
         self._wal_bytes = self._wal_room_bytes = 0
         self._writer_connection.set_wal_hook(self._note_wal)
         self._writer = Threads("order writer", afterwards=self._tidy_log)
@@ -136,7 +136,7 @@ class SqliteOrderStore:
             return
         self._reader_connection.close()
         if self._broken:
-            # Pages in memory must not get into the file before they are surely in the log.
+            # Cached pages must not reach the file before they are definitely in the log.
             keep_log(self._writer_connection)
         with translated():
             # The last connection writes the whole log into the file.
@@ -203,7 +203,7 @@ class SqliteOrderStore:
     def _write(
         self, function: Callable[[], T], outcome: Callable[[], T | None] = lambda: None
     ) -> Awaitable[T]:
-        """Carry out a transaction; `outcome` returns its result if it happened, else None."""
+        """Run a transaction. `outcome` returns its result if it happened, otherwise None."""
         return self._writer.call(lambda: self._guarded(function, outcome))
 
     # On the writer's thread ---------------------------------------------------------------------
@@ -223,7 +223,7 @@ class SqliteOrderStore:
             return happened
 
     def _find_out(self, outcome: Callable[[], T | None], refusal: Unavailable) -> T | None:
-        """Return what a transaction that failed did all the same; None if it will never happen."""
+        """Return the result of a failed transaction that took effect, or None if it never will."""
         try:
             with translated():
                 self._wal_room_bytes = 0
@@ -255,10 +255,10 @@ class SqliteOrderStore:
 
     def _held(self, slot: Slot) -> Occupied | Trimmed | None:
         """Return why a slot cannot be filled; None if it can."""
-        found = read_entries(self._writer_connection, slot, 1)
-        if isinstance(found, Trimmed):
-            return found
-        return Occupied(found[0]) if found else None
+        entries = read_entries(self._writer_connection, slot, 1)
+        if isinstance(entries, Trimmed):
+            return entries
+        return Occupied(entries[0]) if entries else None
 
     def _move_boundary(self, below: Slot) -> None:
         connection = self._writer_connection
@@ -303,7 +303,7 @@ class SqliteOrderStore:
         return apsw.SQLITE_OK
 
     def _tidy_log(self) -> None:
-        """After each call, write a long log into the file, or make room in a short one."""
+        """After each call, checkpoint a long log, or preallocate space for a short one."""
         if self._broken:
             return
         if self._wal_bytes >= WAL_BYTES_MAX:
@@ -312,7 +312,7 @@ class SqliteOrderStore:
             self._make_room()
 
     def _make_room(self) -> None:
-        """Let the file of the log have twice the size of the log."""
+        """Extend the log file to twice the log's size."""
         self._wal_room_bytes = min(2 * self._wal_bytes, WAL_BYTES_MAX)
         try:
             with translated():
@@ -320,7 +320,7 @@ class SqliteOrderStore:
         except OSError as error:
             self._break(SyncFailed(f"the disk failed to sync: {error}"))
         except Unavailable:
-            # The log grows by itself. Later transactions find out what is wrong.
+            # The log can grow on demand. Later transactions will report any real problem.
             self._wal_room_bytes = WAL_BYTES_MAX
 
     def _checkpoint(self) -> None:

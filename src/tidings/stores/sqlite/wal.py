@@ -32,7 +32,7 @@ HEADER_BYTES = 32
 FRAME_HEADER_BYTES = 24
 
 _MAGIC_LITTLE, _MAGIC_BIG = 0x377F0682, 0x377F0683
-"""They show the byte order of the checksums."""
+"""The magic numbers, which indicate the byte order of the checksums."""
 
 TORN_COMMITS_MAX = 1
 """Only the last transaction can be torn."""
@@ -40,7 +40,7 @@ TORN_COMMITS_MAX = 1
 
 @dataclass(frozen=True, slots=True)
 class Wal:
-    """The state of the log, without SQLite."""
+    """The state of the log, read without SQLite."""
 
     path: Path
     page_bytes: int
@@ -52,7 +52,7 @@ class Wal:
 
 
 def look(path: Path) -> Wal | None:
-    """Read the log beside the file `path`; return None if there is none."""
+    """Read the log of the database at `path`, or return None if there is none."""
     log = _log_of(path)
     try:
         with log.open("rb") as file:
@@ -103,7 +103,7 @@ def _stored(data: bytes, position: int) -> Checksum:
 
 
 def _checksum(data: bytes, magic: int, before: Checksum) -> Checksum:
-    """Return SQLite's checksum of some bytes, which continues the former one."""
+    """Return SQLite's cumulative checksum, continuing from `before`."""
     words = struct.unpack(f"{'<' if magic == _MAGIC_LITTLE else '>'}{len(data) // 4}I", data)
     first, second = before
     for even, odd in zip(words[::2], words[1::2], strict=True):
@@ -113,13 +113,13 @@ def _checksum(data: bytes, magic: int, before: Checksum) -> Checksum:
 
 
 def frames_of(connection: apsw.Connection) -> int:
-    """Return how many frames of the log a connection uses that may write and has read."""
+    """Return the number of log frames in use by a writable connection that has read the file."""
     frames, _ = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_NOOP)
     return max(frames, 0)
 
 
 def frames_used(path: Path) -> int:
-    """Return the same for a read-only connection.
+    """Like `frames_of`, for a read-only connection.
 
     It is in the header of SQLite's index beside the log, in the machine's byte order.
     """
@@ -132,7 +132,7 @@ _FRAMES_END = 20
 
 
 def write_again(path: Path, vfs: str | None) -> None:
-    """Write the log of a process that was killed again, and sync it.
+    """Rewrite and sync the log of a process that was killed.
 
     If a sync had failed before, the system may consider bytes written that never reached the disk.
     What SQLite reads now must be on disk before anything is appended.
@@ -156,7 +156,7 @@ _STEP_BYTES = 64 * 1024
 
 
 def cut_off(connection: apsw.Connection, path: Path, page_bytes: int, vfs: str | None) -> None:
-    """Cut off all bytes beyond the end of the log, for good when this returns.
+    """Durably truncate all bytes beyond the end of the log.
 
     The connection is the writer's, and must not be in a transaction.
 
@@ -172,20 +172,20 @@ def cut_off(connection: apsw.Connection, path: Path, page_bytes: int, vfs: str |
 
 
 def lengthen(path: Path, size_bytes: int, vfs: str | None) -> None:
-    """Write zeros behind the log until it has this size, and sync them.
+    """Pad the log with zeros to this size, and sync them.
 
-    Transactions then write over them, and a sync takes half the time that it takes where the file
-    grows. SQLite and `look` take zeros for no frame, as they do what is left of a former log.
+    Transactions then overwrite them, which halves the time of a sync compared with a growing file.
+    SQLite and `look` ignore zeros, as they ignore the remains of an earlier log.
 
     Raises:
-        apsw.Error: The disk failed to write.
-        OSError: It failed to sync.
+        apsw.Error: The write failed.
+        OSError: The sync failed.
     """
     log = _log_of(path)
     with _opened(log, vfs) as file:
         for position in range(file.xFileSize(), size_bytes, _STEP_BYTES):
             file.xWrite(bytes(min(_STEP_BYTES, size_bytes - position)), position)
-    # Not by `xSync`, which would hold up all of Python meanwhile.
+    # Not through `xSync`, which would hold the GIL.
     with log.open("r+b") as synced:
         os.fsync(synced.fileno())
 
@@ -242,11 +242,11 @@ def _hang_together(log: Wal, frames: int, lost: list[int]) -> bool:
                 break
             stored = _stored(frame, 16)
             # Either the frame before is damaged, or its checksum.
-            found = {_checksum(frame[:8] + frame[24:], magic, each) for each in before}
-            if stored not in found:
+            checksums = {_checksum(frame[:8] + frame[24:], magic, previous) for previous in before}
+            if stored not in checksums:
                 chain = 0
             chain += number in lost
             if chain > TORN_COMMITS_MAX:
                 return True
-            before = {stored, *found} if len(found) == 1 else {stored}
+            before = {stored, *checksums} if len(checksums) == 1 else {stored}
     return False

@@ -32,7 +32,7 @@ class TimeOuts:
         """
         unwatched_s = now_s - self._looked_s
         before, self._ends_s, self._looked_s = self._ends_s, {}, now_s
-        found = []
+        expired = []
         for name, known in transactions:
             key = name, known.producer_id, known.number
             end_s = before.get(key)
@@ -41,5 +41,5 @@ class TimeOuts:
                 end_s = now_s - age_s + known.timeout_ms / 1000
             self._ends_s[key] = end_s
             if end_s <= now_s:
-                found.append((name, known))
-        return found
+                expired.append((name, known))
+        return expired

@@ -43,13 +43,13 @@ from tidings.topics.transactions.time_outs import TimeOuts
 from tidings.types import TopicPartition
 
 TRIES_MAX = 3
-"""How often a request is tried if the journal is ahead of this node's state."""
+"""The maximum number of attempts when the journal is ahead of this node's state."""
 
 CHECK_INTERVAL_S = 1.0
-"""The time between two searches for transactions that are open for too long."""
+"""The interval between checks for timed-out transactions."""
 
 FORGET_INTERVAL_S = 3600.0
-"""The time between two searches for unused transactional ids."""
+"""The interval between checks for unused transactional ids."""
 
 ID_EXPIRATION_MS = 7 * 24 * 60 * 60 * 1000
 """Transactional ids that are idle for this time are forgotten (transactional.id.expiration.ms)."""
@@ -62,11 +62,11 @@ STATE_NAMES = {
 }
 """Kafka's names for the states of a transactional id.
 
-Kafka has more, because ending takes time there.
+Kafka has more states, because ending a transaction takes time there.
 """
 
 _ENDED = (Fenced, NoTransaction, ProducerFenced)
-"""What a producer is told after the end of its transaction."""
+"""The errors that a producer gets after its transaction has ended."""
 
 T = TypeVar("T")
 
@@ -126,14 +126,14 @@ class TransactionCoordinator:
         partitions: Sequence[TopicPartition] = (),
         groups: Sequence[str] = (),
     ) -> bool:
-        """Add partitions and groups to a transaction; begin one if none is open.
+        """Add partitions and groups to a transaction, and begin one if none is open.
 
-        Return False if nothing was added because the producer has ended the transaction that was
-        meant, or because this node was behind the journal. A client that still waits asks again. If
-        this node tried again, it could begin a transaction that no client ends.
+        Returns False if nothing was added, because the producer has ended the intended transaction
+        or this node was behind the journal. A client that is still waiting retries. If this node
+        retried, it could begin a transaction that no client ends.
 
         Raises:
-            UnknownTopicOrPartition: One of them does not exist; none was added.
+            UnknownTopicOrPartition: One of the partitions does not exist. None was added.
             UnknownProducer, ProducerFenced: The transactional id is not this producer's.
         """
         named = await self.name(transaction)
@@ -148,25 +148,26 @@ class TransactionCoordinator:
         return True
 
     async def name(self, transaction: InTransaction) -> InTransaction | None:
-        """Return what a request claims, with the number of the transaction that it means now.
+        """Bind a request to the number of the producer's current transaction.
 
-        Older clients keep their epoch. So if the operation comes late, nothing else tells that it
-        does not belong to the transaction that is open then.
+        Older clients keep their epoch. If their operation is delayed, only this number shows that
+        it does not belong to the transaction that is open by then.
 
-        Return None if this node was behind the journal, and does not know what was meant. It has
-        caught up: a client that still waits asks again.
+        Returns None if this node was behind the journal, and so cannot tell which transaction was
+        meant. It has now caught up, and a client that is still waiting retries.
         """
         number = self._number_for(transaction)
         if number == ANY_TRANSACTION:
             await self._log.barrier()
-            # If the producer is still unknown, the journal refuses whatever it wants.
+            # If the producer is still unknown, the journal rejects the operation.
             return transaction if self._number_for(transaction) == ANY_TRANSACTION else None
         return replace(transaction, number=number)
 
     def _number_for(self, transaction: InTransaction) -> int:
-        """Return the number that a request means; `ANY_TRANSACTION` if its producer is unknown.
+        """Return the number of the transaction that a request refers to.
 
-        The same while an older node may be left, which does not know these numbers.
+        It is `ANY_TRANSACTION` if the producer is unknown, or while an older node that does not
+        support these numbers may still be running.
         """
         known = self._known(transaction.transactional_id)
         holder = transaction.producer_id, transaction.epoch
@@ -236,7 +237,7 @@ class TransactionCoordinator:
         return True
 
     def reason_of(self, error: TidingsError, transactional_id: str | None, holder: Identity) -> str:
-        """Return why a producer was refused, in words for its user."""
+        """Return a user-facing explanation of why a producer was rejected."""
         known = self._known(transactional_id) if transactional_id else None
         is_ended = known is not None and known.was_overdue and known.former == holder
         if known is None or not is_ended or not isinstance(error, _ENDED):
@@ -247,7 +248,7 @@ class TransactionCoordinator:
         )
 
     async def _try(self, request: Callable[[], Awaitable[T]]) -> T:
-        """Do something based on this node's state; repeat it if the journal was ahead."""
+        """Run a request based on this node's state, and retry if the journal was ahead."""
         for _ in range(TRIES_MAX - 1):
             try:
                 return await request()
@@ -262,14 +263,14 @@ class TransactionCoordinator:
         return known.number if known is not None and is_open else None
 
     def _answer_repeat(self, request: EndTransaction) -> TransactionEnded:
-        """Answer from the state if there is nothing to end, or if it has ended already.
+        """Respond from the state if there is nothing to end, or if it has already ended.
 
         The journal must not get this request: the producer continues with the same epoch, so a
         delayed operation could end its next transaction.
         """
-        found = self._log.state.transactions.check_end(request)
-        if isinstance(found, Refused):
-            raise refusal(found)
+        outcome = self._log.state.transactions.check_end(request)
+        if isinstance(outcome, Refused):
+            raise refusal(outcome)
         known = self._log.state.transactions.by_id[request.transactional_id]
         return TransactionEnded(*known.identity)
 
@@ -296,8 +297,7 @@ class TransactionCoordinator:
         number: int,
     ) -> EndTransaction:
         producer_id, epoch = holder
-        # A client may claim any epoch. One that nobody can hold is refused, so its marker counts
-        # for nothing.
+        # A client may claim any epoch. An impossible one is rejected, so its marker is never used.
         marked_epoch = min(epoch, EPOCH_MAX) + raises_epoch
         data = marker(producer_id, marked_epoch, is_commit=is_commit, now_ms=self._clock.now_ms())
         return EndTransaction(
@@ -319,7 +319,7 @@ class TransactionCoordinator:
             await asyncio.sleep(CHECK_INTERVAL_S)
 
     async def abort_overdue(self) -> None:
-        """Abort transactions after their timeout. Failures are tried again in the next round."""
+        """Abort timed-out transactions. Failures are retried in the next round."""
         overdue = self._time_outs.overdue(
             self._log.state.transactions.open,
             now_s=asyncio.get_running_loop().time(),
@@ -341,7 +341,7 @@ class TransactionCoordinator:
                 )
 
     async def forget_idle(self) -> None:
-        """Forget transactional ids that were not used for long."""
+        """Forget transactional ids that have expired."""
         before_ms = self._clock.now_ms() - self._id_expiration_ms
         idle = [
             (name, *known.identity)
