@@ -158,7 +158,7 @@ def reset(
             return
         if not yes:
             confirm(f"Move {group} in {counted(len(moves), 'partition')}?")
-        new = {(each.topic, each.partition): each.new for each in moves}
+        new = {(move.topic, move.partition): move.new for move in moves}
         await (move_share_group if kind == admin.SHARE else commit_all)(cluster, group, new)
         say(f"moved {group} in {counted(len(moves), 'partition')}", err=True)
 
@@ -185,18 +185,18 @@ async def _offsets(
     if kind == admin.SHARE:
         return await share_group_offsets(cluster, group, places or None)
     offsets = await group_offsets(cluster, group, places)
-    return [each for each in offsets if topics is None or each.topic in topics]
+    return [position for position in offsets if topics is None or position.topic in topics]
 
 
 def _choose(
     offsets: Sequence[GroupOffset], numbers: Sequence[int], topics: Sequence[str]
 ) -> list[GroupOffset]:
     """Return the partitions that `--partition` selects, by default all."""
-    known = {each.partition for each in offsets}
+    known = {position.partition for position in offsets}
     for number in numbers:
         if number not in known:
             raise click.ClickException(f"{topics[0]} has no partition {number}")
-    return [each for each in offsets if not numbers or each.partition in numbers]
+    return [position for position in offsets if not numbers or position.partition in numbers]
 
 
 async def _destinations(
@@ -205,29 +205,31 @@ async def _destinations(
     """Return the requested offset of each partition."""
     match target:
         case "beginning":
-            return {(each.topic, each.partition): each.start for each in offsets}
+            return {(position.topic, position.partition): position.start for position in offsets}
         case Shift(records):
             return {
-                (each.topic, each.partition): each.committed + records
-                for each in offsets
-                if each.committed is not None
+                (position.topic, position.partition): position.committed + records
+                for position in offsets
+                if position.committed is not None
             }
         case datetime():
             # Clamp times before 1970, because Kafka gives negative timestamps special meanings.
             return await offsets_at(cluster, offsets, max(epoch_ms(target), 0))
-        case int() if target >= EPOCH_MS_MIN and all(target > each.end for each in offsets):
+        case int() if target >= EPOCH_MS_MIN and all(target > position.end for position in offsets):
             return await offsets_at(cluster, offsets, target)
         case int():
-            if all(target > each.end for each in offsets) and (hint := epoch_seconds_hint(target)):
+            if all(target > position.end for position in offsets) and (
+                hint := epoch_seconds_hint(target)
+            ):
                 raise click.ClickException(hint)
-            return {(each.topic, each.partition): target for each in offsets}
+            return {(position.topic, position.partition): target for position in offsets}
         case _:
-            return {(each.topic, each.partition): each.end for each in offsets}
+            return {(position.topic, position.partition): position.end for position in offsets}
 
 
 def _moves_to(offsets: Sequence[GroupOffset], wanted: Mapping[Place, int]) -> list[Move]:
     """Return the moves to these offsets, clamped to the range of each partition."""
-    known = {(each.topic, each.partition): each for each in offsets}
+    known = {(position.topic, position.partition): position for position in offsets}
     moves = []
     for place, offset in sorted(wanted.items()):
         current = known.get(place)
@@ -245,16 +247,16 @@ def _moves_to(offsets: Sequence[GroupOffset], wanted: Mapping[Place, int]) -> li
 
 def _say(moves: Sequence[Move], *, as_json: bool) -> None:
     if as_json:
-        say_json([each._asdict() for each in moves])
+        say_json([move._asdict() for move in moves])
         return
-    rows = [(*each[:2], "-" if each.old is None else each.old, each.new) for each in moves]
+    rows = [(*move[:2], "-" if move.old is None else move.old, move.new) for move in moves]
     say_table(("TOPIC", "PARTITION", "OLD", "NEW"), rows)
 
 
 def _say_csv(moves: Sequence[Move]) -> None:
     text = io.StringIO()
     writer = csv.writer(text, lineterminator="\n")
-    writer.writerows((each.topic, each.partition, each.new) for each in moves)
+    writer.writerows((move.topic, move.partition, move.new) for move in moves)
     for line in text.getvalue().splitlines():
         say(line)
 

@@ -77,9 +77,15 @@ async def _lags(cluster: Cluster, group: admin.GroupInfo) -> list[admin.Lag]:
     if group.type == admin.SHARE:
         return await admin.share_lags(cluster, group.group)
     return [
-        admin.Lag(each.topic, each.partition, each.committed, each.end, each.lag - each.beyond_end)
-        for each in await group_offsets(cluster, group.group)
-        if each.committed is not None
+        admin.Lag(
+            position.topic,
+            position.partition,
+            position.committed,
+            position.end,
+            position.lag - position.beyond_end,
+        )
+        for position in await group_offsets(cluster, group.group)
+        if position.committed is not None
     ]
 
 

@@ -33,9 +33,9 @@ def principal_of(text: str) -> str:
 def operations_on(*kinds: ResourceType) -> list[Operation]:
     """Return the operations that apply to any of these resource types, with `ALL` first."""
     return [
-        each
-        for each in Operation
-        if each is Operation.ALL or any(OPERATIONS_OF[kind] >> each & 1 for kind in kinds)
+        operation
+        for operation in Operation
+        if operation is Operation.ALL or any(OPERATIONS_OF[kind] >> operation & 1 for kind in kinds)
     ]
 
 

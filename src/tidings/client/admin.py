@@ -301,10 +301,10 @@ async def share_lags(cluster: Cluster, group: str) -> list[Lag]:
         for topic in found.topics:
             leaders = await cluster.leaders(topic.topic_name)
             ends = await offsets(cluster, topic.topic_name, leaders, LATEST)
-            for each in topic.partitions:
-                place = topic.topic_name, each.partition_index
-                end = ends[each.partition_index]
-                lags.append(Lag(*place, each.start_offset, end, getattr(each, "lag", -1)))
+            for partition in topic.partitions:
+                place = topic.topic_name, partition.partition_index
+                end = ends[partition.partition_index]
+                lags.append(Lag(*place, partition.start_offset, end, getattr(partition, "lag", -1)))
         return lags
 
     return await patiently(find, _PASSING)

@@ -67,7 +67,7 @@ def cluster_state(url: str, security: ClientSecurity = OPEN) -> ClusterState:
         )
     with ThreadPoolExecutor(ASKED_AT_ONCE_MAX) as threads:
         scheme = "https" if url.startswith("https:") or security.tls is not None else "http"
-        urls = [each["metrics"] and f"{scheme}://{each['metrics']}" for each in brokers]
+        urls = [broker["metrics"] and f"{scheme}://{broker['metrics']}" for broker in brokers]
         answers = list(threads.map(partial(_ask, security), urls))
     pages = [answer.page for answer in answers if answer.page is not None]
     foremost = max((_slot(page, "tidings_journal_next_slot") for page in pages), default=0)

@@ -127,12 +127,12 @@ class Browsing(Generic[T]):
     @property
     def is_over(self) -> bool:
         """Whether everything was searched and returned."""
-        return not any(each.left or each.ready for each in self._partitions)
+        return not any(partition.left or partition.ready for partition in self._partitions)
 
     @property
     def reached_ms(self) -> int | None:
         """The time up to which all partitions were searched; None if one was not searched."""
-        times = [each.reached_ms for each in self._partitions if each.left]
+        times = [partition.reached_ms for partition in self._partitions if partition.left]
         if not times or None in times:
             return None
         known = [time for time in times if time is not None]
@@ -141,14 +141,14 @@ class Browsing(Generic[T]):
     def rest(self) -> dict[int, range]:
         """Return the spans from which another search can resume this one."""
         spans = {}
-        for each in self._partitions:
-            left = each.left
-            if each.ready and self._newest_first:
-                left = range(left.start, each.ready[0].offset + 1)
-            elif each.ready:
-                left = range(each.ready[0].offset, left.stop)
+        for partition in self._partitions:
+            left = partition.left
+            if partition.ready and self._newest_first:
+                left = range(left.start, partition.ready[0].offset + 1)
+            elif partition.ready:
+                left = range(partition.ready[0].offset, left.stop)
             if left:
-                spans[each.number] = left
+                spans[partition.number] = left
         return spans
 
     async def step(self, count: int) -> list[Match[T]]:
@@ -159,7 +159,7 @@ class Browsing(Generic[T]):
             Unavailable: A broker did not respond.
         """
         head = self._head()
-        behind = [each for each in self._partitions if self._may_precede(each, head)]
+        behind = [partition for partition in self._partitions if self._may_precede(partition, head)]
         if behind:
             loop = asyncio.get_running_loop()
             begin_s = loop.time()
@@ -169,7 +169,9 @@ class Browsing(Generic[T]):
         matches: list[Match[T]] = []
         while len(matches) < count:
             head = self._head()
-            if head is None or any(self._may_precede(each, head) for each in self._partitions):
+            if head is None or any(
+                self._may_precede(partition, head) for partition in self._partitions
+            ):
                 break
             matches.append(head.ready.popleft())
         return matches
@@ -185,7 +187,7 @@ class Browsing(Generic[T]):
 
     def _head(self) -> _Partition[T] | None:
         """Return the partition whose buffered match comes next."""
-        ready = [each for each in self._partitions if each.ready]
+        ready = [partition for partition in self._partitions if partition.ready]
         if not ready:
             return None
         choose = max if self._newest_first else min
@@ -202,7 +204,7 @@ class Browsing(Generic[T]):
 
     async def _look(self, partitions: Sequence[_Partition[T]]) -> None:
         """Search the next window of some partitions."""
-        windows = {each.number: self._next_window(each.left) for each in partitions}
+        windows = {partition.number: self._next_window(partition.left) for partition in partitions}
         positions = {number: window.start for number, window in windows.items()}
         matches: dict[int, list[Match[T]]] = {number: [] for number in windows}
         times: dict[int, list[int]] = {number: [] for number in windows}
@@ -213,7 +215,7 @@ class Browsing(Generic[T]):
             fetched = await fetch_marked(
                 self._cluster, self._topic, self._leaders, positions, partition_bytes=size_bytes
             )
-            if not any(each.data for each in fetched):
+            if not any(result.data for result in fetched):
                 # The rest was deleted since the end offset was read.
                 break
             for one in fetched:

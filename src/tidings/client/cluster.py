@@ -137,7 +137,7 @@ class Cluster:
     @property
     def is_open(self) -> bool:
         """Whether all connections are still open, as far as the client knows."""
-        return all(each.is_open for each in [self.first, *self._connections.values()])
+        return all(connection.is_open for connection in [self.first, *self._connections.values()])
 
     def close(self) -> None:
         """Close all connections."""

@@ -145,14 +145,16 @@ async def fetch_marked(
         max_wait_ms=max_wait_ms,
     )
     # Committed records end before the first open transaction.
-    marked = [Marked(*each) for each in committed if each.data]
-    empty = {each.partition: wanted[each.partition] for each in committed if not each.data}
+    marked = [Marked(*fetched) for fetched in committed if fetched.data]
+    empty = {
+        fetched.partition: wanted[fetched.partition] for fetched in committed if not fetched.data
+    }
     if not empty:
         return marked
     others = await fetch(
         cluster, topic, leaders, empty, partition_bytes=partition_bytes, max_wait_ms=0
     )
-    return marked + [Marked(*each, is_open=True) for each in others]
+    return marked + [Marked(*fetched, is_open=True) for fetched in others]
 
 
 async def _fetch_from(cluster: Cluster, leader: int, topic: str, **wanted: object) -> list[Fetched]:

@@ -59,8 +59,8 @@ class CheckedCoordinator:
 def _error_codes(answer: object) -> Iterator[int]:
     """Return all error codes in a response, at any depth."""
     if isinstance(answer, tuple):
-        for each in answer:
-            yield from _error_codes(each)
+        for item in answer:
+            yield from _error_codes(item)
     elif isinstance(answer, msgspec.Struct):
         for name in answer.__struct_fields__:
             value = getattr(answer, name)

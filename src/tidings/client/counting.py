@@ -74,7 +74,9 @@ class RecordCounts:
                 await _read(cluster, leader, by_topic, counts)
         for place, (topic, _) in places.items():
             self._known[topic.name, topic.topic_id, place[1]] = counts[place]
-        return {place: each.records + ends[place] - each.end for place, each in counts.items()}
+        return {
+            place: counted.records + ends[place] - counted.end for place, counted in counts.items()
+        }
 
     def _counted(self, topic: TopicSummary, place: Place, start: int, size_bytes: int) -> _Counted:
         """Return a partition's cached count, or start over if records were deleted since."""

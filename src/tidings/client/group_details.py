@@ -212,12 +212,12 @@ async def offsets_at(
     cluster: Cluster, places: Sequence[GroupOffset], timestamp_ms: int
 ) -> dict[Place, int]:
     """Return each partition's first offset at or after a time, or its end if there is none."""
-    topics = await summaries(cluster, dict.fromkeys(each.topic for each in places))
+    topics = await summaries(cluster, dict.fromkeys(position.topic for position in places))
     offsets = await offsets_of(cluster, topics.values(), timestamp_ms)
     return {
-        (each.topic, each.partition): each.end if offset < 0 else offset
-        for each in places
-        if (offset := offsets.get((each.topic, each.partition))) is not None
+        (position.topic, position.partition): position.end if offset < 0 else offset
+        for position in places
+        if (offset := offsets.get((position.topic, position.partition))) is not None
     }
 
 

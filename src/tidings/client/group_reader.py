@@ -286,8 +286,8 @@ class GroupReader:
             )
         except* BrokerRefused as refused:
             if any(
-                isinstance(each, BrokerRefused) and each.code != ErrorCode.offset_out_of_range
-                for each in refused.exceptions
+                isinstance(error, BrokerRefused) and error.code != ErrorCode.offset_out_of_range
+                for error in refused.exceptions
             ):
                 raise
         places = [(topic, number) for number in wanted]

@@ -30,7 +30,7 @@ async def quotas(cluster: Cluster) -> list[Quota]:
     listed = [
         Quota(
             {part.entity_type: part.entity_name for part in entry.entity},
-            {each.key: each.value for each in entry.values},
+            {quota.key: quota.value for quota in entry.values},
         )
         for entry in answer.entries or ()
     ]

@@ -26,10 +26,10 @@ async def share_group_offsets(
     (found,) = answer.groups
     check(f"group {group}", found.error_code, found.error_message)
     known = {
-        (topic.topic_name, each.partition_index): each.start_offset
+        (topic.topic_name, row.partition_index): row.start_offset
         for topic in found.topics
-        for each in topic.partitions
-        if each.start_offset != NOT_READ_YET
+        for row in topic.partitions
+        if row.start_offset != NOT_READ_YET
     }
     return await placed(cluster, sorted(known if places is None else places), known)
 
@@ -49,6 +49,6 @@ async def move_share_group(cluster: Cluster, group: str, offsets: Mapping[Place,
     answer = await coordinator.ask("alter_share_group_offsets", group_id=group, topics=topics)
     check(f"group {group}", answer.error_code, answer.error_message)
     for topic in answer.responses:
-        for each in topic.partitions:
-            what = f"partition {each.partition_index} of {topic.topic_name}"
-            check(what, each.error_code, each.error_message)
+        for row in topic.partitions:
+            what = f"partition {row.partition_index} of {topic.topic_name}"
+            check(what, row.error_code, row.error_message)

@@ -21,7 +21,8 @@ from tidings.core.entry import ProducerStamp
 from tidings.types import Offset
 
 REMEMBERED_BATCHES = 5
-"""As many as a Kafka producer may have in flight (max.in.flight.requests.per.connection)."""
+"""The number of batches that a producer may have in flight (max.in.flight.requests.per.connection).
+"""
 
 SEQUENCE_MODULUS = 2**31
 
@@ -57,7 +58,7 @@ class Producers:
     __slots__ = ("known",)
 
     def __init__(self, known: dict[int, Producer] | None = None) -> None:
-        # Producer id to what is known of it. Grows by `record`, shrinks by `forget`.
+        # By producer id. `record` adds entries, and `forget` removes them.
         self.known = known or {}
 
     def check(
@@ -75,7 +76,8 @@ class Producers:
         recent = producer.recent
         if stamp.epoch == producer.epoch and recent:
             newest = recent[-1].last_sequence
-            # Sequences wrap. While those remembered did not, a higher one repeats none of them.
+            # Sequences wrap around. As long as the remembered ones have not, a higher one is no
+            # duplicate.
             if sequence == newest + 1 and recent[0].base_sequence <= newest:
                 return None
         return self._check_closely(producer, stamp, record_count)
@@ -97,7 +99,7 @@ class Producers:
     def record(
         self, stamp: ProducerStamp, record_count: int, base_offset: Offset, placed_ms: int
     ) -> None:
-        """Remember a batch that `check` let pass and that was placed."""
+        """Remember a batch that passed `check` and was appended."""
         producer = self.known.get(stamp.producer_id)
         if producer is None or producer.epoch != stamp.epoch:
             assert producer is None or producer.epoch < stamp.epoch, f"R3: {producer} {stamp}"
@@ -118,9 +120,9 @@ class Producers:
             self.known[producer_id] = Producer(epoch, ended_ms, [])
 
     def forget(self, before_ms: int, kept: Container[int] = ()) -> int | None:
-        """Drop the producers that placed nothing since `before_ms`, except those to be kept.
+        """Drop the producers that have been idle since `before_ms`, except those in `kept`.
 
-        Return the time at which the next one to be dropped placed its last batch, if any is left.
+        Returns the last append time of the next producer to expire, if any is left.
         """
         idle: list[int] = []
         next_ms = None

@@ -67,10 +67,10 @@ class ProducerRegistered(msgspec.Struct, frozen=True, gc=False):
 
 
 class TransactionEnded(msgspec.Struct, frozen=True, gc=False):
-    """The transaction has ended as asked, now or before."""
+    """The transaction has ended as requested, now or earlier."""
 
     producer_id: int
-    """The producer id and epoch with which the producer goes on."""
+    """The producer id and epoch with which the producer continues."""
     epoch: int
     partitions: tuple[TopicPartition, ...] = ()
     """The partitions that got a marker."""

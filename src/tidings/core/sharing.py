@@ -208,7 +208,7 @@ class SharePartition:
         for first, last in batches:
             if is_over:
                 break
-            # Offsets between batches have no records any more.
+            # Offsets between batches no longer have records.
             self._extend(first - 1, RecordState.ARCHIVED)
             self._archive_available(expected, first - 1)
             self._extend(min(last, room_end), RecordState.AVAILABLE)

@@ -106,11 +106,10 @@ from tidings.core.usual_appends import fold_usual
 from tidings.types import Offset, Slot, TopicPartition
 
 PRODUCER_IDS_PER_MS = 1000
-"""A new producer id is at least the time at which it is given out, times this.
+"""A new producer id is at least its allocation time in milliseconds, times this.
 
-So a producer that outlives a broker in memory, or the data since a backup that was restored, does
-not share its id with a newer one.
-JavaScript can count up to the product until the year 2255.
+A producer that outlives an in-memory broker, or data lost by restoring a backup, therefore never
+shares its id with a newer one. The product fits a JavaScript number until the year 2255.
 """
 
 PRODUCER_IDLE_MS_MAX = 24 * 60 * 60 * 1000
@@ -123,16 +122,16 @@ COMPACTED_PAGE_BYTES = 1024 * 1024
 """A page of this size ends when records in it are compacted. Part of the stored format."""
 
 PRUNED_AT_ONCE = 1000
-"""Partitions or committed offsets for one step of pruning, which takes about a millisecond."""
+"""The number of partitions or committed offsets per pruning step, which takes about 1 ms."""
 
 Applied = tuple[Submission, list[Result] | None]
-"""A submission with its results; None when it was dropped (repeated, or not at its time).
+"""A submission with its results, or None if it was dropped as a duplicate or outside its slots.
 
-If it names a blob that is not reserved, all its operations are refused.
+If it refers to a blob that is not reserved, all its operations are rejected.
 """
 
 _Place = tuple[Slot, int, int]
-"""Slot, submission and operation: the place of an operation in the journal."""
+"""The position of an operation in the journal: slot, submission and operation."""
 
 _UNKNOWN = Refused(Reason.UNKNOWN_TOPIC_OR_PARTITION)
 _INVALID = Refused(Reason.INVALID)
@@ -161,23 +160,23 @@ class State:
         shared: SharedDocuments | None = None,
     ) -> None:
         self.page_format = page_format
-        # Compiled code for some of what `apply` does; None if there is none.
+        # The compiled fast path of `apply`, or None.
         self.fold_usual = fold_usual
         # The format level (Z1).
         self.level = FIRST_LEVEL
         # The slot whose entry is applied next.
         self.next_slot = Slot(0)
-        # The page that is sealed next: its number, its first slot, and what is in it.
+        # The page that is sealed next: its number, its first slot, and its contents.
         self.open_page = 0
         self.open_slot = Slot(0)
         self._open_batches = 0
         self._open_bytes = 0
         self._open_stored_bytes = 0
         self._open_blobs: dict[str, None] = {}
-        # Whether the current slot ends it, although it has room.
+        # Whether the current slot ends the page early.
         self._ends_early = False
         self._topics = topics or Topics()
-        # Partitions that ever got records; the others of a topic are empty.
+        # The partitions that have ever had records. A topic's other partitions are empty.
         self.partitions: dict[TopicPartition, Partition] = {}
         self._groups = groups or Groups()
         self.next_producer_id = 0
@@ -195,7 +194,7 @@ class State:
         self.origins: dict[str, tuple[int, Slot]] = {}
         # Pages sealed but not known to be durable, oldest first.
         self.unwritten: dict[int, Page] = {}
-        # Some of them as their blobs have them; see `page_as_stored`.
+        # Some of those pages in their stored form; see `page_as_stored`.
         self._as_stored: dict[int, Page] = {}
         # The number of durable pages, which include their segments, and the first slot after them.
         self.durable_pages = 0
@@ -234,8 +233,8 @@ class State:
         """Apply all operations of a submission; return the result of each."""
         operations, now_ms = submission.operations, self._now_ms
         results: list[Result] = []
-        # How many operations to apply here before the compiled code is asked again. Unusual ones
-        # come together, such as those of transactions.
+        # The number of operations to apply in Python before trying the compiled code again. Unusual
+        # operations, such as those of transactions, come in runs.
         here = 1 if self.fold_usual else len(operations)
         while len(results) < len(operations):
             if self.fold_usual is not None:
@@ -258,7 +257,7 @@ class State:
 
     @property
     def open_stored_bytes(self) -> int:
-        """About how many bytes go with the page that is sealed next; see `pages.stored_size`."""
+        """The approximate size of the page that is sealed next; see `pages.stored_size`."""
         return self._open_stored_bytes
 
     @property
@@ -453,7 +452,7 @@ class State:
         return Placed(base)
 
     def _note_batch(self, name: TopicPartition, where: InEntry | InBlob) -> None:
-        """Count a batch that a partition has got, for the page that is open."""
+        """Count an appended batch toward the open page."""
         size_bytes = where.size_bytes
         self._touched[name] = None
         self._count_batches(1, size_bytes, size_bytes if isinstance(where, InEntry) else 0)
@@ -467,7 +466,7 @@ class State:
     # Transactions -------------------------------------------------------------------------------
 
     def _follow_time(self) -> None:
-        """Let the next producer id be at least the time."""
+        """Advance the next producer id to at least the current time."""
         now = self._now_ms * PRODUCER_IDS_PER_MS
         self.next_producer_id = max(self.next_producer_id, now)
 
@@ -564,7 +563,7 @@ class State:
         known = self.transactions.by_id[operation.transactional_id]
         if found is None:
             return TransactionEnded(known.producer_id, known.epoch)
-        # From level 7 on, a topic may be gone that the transaction has written to.
+        # Since level 7, a topic that the transaction wrote to may have been deleted.
         partitions = tuple(filter(self.has_partition, found.partitions))
         groups = tuple(found.groups)
         epoch = operation.epoch + operation.raises_epoch
@@ -654,7 +653,7 @@ class State:
             del self._open_blobs[blob.name]
             self._blob = ""
             return Done()
-        # It goes with the page in which it was named.
+        # The blob is collected with the page that first referred to it.
         self._open_stored_bytes += blob.size_bytes
         return Done(changed=False)
 
@@ -722,7 +721,7 @@ class State:
             del self._open_blobs[blob.name]
             self._blob = ""
         else:
-            # It goes with the page in which it was named.
+            # The blob is collected with the page that first referred to it.
             self._open_stored_bytes += blob.size_bytes
         return Done(changed)
 
@@ -752,7 +751,7 @@ class State:
         self.open_page, self.open_slot = number + 1, self.next_slot
         self._open_batches = self._open_bytes = self._open_stored_bytes = 0
         self._ends_early = False
-        # F2: whatever was applied of the others would be past its last slot if it came again.
+        # F2: a repeat of any other origin's applied submission would be past its last slot.
         self.origins = {
             origin: (number, last_slot)
             for origin, (number, last_slot) in self.origins.items()
@@ -760,7 +759,7 @@ class State:
         }
 
     def page_as_stored(self, number: int) -> Page:
-        """Return an unwritten page as its blob has it.
+        """Return an unwritten page in its stored form.
 
         It is kept until the page is durable: the task that writes the page needs it, then the fold.
         """
@@ -801,7 +800,7 @@ class State:
         return topic is not None and page >= topic.created_page
 
     def prune(self, index_entries_max: int) -> int:
-        """Drop durable index entries that will hardly be read soon; return how many.
+        """Drop durable index entries that are unlikely to be read soon, and return their number.
 
         They lie below the lowest committed offset, or below the log start offset. If more than
         `index_entries_max` entries are left, committed or not, durable ones are dropped as well,
@@ -813,7 +812,7 @@ class State:
         return before - self.index_size
 
     def pruning(self, index_entries_max: int) -> Iterator[None]:
-        """Do what `prune` does in steps of bounded size; entries may be applied between them."""
+        """Like `prune`, but in bounded steps, between which entries may be applied."""
         lowest: dict[TopicPartition, Offset] = {}
         for _ in self._find_lowest_committed(lowest):
             yield
@@ -871,7 +870,7 @@ class State:
         return self._groups.by_name
 
     def freeze_groups(self) -> None:
-        """Do `Groups.freeze`."""
+        """See `Groups.freeze`."""
         self._groups.freeze()
 
     @property
@@ -908,7 +907,7 @@ class State:
     def committed_offset(self, group: str, name: TopicPartition) -> Offset | None:
         """The next offset that the group wants to read, if it committed one.
 
-        A negative one names a place that only the group's clients know.
+        A negative offset is meaningful only to the group's clients.
         """
         known = self.groups.get(group)
         committed = known.committed.get(name) if known else None

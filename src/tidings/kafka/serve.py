@@ -286,9 +286,10 @@ async def serving(
     """
     runtime = runtime or Runtime()
     settings = replace(
-        settings, listeners=tuple(each.settings for each in listening if each.settings.name)
+        settings,
+        listeners=tuple(listener.settings for listener in listening if listener.settings.name),
     )
-    membership = await surround(settings, [each.told for each in listening])
+    membership = await surround(settings, [listener.told for listener in listening])
     async with working(storage, membership, runtime) as broker, asyncio.TaskGroup() as requests:
         if between is not None:
             request_handler = between.surround(request_handler)

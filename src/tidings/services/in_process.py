@@ -82,7 +82,9 @@ def _listener_for(who: Visitor, listeners: Sequence[Listening]) -> Listening:
     A loopback listener works only if all brokers are on this machine.
     """
     fitting = [
-        each for each in listeners if each.settings.protocol.has_login == (who.user is not None)
+        listener
+        for listener in listeners
+        if listener.settings.protocol.has_login == (who.user is not None)
     ]
     return min(
         fitting,

@@ -18,7 +18,7 @@ from tidings.topics.workers import NO_THREADS, Workers
 from tidings.types import Offset, TopicPartition
 
 SEARCHED_BATCHES_MAX = 1000
-"""The most batches that one lookup reads."""
+"""The maximum number of batches that one lookup reads."""
 
 
 class Found(NamedTuple):
@@ -40,9 +40,9 @@ async def newest(log: Log, workers: Workers, name: TopicPartition) -> Found:
         batch = await log.newest_batch_by_time(name, start)
         if batch is None:
             break
-        found = await workers.run(partial(_newest_in, batch, log.state.log_start_offset(name)))
-        if best == NOTHING or found.timestamp_ms > best.timestamp_ms:
-            best = found
+        record = await workers.run(partial(_newest_in, batch, log.state.log_start_offset(name)))
+        if best == NOTHING or record.timestamp_ms > best.timestamp_ms:
+            best = record
         if best.timestamp_ms >= batch.max_timestamp_ms:
             break
         start = batch.last_offset + 1
@@ -63,17 +63,17 @@ async def first_at(
         if batch is None:
             return NOTHING
         log_start = log.state.log_start_offset(name)
-        found = await workers.run(partial(_first_in, batch, log_start, timestamp_ms))
-        if found is not None:
-            return found
+        record = await workers.run(partial(_first_in, batch, log_start, timestamp_ms))
+        if record is not None:
+            return record
         start = batch.last_offset + 1
     return Found(start)
 
 
 def _newest_in(batch: RecordBatch, log_start_offset: Offset) -> Found:
-    found = _first_in(batch, log_start_offset, batch.max_timestamp_ms)
-    if found is not None:
-        return found
+    record = _first_in(batch, log_start_offset, batch.max_timestamp_ms)
+    if record is not None:
+        return record
     try:
         return max(_records(batch, log_start_offset), key=_timestamp, default=NOTHING)
     except InvalidRequest:

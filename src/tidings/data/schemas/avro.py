@@ -35,12 +35,12 @@ class AvroSchema:
         self.documents = _documents(source)
         reader = AvroReader()
         try:
-            for each in self.documents.values():
-                reader.read(each)
+            for dependency in self.documents.values():
+                reader.read(dependency)
             document = _document(source.text)
             self.schema = reader.read(document)
             self._faults = reader.faults
-            self._known = [each.schema.name for each in _referenced(source)]
+            self._known = [referenced.schema.name for referenced in _referenced(source)]
             written = canonical(self.schema, self._known)
             check_depth(written)
             self.text = compact(written)

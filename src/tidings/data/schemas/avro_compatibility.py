@@ -69,7 +69,7 @@ class _Check:
                     f"{where}/size: the writer has {writer.size} bytes, the reader {reader.size}"
                 )
             case "enum" if reader.default is None:
-                missing = [each for each in writer.symbols if each not in set(reader.symbols)]
+                missing = [symbol for symbol in writer.symbols if symbol not in set(reader.symbols)]
                 if missing:
                     found.append(
                         f"{where}/symbols: {', '.join(missing[:PROBLEMS_MAX])} may have been "

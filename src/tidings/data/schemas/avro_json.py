@@ -162,7 +162,7 @@ def _told(number: int, logical: str) -> Json:
 
 
 def _name_of(number: float) -> str:
-    return next((name for name, each in _ENDLESS.items() if each == number), "NaN")
+    return next((name for name, constant in _ENDLESS.items() if constant == number), "NaN")
 
 
 def _bytes(data: bytes, schema: AvroType, *, is_standard: bool) -> Json:
@@ -244,8 +244,8 @@ def _write(out: bytearray, value: Json, schema: AvroType, where: str) -> None:
         case "array", list():
             if value:
                 _write_number(out, len(value))
-            for place, each in enumerate(value):
-                _write(out, each, schema.parts[0], f"{where}, item {place}")
+            for place, item in enumerate(value):
+                _write(out, item, schema.parts[0], f"{where}, item {place}")
             out.append(0)
         case "map", dict():
             if value:

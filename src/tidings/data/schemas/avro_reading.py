@@ -76,8 +76,8 @@ def _is_endless(schema: AvroType, around: frozenset[int], seen: set[int]) -> boo
         return False
     seen.add(id(schema))
     # A union's null takes one byte.
-    parts = [each for each in schema.parts if schema.kind != "union" or each.kind != "null"]
-    return any(_is_endless(each, around | {id(schema)}, seen) for each in parts)
+    parts = [part for part in schema.parts if schema.kind != "union" or part.kind != "null"]
+    return any(_is_endless(part, around | {id(schema)}, seen) for part in parts)
 
 
 def unscaled(data: bytes, scale: int) -> Decimal:

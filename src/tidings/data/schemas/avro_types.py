@@ -187,7 +187,7 @@ class AvroReader:
         else:
             return self._named(kind, space)
         reserved = _RESERVED | {"default"} if kind == "enum" else _RESERVED
-        found.attributes = {key: each for key, each in document.items() if key not in reserved}
+        found.attributes = {key: value for key, value in document.items() if key not in reserved}
         if found.kind in NAMED:
             self._define(found, where)
         return found
@@ -200,7 +200,7 @@ class AvroReader:
         return known or AvroType(_UNKNOWN, name=full)
 
     def _union(self, document: list[Json], space: str, where: str) -> AvroType:
-        places = [(f"{where}/{place}", each) for place, each in enumerate(document)]
+        places = [(f"{where}/{place}", member) for place, member in enumerate(document)]
         members = self._parts(places, space)
         names = set()
         for (place, _), member in zip(places, members, strict=True):
@@ -238,7 +238,7 @@ class AvroReader:
 
     def _fill_enum(self, found: AvroType, document: dict[str, Json], where: str) -> None:
         symbols, default = document.get("symbols"), document.get("default")
-        if not isinstance(symbols, list) or not all(isinstance(each, str) for each in symbols):
+        if not isinstance(symbols, list) or not all(isinstance(symbol, str) for symbol in symbols):
             raise InvalidSchema(f"{where}: the enum {found.name} has no list of symbols")
         if len(set(symbols)) < len(symbols):
             raise InvalidSchema(f"{where}/symbols: the enum {found.name} has a symbol twice")
@@ -253,15 +253,15 @@ class AvroReader:
         if not isinstance(fields, list):
             raise InvalidSchema(f"{where}: the record {found.name} has no list of fields")
         types = []
-        for place, each in enumerate(fields):
+        for place, definition in enumerate(fields):
             here = f"{where}/fields/{place}"
-            made = _field(each, here)
+            made = _field(definition, here)
             if made.name in found.by_name:
                 raise InvalidSchema(f"{here}: {found.name} has the field {made.name!r} twice")
             self._check_name(made.name, here, "a field")
             found.by_name[made.name] = place
             found.fields.append(made)
-            types.append((f"{here}/type", each["type"]))
+            types.append((f"{here}/type", definition["type"]))
             if made.default is not MISSING:
                 self._defaults.append((found, place, here))
         found.parts = self._parts(types, found.space)
@@ -328,7 +328,7 @@ def _field(document: Json, where: str) -> AvroField:
         document.get("default", MISSING),
         order.lower(),
         _aliases(document, where),
-        {key: each for key, each in document.items() if key not in _OF_FIELDS},
+        {key: value for key, value in document.items() if key not in _OF_FIELDS},
     )
 
 
@@ -373,20 +373,20 @@ def _fits(value: Json, kind: AvroType, known: _Known) -> bool:
             return value is None
         case "array":
             return isinstance(value, list) and all(
-                _fits(each, kind.parts[0], known) for each in value
+                _fits(item, kind.parts[0], known) for item in value
             )
         case "map":
             return isinstance(value, dict) and all(
-                _fits(each, kind.parts[0], known) for each in value.values()
+                _fits(item, kind.parts[0], known) for item in value.values()
             )
         case "union":
             return any(_fits(value, member, known) for member in kind.parts)
         case _:
             return isinstance(value, dict) and all(
-                _fits(value[each.name], kind.parts[place], known)
-                if each.name in value
+                _fits(value[member.name], kind.parts[place], known)
+                if member.name in value
                 else _default_fits(kind, place, known)
-                for place, each in enumerate(kind.fields)
+                for place, member in enumerate(kind.fields)
             )
 
 

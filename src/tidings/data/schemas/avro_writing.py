@@ -82,7 +82,7 @@ def normalized(schema: AvroType, known: Iterable[str] = ()) -> Json:
 def _normalized(schema: AvroType, known: set[str]) -> Json:
     if schema.kind == "union":
         return [_normalized(part, known) for part in schema.parts]
-    attributes = {key: sorted_json(each) for key, each in sorted(schema.attributes.items())}
+    attributes = {key: sorted_json(value) for key, value in sorted(schema.attributes.items())}
     if schema.kind in PRIMITIVES:
         return {"type": schema.kind, **attributes} if attributes else schema.kind
     if schema.kind not in NAMED:
@@ -98,15 +98,15 @@ def _normalized(schema: AvroType, known: set[str]) -> Json:
         document["size"] = schema.size
     else:
         document["fields"] = [
-            _normalized_field(each, part, _normalized(part, known))
-            for each, part in zip(schema.fields, schema.parts, strict=True)
+            _normalized_field(field, part, _normalized(part, known))
+            for field, part in zip(schema.fields, schema.parts, strict=True)
         ]
     if schema.doc:
         document["doc"] = schema.doc
     if schema.aliases:
         # As `canonical` writes them, and Java then reads them.
         document["aliases"] = sorted(
-            schema.space + each if each.startswith(".") else each for each in schema.aliases
+            schema.space + alias if alias.startswith(".") else alias for alias in schema.aliases
         )
     if schema.default is not None:
         document["default"] = schema.default

@@ -95,13 +95,13 @@ class Parser:
         for kind, group in sources.items():
             parse = import_module(f"tidings.data.schemas.{FORMATS[kind]}").parse_all
             results = parse([source for _, source in group.values()])
-            for (place, (key, _)), each in zip(group.items(), results, strict=True):
-                found[place] = each
-                if not isinstance(each, InvalidSchema):
-                    self._remember(key, each)
+            for (place, (key, _)), outcome in zip(group.items(), results, strict=True):
+                found[place] = outcome
+                if not isinstance(outcome, InvalidSchema):
+                    self._remember(key, outcome)
                     # This is the text that is stored, and later compared with the next version.
-                    self._remember((key[0], each.text, key[2]), each)
-        return [each for each in found if each is not None]
+                    self._remember((key[0], outcome.text, key[2]), outcome)
+        return [outcome for outcome in found if outcome is not None]
 
     def _remember(self, key: _Key, schema: ParsedSchema) -> None:
         self._identities[key] = schema.identity

@@ -57,8 +57,8 @@ class _Old(NamedTuple):
 
     def also(self, schemas: Iterable[Node]) -> "_Old":
         """Return the subset of values that are also valid under these schemas."""
-        more = tuple(part for each in schemas for part in conjuncts(each))
-        types = self.types.intersection(*(types_of(each) for each in more))
+        more = tuple(part for schema in schemas for part in conjuncts(schema))
+        types = self.types.intersection(*(types_of(conjunct) for conjunct in more))
         return self._replace(parts=(*self.parts, *more), types=types)
 
     def property(self, name: str) -> list[Node]:
@@ -100,7 +100,7 @@ class Containment:
     def _compare(self, new: Node, old: _Old, path: str) -> list[str]:
         if not old.types or new.schema is True:
             return []
-        key = (id(new.schema), frozenset(id(each.schema) for each in old.parts), *old[1:])
+        key = (id(new.schema), frozenset(id(part.schema) for part in old.parts), *old[1:])
         if key in self._assumed:
             return []
         if key in self._failed:
@@ -112,13 +112,13 @@ class Containment:
         problems = list(dict.fromkeys(self._judge(new, old, path)))
         if problems:
             # Results since then may depend on this assumption.
-            for each in list(self._assumed)[assumed_count:]:
-                del self._assumed[each]
+            for assumption in list(self._assumed)[assumed_count:]:
+                del self._assumed[assumption]
             self._failed[key] = problems
         return problems
 
     def _judge(self, new: Node, old: _Old, path: str) -> list[str]:
-        if any(same(new, each) for each in old.parts):
+        if any(same(new, part) for part in old.parts):
             return []
         values = _finite(old)
         if values is not None:
@@ -129,10 +129,10 @@ class Containment:
         if not problems:
             return []
         for subsets in _alternatives(old):
-            return [problem for each in subsets for problem in self._compare(new, each, path)]
+            return [problem for subset in subsets for problem in self._compare(new, subset, path)]
         if len(old.types) > 1 and any(rule.get("anyOf") or rule.get("oneOf") for rule in rules):
-            each_type = [old._replace(types=frozenset({each})) for each in sorted(old.types)]
-            return [problem for each in each_type for problem in self._compare(new, each, path)]
+            each_type = [old._replace(types=frozenset({kind})) for kind in sorted(old.types)]
+            return [problem for subset in each_type for problem in self._compare(new, subset, path)]
         return problems
 
     # One conjunct of the new schema -------------------------------------------------------------
@@ -146,7 +146,7 @@ class Containment:
             return
         lost = old.types - types_of(rule)
         if lost:
-            written = ", ".join("number" if each == "fraction" else each for each in sorted(lost))
+            written = ", ".join("number" if kind == "fraction" else kind for kind in sorted(lost))
             yield f"{path}: the type {written} is no longer allowed"
             return
         if values_of(rule) is not None:
@@ -166,12 +166,14 @@ class Containment:
 
     def _choices(self, rule: Node, old: _Old, path: str) -> Iterator[str]:
         if rule.get("anyOf") is not None:
-            members = [rule.part(each) for each in rule.get("anyOf")]
-            if not any(self._is_within(each, old) for each in members):
+            members = [rule.part(member) for member in rule.get("anyOf")]
+            if not any(self._is_within(member, old) for member in members):
                 yield f"{path}/anyOf: no member accepts all old values"
         if rule.get("oneOf") is not None:
-            members = [rule.part(each) for each in rule.get("oneOf")]
-            containing = [index for index, each in enumerate(members) if self._is_within(each, old)]
+            members = [rule.part(member) for member in rule.get("oneOf")]
+            containing = [
+                index for index, member in enumerate(members) if self._is_within(member, old)
+            ]
             if not containing:
                 yield f"{path}/oneOf: no member accepts all old values"
             else:
@@ -185,13 +187,15 @@ class Containment:
             yield f"{path}/not: this may reject old values"
         if rule.get("if") is not None:
             branches = [
-                rule.part(rule.get(each)) for each in ("then", "else") if rule.get(each) is not None
+                rule.part(rule.get(keyword))
+                for keyword in ("then", "else")
+                if rule.get(keyword) is not None
             ]
             is_same = any(
-                all(same_keyword(rule, each, name) for name in ("if", "then", "else"))
-                for each in old.parts
+                all(same_keyword(rule, part, name) for name in ("if", "then", "else"))
+                for part in old.parts
             )
-            if not is_same and not all(self._is_within(each, old) for each in branches):
+            if not is_same and not all(self._is_within(branch, old) for branch in branches):
                 yield f"{path}/if: this may reject old values"
 
     def _is_within(self, new: Node, old: _Old) -> bool:
@@ -210,7 +214,9 @@ class Containment:
         for part in parts:
             listed = values_of(part)
             if listed is not None:
-                return not any(all(each.accepts(value) for each in old.parts) for value in listed)
+                return not any(
+                    all(conjunct.accepts(value) for conjunct in old.parts) for value in listed
+                )
         for part in old.parts:
             if part.get("not") is not None and not self._fits(
                 part.part(part.get("not")), parts, ""
@@ -219,18 +225,18 @@ class Containment:
         for part in parts:
             for choice in ("anyOf", "oneOf"):
                 members = part.get(choice)
-                if members and all(self._is_apart(part.part(each), old) for each in members):
+                if members and all(self._is_apart(part.part(member), old) for member in members):
                     return True
         if types != TYPES["object"]:
             return False
         # Two object schemas are disjoint if they are disjoint in a required property.
         others = _Old(tuple(parts), types)
         for name in sorted(old.required() | others.required()):
-            ours = [part for each in old.property(name) for part in conjuncts(each)]
+            ours = [part for schema in old.property(name) for part in conjuncts(schema)]
             theirs = others.property(name)
             ours_types = EVERY_TYPE.intersection(*(types_of(part) for part in ours))
             value = _Old(tuple(ours), ours_types)
-            if not ours_types or any(self._is_apart(each, value) for each in theirs):
+            if not ours_types or any(self._is_apart(schema, value) for schema in theirs):
                 return True
         return False
 
@@ -261,7 +267,8 @@ class Containment:
                 if part.get("propertyNames") is not None
             ]
             strings = _Old(
-                tuple(part for each in names for part in conjuncts(each)), TYPES["string"]
+                tuple(part for names_schema in names for part in conjuncts(names_schema)),
+                TYPES["string"],
             )
             yield from self._compare(
                 rule.part(rule.get("propertyNames")), strings, f"{path}/propertyNames"
@@ -287,7 +294,9 @@ class Containment:
         for rest in additional(rule):
             where = f"{path}/additionalProperties"
             for name in old_names:
-                if name not in named and not any(matches(each, name) for each in patterns):
+                if name not in named and not any(
+                    matches(candidate, name) for candidate in patterns
+                ):
                     problems = self._fits(rest, old.property(name), where)
                     if problems and rest.schema is False:
                         yield f"{path}/properties/{name}: this property is no longer allowed"
@@ -305,18 +314,26 @@ class Containment:
                 before = [
                     part.part(there[name])
                     for part in old.parts
-                    for each in ("dependencies", "dependentRequired", "dependentSchemas")
-                    if name in (there := part.get(each) or {})
+                    for old_keyword in ("dependencies", "dependentRequired", "dependentSchemas")
+                    if name in (there := part.get(old_keyword) or {})
                 ]
                 if isinstance(wanted, list):
                     had = required.union(
-                        *(each.schema for each in before if isinstance(each.schema, list))
+                        *(
+                            dependency.schema
+                            for dependency in before
+                            if isinstance(dependency.schema, list)
+                        )
                     )
                     if not had.issuperset(wanted):
                         yield f"{path}/{keyword}/{name}: more properties are required now"
                 elif not self._is_within(
                     rule.part(wanted),
-                    old.also(each for each in before if not isinstance(each.schema, list)),
+                    old.also(
+                        dependency
+                        for dependency in before
+                        if not isinstance(dependency.schema, list)
+                    ),
                 ):
                     yield f"{path}/{keyword}/{name}: this may reject old values"
 
@@ -326,7 +343,7 @@ class Containment:
             yield f"{path}: items must be unique now"
         for keyword in _SAME_OR_REFUSED:
             if rule.get(keyword) is not None and not any(
-                all(same_keyword(rule, part, each) for each in _SAME_OR_REFUSED)
+                all(same_keyword(rule, part, related) for related in _SAME_OR_REFUSED)
                 for part in old.parts
             ):
                 yield f"{path}/{keyword}: this may reject old values"
@@ -366,10 +383,12 @@ def _finite(old: _Old) -> list[Json] | None:
     for part in old.parts:
         values = values_of(part)
         if values is not None:
-            return [value for value in values if all(each.accepts(value) for each in old.parts)]
+            return [
+                value for value in values if all(conjunct.accepts(value) for conjunct in old.parts)
+            ]
     if old.types <= {"null", "boolean"}:
         few = [None] * ("null" in old.types) + [True, False] * ("boolean" in old.types)
-        return [value for value in few if all(each.accepts(value) for each in old.parts)]
+        return [value for value in few if all(conjunct.accepts(value) for conjunct in old.parts)]
     return None
 
 
@@ -386,6 +405,6 @@ def _alternatives(old: _Old) -> Iterator[list[_Old]]:
 def _has_default(rule: Node, name: str) -> bool:
     schema = (rule.get("properties") or {}).get(name)
     return schema is not None and any(
-        isinstance(each.schema, dict) and "default" in each.schema
-        for each in (rule.part(schema), *conjuncts(rule.part(schema)))
+        isinstance(conjunct.schema, dict) and "default" in conjunct.schema
+        for conjunct in (rule.part(schema), *conjuncts(rule.part(schema)))
     )

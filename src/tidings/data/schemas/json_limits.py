@@ -17,7 +17,7 @@ def number_rules(rule: Node, old: Sequence[Node], path: str, *, are_whole: bool)
     if factor is not None:
         before = [part.get("multipleOf") for part in old if part.get("multipleOf")]
         before += [1] if are_whole else []
-        if not any((_exact(each) / _exact(factor)).denominator == 1 for each in before):
+        if not any((_exact(old_factor) / _exact(factor)).denominator == 1 for old_factor in before):
             yield f"{path}/multipleOf: the constraint is stricter now"
 
 

@@ -162,11 +162,11 @@ def _joined(one: Part | None, other: Part) -> Part:
     if one.kind == other.kind and one.kind in (*LIMITS, "number"):
         return _merged(one, other)
     for union, part in (one, other), (other, one):
-        if _is_made(union, ANY_OF) and any(each.kind == part.kind for each in union.parts):
+        if _is_made(union, ANY_OF) and any(member.kind == part.kind for member in union.parts):
             return Part(COMBINED, parts=_added(union.parts, part), criterion=ANY_OF, is_made=True)
     parts: list[Part] = []
-    for each in (one, other):
-        for part in each.parts if _is_made(each, ALL_OF) else [each]:
+    for sibling in (one, other):
+        for part in sibling.parts if _is_made(sibling, ALL_OF) else [sibling]:
             parts = _added(parts, part)
     return Part(COMBINED, parts=parts, criterion=ALL_OF, is_made=True)
 

@@ -146,8 +146,8 @@ class _Rules:
         fits = [
             [
                 place
-                for place, each in enumerate(ours)
-                if not self.compare(each, other, f"{where}/{old.criterion}/{at}")
+                for place, member in enumerate(ours)
+                if not self.compare(member, other, f"{where}/{old.criterion}/{at}")
             ]
             for at, other in enumerate(theirs)
         ]

@@ -113,7 +113,9 @@ class JsonSchema:
 
     @cached_property
     def _parts(self) -> Part:
-        return load(self.document, {name: each.document for name, each in self._referred.items()})
+        return load(
+            self.document, {name: schema.document for name, schema in self._referred.items()}
+        )
 
     @cached_property
     def _referred(self) -> dict[str, "JsonSchema"]:

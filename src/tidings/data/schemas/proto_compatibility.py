@@ -119,7 +119,7 @@ class _Comparison:
         files: tuple[int, int] = (-1, -1),
     ) -> Iterator[str]:
         """Yield the problems of the messages at one level."""
-        by_name = {each.name: each for each in ours}
+        by_name = {message.name: message for message in ours}
         for message in theirs:
             name = f"{outside}.{message.name}"
             if message.options.map_entry:

@@ -161,7 +161,7 @@ def _one(field: Field, value: Json, *, for_change: bool) -> Json:
     if isinstance(value, bytes):
         return b64encode(value).decode()
     if isinstance(value, float) and not isfinite(value):
-        return next((name for name, each in _NON_FINITE.items() if each == value), "NaN")
+        return next((name for name, constant in _NON_FINITE.items() if constant == value), "NaN")
     return value
 
 

@@ -40,13 +40,15 @@ def _order(message: DescriptorProto) -> None:
     message.reserved_name.sort()
     # Map entries are derived from fields, and records never refer to them.
     _sort(message.nested_type, lambda each: (each.options.map_entry, _map_name(each)))
-    used = dict.fromkeys(each.oneof_index for each in message.field if each.HasField("oneof_index"))
+    used = dict.fromkeys(
+        field.oneof_index for field in message.field if field.HasField("oneof_index")
+    )
     oneofs = [message.oneof_decl[index] for index in used]
     new_index = {old: new for new, old in enumerate(used)}
     for field in message.field:
         if field.HasField("oneof_index"):
             field.oneof_index = new_index[field.oneof_index]
-    copied = [type(each).FromString(each.SerializeToString()) for each in oneofs]
+    copied = [type(oneof).FromString(oneof.SerializeToString()) for oneof in oneofs]
     del message.oneof_decl[:]
     message.oneof_decl.extend(copied)
 

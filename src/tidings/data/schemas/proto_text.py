@@ -87,7 +87,7 @@ class _Writer:
         for option in self._options(message, without=("map_entry",)):
             yield f"option {option};"
         yield from _reserved(
-            [(each.start, each.end - 1) for each in message.reserved_range],
+            [(span.start, span.end - 1) for span in message.reserved_range],
             message.reserved_name,
             _END - 1,
             self._syntax,
@@ -96,13 +96,15 @@ class _Writer:
             limits = _range(extensible.start, extensible.end - 1, _END - 1)
             yield f"extensions {limits}{_bracketed(self._options(extensible))};"
         # The fields of a oneof must be adjacent. The others keep their order.
-        groups = {each.type_name for each in message.field if each.type == _GROUP}
+        groups = {field.type_name for field in message.field if field.type == _GROUP}
         for choice, fields in self._by_choice(message):
-            lines = list(chain.from_iterable(self._field(each, message) for each in fields))
+            lines = list(chain.from_iterable(self._field(field, message) for field in fields))
             if choice is None:
                 yield from lines
             else:
-                options = (f"option {each};" for each in self._options(message.oneof_decl[choice]))
+                options = (
+                    f"option {option};" for option in self._options(message.oneof_decl[choice])
+                )
                 yield f"oneof {message.oneof_decl[choice].name} {{"
                 yield from _indented(chain(options, lines))
                 yield "}"
@@ -129,14 +131,16 @@ class _Writer:
                 yield (
                     choice,
                     [
-                        each
-                        for each in message.field
-                        if each.HasField("oneof_index") and each.oneof_index == choice
+                        member
+                        for member in message.field
+                        if member.HasField("oneof_index") and member.oneof_index == choice
                     ],
                 )
 
     def _field(self, field: FieldDescriptorProto, message: DescriptorProto | None) -> Iterator[str]:
-        nested = {each.name: each for each in message.nested_type} if message else {}
+        nested = (
+            {inner_type.name: inner_type for inner_type in message.nested_type} if message else {}
+        )
         inner = nested.get(field.type_name.rpartition(".")[2])
         label = self._label(field)
         options = list(self._options(field))
@@ -148,7 +152,7 @@ class _Writer:
         if field.type == _GROUP and inner is not None:
             yield from self._message(inner, f"{label}group {inner.name}{end}")
         elif inner is not None and inner.options.map_entry:
-            key, value = (_kind(each) for each in inner.field)
+            key, value = (_kind(entry_field) for entry_field in inner.field)
             yield f"map<{key}, {value}> {field.name}{end};"
         else:
             yield f"{label}{_kind(field)} {field.name}{end};"
@@ -163,7 +167,7 @@ class _Writer:
         self, extensions: Sequence[FieldDescriptorProto], nested: Sequence[DescriptorProto]
     ) -> Iterator[str]:
         holder = DescriptorProto(nested_type=nested)
-        for extended in dict.fromkeys(each.extendee for each in extensions):
+        for extended in dict.fromkeys(extension.extendee for extension in extensions):
             yield f"extend {extended} {{"
             for field in extensions:
                 if field.extendee == extended:
@@ -174,22 +178,23 @@ class _Writer:
 
     def _enum(self, enum: EnumDescriptorProto) -> Iterator[str]:
         yield f"enum {enum.name} {{"
-        body = [f"option {each};" for each in self._options(enum)]
+        body = [f"option {option};" for option in self._options(enum)]
         body += _reserved(
-            [(each.start, each.end) for each in enum.reserved_range],
+            [(span.start, span.end) for span in enum.reserved_range],
             enum.reserved_name,
             _ENUM_END,
             self._syntax,
         )
         body += [
-            f"{each.name} = {each.number}{_bracketed(self._options(each))};" for each in enum.value
+            f"{constant.name} = {constant.number}{_bracketed(self._options(constant))};"
+            for constant in enum.value
         ]
         yield from _indented(body)
         yield "}"
 
     def _service(self, service: ServiceDescriptorProto) -> Iterator[str]:
         yield f"service {service.name} {{"
-        yield from _indented(f"option {each};" for each in self._options(service))
+        yield from _indented(f"option {option};" for option in self._options(service))
         for method in service.method:
             request = "stream " * method.client_streaming + method.input_type
             response = "stream " * method.server_streaming + method.output_type
@@ -262,7 +267,7 @@ def _constant(field: FieldDescriptor, value: Json) -> str:
         case str():
             return _quoted(value)
         case bytes():
-            return '"' + "".join(f"\\x{each:02x}" for each in value) + '"'
+            return '"' + "".join(f"\\x{byte:02x}" for byte in value) + '"'
         case int() if field.enum_type is not None:
             return str(field.enum_type.values_by_number[value].name)
         case _:

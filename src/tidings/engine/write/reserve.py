@@ -126,7 +126,7 @@ class Reserve:
     def refusal_of(self, operations: Iterable[Operation]) -> Unavailable | None:
         """Return the error if the disk has no space for these operations, otherwise None."""
         refused = _REFUSED[self._shortage]
-        if not self.is_short or not any(each.space in refused for each in operations):
+        if not self.is_short or not any(operation.space in refused for operation in operations):
             return None
         return self._refusal()
 

@@ -159,7 +159,9 @@ class Submitter:
         """Raise InvalidRequest or Unavailable if a request cannot be queued."""
         settings, operations, sizes = self._settings, request.operations, request.sizes
         level = self._journal.state.level
-        if level < NEWEST_LEVEL and any(needed_level(each) > level for each in operations):
+        if level < NEWEST_LEVEL and any(
+            needed_level(operation) > level for operation in operations
+        ):
             raise Unavailable(
                 "a node of the cluster may run an older version of Tidings that does not know "
                 "this: upgrade it, or try again"
@@ -426,7 +428,9 @@ def _may_pass(request: Request) -> bool:
 
 
 def _partitions_of(request: Request) -> list[TopicPartition]:
-    return [each.partition for each in request.operations if isinstance(each, Append)]
+    return [
+        operation.partition for operation in request.operations if isinstance(operation, Append)
+    ]
 
 
 def _all_wait(requests: list[Request]) -> bool:

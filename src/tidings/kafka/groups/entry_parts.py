@@ -1,4 +1,4 @@
-"""Splits what names many partitions, so that each part fits one entry of the journal."""
+"""Splits operations on many partitions, so that each part fits one journal entry."""
 
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import Final
@@ -11,22 +11,22 @@ PART_BYTES_MAX: Final = 980_000
 """The size of a part. An entry of 1 MiB also holds a group id and a transactional id of 32 KiB."""
 
 NAMES_PER_PART: Final = 2_000
-"""The most partitions in a part if there are several."""
+"""The maximum number of partitions per part, if there are several parts."""
 
 
 async def in_parts(
     names: Iterable[TopicPartition],
     details: Mapping[TopicPartition, tuple[int, str]] | None = None,
 ) -> AsyncIterator[Sequence[TopicPartition]]:
-    """Yield partitions in parts, in their order; `details` has the metadata of commits.
+    """Yield partitions in parts, in order. `details` has the metadata of commits.
 
-    If one entry has room for all, there is one part. If not, parts are small, because an entry is
-    folded at once.
+    If everything fits one entry, there is one part. Otherwise the parts are small, because an entry
+    is folded without yielding.
     """
     part: list[TopicPartition] = []
     left = PART_BYTES_MAX
     is_one = True
-    # Those that the part names with their ids.
+    # The topics whose ids the part includes.
     topics: dict[str, None] = {}
     async for some in slices(names):
         for name in some:

@@ -29,9 +29,9 @@ DOCUMENTS = "share/"
 """The prefix of the documents' names. Each holds one partition of a group."""
 
 STORED_BYTES_MAX = SHARED_BYTES_MAX // 2
-"""The most that share groups may store, so that there is room for users and ACLs.
+"""The storage limit of share groups, which leaves room for users and ACLs.
 
-Beyond it they start no more partitions.
+Beyond it, they cannot start reading new partitions.
 """
 
 STORAGE_FULL = "share groups have used up their storage: delete those that nobody needs any more"
@@ -55,7 +55,7 @@ class ShareKey(NamedTuple):
 
 
 def key_of(document: str) -> ShareKey:
-    """Return the partition whose document has a name."""
+    """Parse a document name into its key."""
     group, topic_id, partition = document.rsplit("/", 2)
     _, _, group_id = group.removeprefix(DOCUMENTS).partition("/")
     return ShareKey(group_id, bytes.fromhex(topic_id), int(partition))

@@ -222,9 +222,9 @@ class Sharing:
         Raises:
             Unavailable, Indeterminate: Some partitions are unchanged, or may be.
         """
-        found = list(documents.items())
-        for first in range(0, len(found), SAVED_AT_ONCE):
-            await self._log.save_documents(dict(found[first : first + SAVED_AT_ONCE]))
+        items = list(documents.items())
+        for first in range(0, len(items), SAVED_AT_ONCE):
+            await self._log.save_documents(dict(items[first : first + SAVED_AT_ONCE]))
 
     # Fetching -----------------------------------------------------------------------------------
 

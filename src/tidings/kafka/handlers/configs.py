@@ -200,9 +200,9 @@ def _configs_of(
         case Resource.BROKER:
             _check_broker(broker, name)
             own = (
-                each for each in broker.brokers.live(context.listener) if str(each.node_id) == name
+                node for node in broker.brokers.live(context.listener) if str(node.node_id) == name
             )
-            rack = next((each.rack for each in own), None)
+            rack = next((node.rack for node in own), None)
             start = Start(broker.settings, context.listener, rack)
             changed = broker.configs.changed
             return [
@@ -211,7 +211,7 @@ def _configs_of(
             ]
         case Resource.BROKER_LOGGER:
             _check_broker(broker, name)
-            return [_described_logger(*each) for each in logger_levels().items()]
+            return [_described_logger(*pair) for pair in logger_levels().items()]
         case Resource.GROUP:
             return _describe_group(broker, _group_id(wanted))
         case other:

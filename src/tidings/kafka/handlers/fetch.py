@@ -146,8 +146,8 @@ async def _response(
 ) -> Encoded:
     """Return the body of the response."""
     topics: list[FetchedTopic] = []
-    async for some in slices(by_topic([item.topic for item in items], fetched)):
-        topics += [FetchedTopic(topic.name, topic.topic_id, parts) for topic, parts in some]
+    async for chunk in slices(by_topic([item.topic for item in items], fetched)):
+        topics += [FetchedTopic(topic.name, topic.topic_id, parts) for topic, parts in chunk]
     session_id = NO_SESSION if session is None else session.session_id
     if len(items) <= PARTITIONS_PER_TURN:
         body = encode(
@@ -209,8 +209,8 @@ async def _watching(log: Log, items: Sequence[Wanted]) -> AsyncIterator[Watch]:
     few, others = items[:PARTITIONS_PER_TURN], items[PARTITIONS_PER_TURN:]
     with log.watch([item.name for item in few]) as watch:
         try:
-            async for some in slices(others):
-                for item in some:
+            async for chunk in slices(others):
+                for item in chunk:
                     watch.add(item.name)
             yield watch
         finally:
@@ -253,8 +253,8 @@ async def _fetch_arrivals(
 
 async def _has_enough(fetched: Sequence[FetchedPartition], min_bytes: int) -> bool:
     size_bytes = 0
-    async for some in slices(fetched):
-        for partition in some:
+    async for chunk in slices(fetched):
+        for partition in chunk:
             if partition.error_code:
                 return True
             if partition.batches:
@@ -277,9 +277,9 @@ async def _fetch_again(
 ) -> list[FetchedPartition]:
     """Fetch again from partitions that have new records; return the results of all partitions."""
     places: list[int] = []
-    async for some in slices(enumerate(turn.wanted)):
-        places += [place for place, item in some if item.name in stirred_by]
-        if any(fetched[place].batches for place, _ in some):
+    async for chunk in slices(enumerate(turn.wanted)):
+        places += [place for place, item in chunk if item.name in stirred_by]
+        if any(fetched[place].batches for place, _ in chunk):
             # Their share of the request's limit may change.
             return await _fetch_all(log, turn)
     for place, partition in (await _fetch_from(log, turn, places)).items():

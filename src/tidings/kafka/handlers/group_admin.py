@@ -186,13 +186,15 @@ def _described(group_id: str, state: GroupState, document: GroupDocument) -> dic
 
 
 def _member(document: GroupDocument, member: MemberDocument, *, is_stable: bool) -> dict[str, Any]:
-    known = [each.metadata for each in member.protocols if each.name == document.protocol]
+    metadata = [
+        protocol.metadata for protocol in member.protocols if protocol.name == document.protocol
+    ]
     return {
         "member_id": member.member_id,
         "group_instance_id": member.instance_id,
         "client_id": member.client_id,
         "client_host": member.client_host,
-        "member_metadata": known[0] if known and is_stable else b"",
+        "member_metadata": metadata[0] if metadata and is_stable else b"",
         "member_assignment": member.assignment,
     }
 
@@ -210,19 +212,19 @@ def _undescribed(group_id: str, code: ErrorCode, text: str | None) -> dict[str, 
 
 
 async def list_groups(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """List the groups that this broker coordinates, or all if the client asks no other broker."""
+    """List the groups that this broker coordinates, or all if the client queries only this one."""
     shows_all = context.shows(DESCRIBE_CLUSTER)
     states = _filter_of(request, "states_filter")
     types = _filter_of(request, "types_filter")
     try:
-        found = await broker.coordinator.list_groups(with_others=context.is_only_asked)
+        descriptions = await broker.coordinator.list_groups(with_others=context.is_only_asked)
     except TidingsError as error:
         return {"error_code": code_of_failure(error), "groups": []}
     return {
         "error_code": ErrorCode.none,
         "groups": (
             group
-            for group in starmap(_listed, sorted(found.items()))
+            for group in starmap(_listed, sorted(descriptions.items()))
             if (not states or group["group_state"].lower() in states)
             and (not types or group["group_type"] in types)
             and (shows_all or context.shows(DESCRIBE_GROUP, group["group_id"]))
@@ -244,7 +246,7 @@ def _listed(group_id: str, description: Description) -> dict[str, str]:
 
 def _filter_of(request: Entity, name: str) -> list[str]:
     wanted: Sequence[str] = field(request, name, default=())
-    return [each.lower() for each in wanted]
+    return [value.lower() for value in wanted]
 
 
 async def delete_groups(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:

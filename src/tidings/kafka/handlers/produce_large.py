@@ -91,9 +91,9 @@ def _accept_all(
     part: Sequence[Wanted], version: int, now_ms: int, room: Room
 ) -> list[Accepted | Refusal]:
     return [
-        each.refusal
-        or accept(each.data.records, each.rules, produce_version=version, now_ms=now_ms, room=room)
-        for each in part
+        item.refusal
+        or accept(item.data.records, item.rules, produce_version=version, now_ms=now_ms, room=room)
+        for item in part
     ]
 
 

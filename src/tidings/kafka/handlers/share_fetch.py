@@ -50,7 +50,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
     async for some in slices(_each_partition(request)):
         added |= {name: _NO_RECORDS for name, _ in some if name not in session.partitions}
         session.partitions |= dict.fromkeys([name for name, _ in some])
-    # Only now, because a forgotten partition may also be listed for its last acknowledgements.
+    # Remove them last, because a forgotten partition may also carry its final acknowledgements.
     for topic in request.forgotten_topics_data:
         for name in _names(topic, topic.partitions):
             session.partitions.pop(name, None)
@@ -147,25 +147,25 @@ def _in_turn(broker: Broker, names: Sequence[TopicIdPartition]) -> Sequence[Topi
 async def _acknowledgements(request: Entity) -> Acknowledgements:
     """Return the acknowledgements in a request."""
     acknowledgements: Acknowledgements = {}
-    async for some in slices(_each_partition(request)):
-        for name, partition in some:
-            batches = [_acknowledgement(each) for each in partition.acknowledgement_batches]
-            known = [each for each in batches if each is not None]
-            ends = [-1, *(each.last for each in known)]
-            is_sound = len(known) == len(batches) and all(
-                each.first > end for each, end in zip(known, ends, strict=False)
+    async for chunk in slices(_each_partition(request)):
+        for name, partition in chunk:
+            batches = [_acknowledgement(batch) for batch in partition.acknowledgement_batches]
+            valid = [batch for batch in batches if batch is not None]
+            ends = [-1, *(batch.last for batch in valid)]
+            is_sound = len(valid) == len(batches) and all(
+                batch.first > end for batch, end in zip(valid, ends, strict=False)
             )
             if batches:
-                acknowledgements[name] = known if is_sound else None
+                acknowledgements[name] = valid if is_sound else None
     return acknowledgements
 
 
 def _acknowledgement(batch: Entity) -> Acknowledgement | None:
     types = batch.acknowledge_types
     size = batch.last_offset - batch.first_offset + 1
-    if size < 1 or len(types) not in (1, size) or any(each not in _VERDICTS for each in types):
+    if size < 1 or len(types) not in (1, size) or any(code not in _VERDICTS for code in types):
         return None
-    verdicts = [Verdict(each) for each in types]
+    verdicts = [Verdict(code) for code in types]
     return Acknowledgement(batch.first_offset, batch.last_offset, verdicts)
 
 
@@ -185,13 +185,15 @@ async def _acknowledge(
     )
     outcomes: dict[TopicIdPartition, ErrorCode] = {}
     allowed: dict[TopicIdPartition, list[Acknowledgement]] = {}
-    async for name, each in Pace().over(acknowledgements.items()):
+    async for name, batches in Pace().over(acknowledgements.items()):
         if not _may_read(broker, context, name):
             outcomes[name] = ErrorCode.topic_authorization_failed
-        elif each is None or (not may_renew and any(Verdict.RENEW in one.verdicts for one in each)):
+        elif batches is None or (
+            not may_renew and any(Verdict.RENEW in one.verdicts for one in batches)
+        ):
             outcomes[name] = ErrorCode.invalid_request
         else:
-            allowed[name] = each
+            allowed[name] = batches
     return outcomes | await broker.sharing.acknowledge(who, allowed)
 
 

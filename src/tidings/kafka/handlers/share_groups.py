@@ -165,16 +165,16 @@ def _offset_of(
     group_id: str,
     name: TopicPartition,
 ) -> dict[str, Any]:
-    found = {"partition_index": name.partition, "leader_epoch": 0, "lag": _NO_OFFSET}
+    row = {"partition_index": name.partition, "leader_epoch": 0, "lag": _NO_OFFSET}
     state = broker.log.state
     if not context.allows(DESCRIBE_TOPIC, name.topic):
         refusal = lacking(DESCRIBE_TOPIC, name.topic)
-        return {**found, "start_offset": _NO_OFFSET, **error_fields(refusal)}
+        return {**row, "start_offset": _NO_OFFSET, **error_fields(refusal)}
     document = _stored(broker, group_id, name)
     if document is not None:
-        found["lag"] = _lag(document, state.log_start_offset(name), state.end_offset(name))
+        row["lag"] = _lag(document, state.log_start_offset(name), state.end_offset(name))
     return {
-        **found,
+        **row,
         "start_offset": _NO_OFFSET if document is None else document.start_offset,
         "error_code": ErrorCode.none,
         "error_message": None,
@@ -244,11 +244,11 @@ async def alter_share_group_offsets(
                 "topic_id": _topic_id(broker, topic.topic_name),
                 "partitions": (
                     {
-                        "partition_index": each.partition_index,
-                        "error_code": codes[topic.topic_name, each.partition_index],
+                        "partition_index": partition.partition_index,
+                        "error_code": codes[topic.topic_name, partition.partition_index],
                         "error_message": None,
                     }
-                    for each in topic.partitions
+                    for partition in topic.partitions
                 ),
             }
             for topic in request.topics
@@ -271,20 +271,22 @@ async def _altered(
     codes: dict[tuple[str, int], ErrorCode] = {}
     documents: dict[str, bytes | None] = {}
     state = broker.log.state
-    named = ((topic.topic_name, each) for topic in request.topics for each in topic.partitions)
-    async for some in slices(named):
-        for topic, each in some:
-            name = TopicPartition(topic, each.partition_index)
+    named = (
+        (topic.topic_name, partition) for topic in request.topics for partition in topic.partitions
+    )
+    async for chunk in slices(named):
+        for topic, partition in chunk:
+            name = TopicPartition(topic, partition.partition_index)
             codes[name] = ErrorCode.none
             if not context.allows(READ_TOPIC, name.topic):
                 codes[name] = READ_TOPIC.refusal
             elif not state.has_partition(name):
                 codes[name] = ErrorCode.unknown_topic_or_partition
-            elif each.start_offset < 0:
+            elif partition.start_offset < 0:
                 codes[name] = ErrorCode.invalid_request
             else:
                 key = ShareKey(request.group_id, state.topics[name.topic].topic_id, name.partition)
-                document = SharePartitionDocument(each.start_offset)
+                document = SharePartitionDocument(partition.start_offset)
                 documents[key.document] = encode_share_partition(document)
     return codes, documents
 

@@ -141,7 +141,7 @@ def _check_fields(request: Entity) -> None:
         ),
         "the task lists must be empty when joining": joins and any(tasks),
         "ActiveTasks, StandbyTasks and WarmupTasks must be all null or all set": (
-            None in tasks and any(each is not None for each in tasks)
+            None in tasks and any(listed is not None for listed in tasks)
         ),
     }
     for text, is_wrong in wrong.items():
@@ -156,12 +156,12 @@ def _owned(request: Entity) -> tuple[Task, ...] | None:
     """Return the tasks that a member reports, or None. Warm-up tasks are not supported."""
     if request.active_tasks is None:
         return None
-    found = {Role.ACTIVE: request.active_tasks, Role.STANDBY: request.standby_tasks}
+    by_role = {Role.ACTIVE: request.active_tasks, Role.STANDBY: request.standby_tasks}
     return tuple(
-        Task(role, each.subtopology_id, partition)
-        for role, tasks in found.items()
-        for each in tasks
-        for partition in each.partitions
+        Task(role, ids.subtopology_id, partition)
+        for role, tasks in by_role.items()
+        for ids in tasks
+        for partition in ids.partitions
     )
 
 
@@ -196,7 +196,9 @@ def _response(answer: StreamsAnswer, interval_ms: int) -> Values:
         **(_task_ids(answer.tasks) if answer.tasks is not None else _UNCHANGED),
         "endpoint_information_epoch": answer.partitions_epoch,
         "partitions_by_user_endpoint": (
-            None if answer.partitions is None else [_process(each) for each in answer.partitions]
+            None
+            if answer.partitions is None
+            else [_process(process) for process in answer.partitions]
         ),
     }
 
@@ -218,10 +220,10 @@ def _endpoint(endpoint: tuple[str, int]) -> Values:
 
 
 def _by_topic(names: Iterable[TopicPartition]) -> list[Values]:
-    found: dict[str, list[int]] = {}
+    by_topic: dict[str, list[int]] = {}
     for topic, partition in names:
-        found.setdefault(topic, []).append(partition)
-    return [{"topic": topic, "partitions": partitions} for topic, partitions in found.items()]
+        by_topic.setdefault(topic, []).append(partition)
+    return [{"topic": topic, "partitions": partitions} for topic, partitions in by_topic.items()]
 
 
 # Describing -------------------------------------------------------------------------------------

@@ -129,13 +129,13 @@ def topology_response(topology: Topology, fitting: Fitting) -> Values:
         "epoch": topology.epoch,
         "subtopologies": [
             {
-                "subtopology_id": each.subtopology_id,
-                "source_topics": each.sources,
-                "repartition_sink_topics": each.repartition_sinks,
-                "state_changelog_topics": internal(each.changelogs),
-                "repartition_source_topics": internal(each.repartition_sources),
+                "subtopology_id": subtopology.subtopology_id,
+                "source_topics": subtopology.sources,
+                "repartition_sink_topics": subtopology.repartition_sinks,
+                "state_changelog_topics": internal(subtopology.changelogs),
+                "repartition_source_topics": internal(subtopology.repartition_sources),
             }
-            for each in topology.subtopologies
+            for subtopology in topology.subtopologies
         ],
     }
 

@@ -16,11 +16,11 @@ from tidings.protocol.wire.framing import SIZE_BYTES
 from tidings.web.prometheus import Family, Histogram, Sample
 
 DURATIONS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
-"""Upper bounds of the buckets of every duration."""
+"""The upper bounds of the duration buckets."""
 
 
 HOLDS_S = (0.0001, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1, 5)
-"""Upper bounds of the buckets of the time for which requests hold the event loop."""
+"""The upper bounds of the buckets for event loop blocking times."""
 
 
 class _Counts:
@@ -35,13 +35,13 @@ class _Counts:
         self.response_bytes = 0
 
     def answered(self, duration_s: float, buffers: Buffers) -> None:
-        """Count an answer."""
+        """Count a response."""
         self.durations.observe(duration_s)
         self.response_bytes += sum(map(len, buffers))
 
 
 class _CountedWork:
-    """A request without a task, which is counted when it is answered."""
+    """Wraps a request without a task, and counts it when it completes."""
 
     __slots__ = ("_asked", "_begun", "_begun_s", "_now_s", "results")
 
@@ -135,7 +135,7 @@ class RequestMetrics:
         counts.durations.observe(duration_s, count)
 
     def observe_hold(self, module: str, held_s: float) -> None:
-        """Count for how long a request held the event loop; see `Holds`."""
+        """Record how long a request blocked the event loop; see `Holds`."""
         histogram = self._holds.get(module)
         if histogram is None:
             histogram = self._holds[module] = Histogram(HOLDS_S)

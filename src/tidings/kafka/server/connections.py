@@ -208,11 +208,13 @@ class Connections:
 
     def end(self, principal: str) -> int:
         """End the connections of a deleted user; return their number."""
-        return self._end([each for each in self._open if each.logged_in_as == principal])
+        return self._end(
+            [connection for connection in self._open if connection.logged_in_as == principal]
+        )
 
     def end_at(self, port: int) -> int:
         """End the connections to one port; return their number."""
-        return self._end([each for each in self._open if each.port == port])
+        return self._end([connection for connection in self._open if connection.port == port])
 
     @staticmethod
     def _end(connections: Sequence[Held]) -> int:

@@ -241,8 +241,8 @@ class FetchSessions:
 
 async def has_long_name(wanted: Iterable[Wanted]) -> bool:
     """Whether a request has a topic name that is too long to exist, and would waste memory."""
-    async for some in slices(wanted):
-        if any(len(item.name.topic) > NAME_MAX for item in some):
+    async for chunk in slices(wanted):
+        if any(len(item.name.topic) > NAME_MAX for item in chunk):
             return True
     return False
 

@@ -38,7 +38,9 @@ COUNT_MAX = 200
 RESOURCES = {word(kind): kind for kind in OPERATIONS_OF}
 """The resource types that a rule can apply to."""
 
-_OPERATIONS = {word(each): each for each in Operation if each is not Operation.ANY}
+_OPERATIONS = {
+    word(operation): operation for operation in Operation if operation is not Operation.ANY
+}
 
 
 class Rule(msgspec.Struct, forbid_unknown_fields=True):
@@ -134,7 +136,8 @@ def _told(rules: Sequence[Rule] | None, words: Search | None = None, begin: int 
         "count": len(matching),
         "is_checked": rules is not None,
         "operations": {
-            name: [word(each) for each in operations_on(kind)] for name, kind in RESOURCES.items()
+            name: [word(operation) for operation in operations_on(kind)]
+            for name, kind in RESOURCES.items()
         },
     }
 

@@ -115,9 +115,9 @@ def routes(access: Access, metrics_url: str | None) -> list[Route]:
 def _told(seen: Overview) -> object:
     """Return the activity as JSON."""
     parts = {
-        "requests": [each._asdict() for each in seen.requests],
-        "store_calls": [each._asdict() for each in seen.store_calls],
-        "lags": [each._asdict() for each in seen.lags],
+        "requests": [calls._asdict() for calls in seen.requests],
+        "store_calls": [calls._asdict() for calls in seen.store_calls],
+        "lags": [lag._asdict() for lag in seen.lags],
     }
     return {**seen._asdict(), **parts}
 

@@ -57,14 +57,14 @@ def routes(access: Access, history: LagHistory) -> list[Route]:
         page = slice(begin, begin + COUNT_MAX)
         async with access.cluster() as cluster:
             every = await group_details.listed_groups(cluster)
-            matching = [each for each in every if words.matches(each.group)]
+            matching = [listed for listed in every if words.matches(listed.group)]
             if sort == "lag":
                 some = partial(_rows, cluster, every[:READERS_MAX])
-                lags = {each["group"]: _lag_of(each) for each in await figures.own().get(some)}
+                lags = {row["group"]: _lag_of(row) for row in await figures.own().get(some)}
                 # Groups whose lag was not read come last.
                 matching.sort(key=lambda each: -lags.get(each.group, -2))
             rows = await _rows(cluster, matching[page])
-        with_pace = [{**each, "pace": _told(history.pace(str(each["group"])))} for each in rows]
+        with_pace = [{**row, "pace": _told(history.pace(str(row["group"])))} for row in rows]
         return Json({"groups": with_pace, "count": len(matching)})
 
     async def readers(request: Request) -> Response:
@@ -106,9 +106,9 @@ def routes(access: Access, history: LagHistory) -> list[Route]:
         return Json(
             {
                 "moves": [
-                    {**each._asdict(), "to": moved[each.topic, each.partition]}
-                    for each in offsets
-                    if (each.topic, each.partition) in moved
+                    {**position._asdict(), "to": moved[position.topic, position.partition]}
+                    for position in offsets
+                    if (position.topic, position.partition) in moved
                 ]
             }
         )
@@ -147,11 +147,11 @@ def _id_of(request: Request) -> str:
 async def _rows(cluster: Cluster, groups: Sequence[ListedGroup]) -> list[Row]:
     """Return groups for a list. One that was deleted meanwhile has only its name."""
     rows: list[Row] = []
-    for each in groups:
-        rows.append(row := each._asdict())
+    for listed in groups:
+        rows.append(row := listed._asdict())
         with suppress(BrokerRefused):
-            offsets = await group_details.group_offsets(cluster, each.group)
-            details = await group_details.group_details(cluster, each.group)
+            offsets = await group_details.group_offsets(cluster, listed.group)
+            details = await group_details.group_details(cluster, listed.group)
             row["state"], row["members"] = details.state, len(details.members)
             row["topics"] = list(dict.fromkeys(offset.topic for offset in offsets))
             row.update(_lag(offsets))
@@ -190,9 +190,9 @@ async def _chosen(cluster: Cluster, group: str, wanted: Move) -> Sequence[GroupO
         leaders = (await summary(cluster, wanted.topic)).leaders
         also = [(wanted.topic, number) for number in leaders]
     return [
-        each
-        for each in await group_details.group_offsets(cluster, group, also)
-        if wanted.topic in (None, each.topic) and wanted.partition in (None, each.partition)
+        position
+        for position in await group_details.group_offsets(cluster, group, also)
+        if wanted.topic in (None, position.topic) and wanted.partition in (None, position.partition)
     ]
 
 
@@ -203,13 +203,13 @@ async def _moved(
     if wanted.to == "time":
         return await group_details.offsets_at(cluster, offsets, max(wanted.value, 0))
     targets: dict[Place, int] = {}
-    for each in offsets:
-        now = each.start if each.committed is None else each.committed
+    for position in offsets:
+        now = position.start if position.committed is None else position.committed
         target = {
-            "start": each.start,
-            "end": each.end,
+            "start": position.start,
+            "end": position.end,
             "offset": wanted.value,
             "by": now + wanted.value,
         }[wanted.to]
-        targets[each.topic, each.partition] = min(max(target, each.start), each.end)
+        targets[position.topic, position.partition] = min(max(target, position.start), position.end)
     return targets

@@ -65,9 +65,9 @@ class Recording:
         """Add a sample, and drop old ones."""
         _, _, read, written = self.samples[-1] if self.samples else (0, 0, 0, 0)
         now = {
-            (each.topic, each.partition): (each.committed, each.end)
-            for each in offsets
-            if each.committed is not None
+            (position.topic, position.partition): (position.committed, position.end)
+            for position in offsets
+            if position.committed is not None
         }
         for place, (committed, end) in now.items():
             # The first commit in a partition does not show how many records were read.
@@ -77,7 +77,7 @@ class Recording:
             read += max(committed - committed_before, 0)
             written += max(end - end_before, 0)
         self._before = now
-        lag = sum(each.lag for each in offsets)
+        lag = sum(position.lag for position in offsets)
         self.samples.append(Sample(now_ms, lag, read, written))
         while self.samples[0].time_ms < now_ms - MINUTES * 60_000:
             self.samples.popleft()
@@ -93,7 +93,7 @@ class Recording:
             return None
         last = self.samples[-1]
         since_ms = max(self._since_ms, last.time_ms - PACE_MS)
-        first = next((each for each in self.samples if each.time_ms >= since_ms), last)
+        first = next((sample for sample in self.samples if sample.time_ms >= since_ms), last)
         seconds = (last.time_ms - first.time_ms) / 1000
         if seconds <= 0:
             return None

@@ -232,7 +232,7 @@ async def _spans(
         at = dict.fromkeys(leaders, offset)
     elif time_ms is not None:
         offsets = await admin.offsets(cluster, topic, leaders, max(time_ms, 0))
-        at = {number: ends[number] if each < 0 else each for number, each in offsets.items()}
+        at = {number: ends[number] if first < 0 else first for number, first in offsets.items()}
     if request.query_params.get("order") == _OLDEST:
         return {n: range(max(starts[n], at.get(n, 0)), ends[n]) for n in leaders}
     return {n: range(starts[n], min(ends[n], at.get(n, ends[n]))) for n in leaders}

@@ -142,7 +142,7 @@ def routes(access: Access) -> list[Route]:
 
     async def configs(_request: Request) -> Response:
         """Return the configs that a topic can have, as Apache Kafka defines them."""
-        return Json([explained(each) for each in TOPIC_CONFIGS.values()])
+        return Json([explained(config) for config in TOPIC_CONFIGS.values()])
 
     return [
         Route("/api/topic-configs", configs),
@@ -210,7 +210,7 @@ async def _listed(cluster: Cluster, known: KnownTopics, request: Request) -> obj
             lambda: _figures(cluster, known.counts, list(every.values()))
         )
         names = {topic.name for topic in matching}
-        chosen = [each for each in figures if each.name in names]
+        chosen = [row for row in figures if row.name in names]
         chosen.sort(key=lambda each: -(getattr(each, sort) or 0))
         rows = chosen[page.start : page.stop]
     else:
@@ -251,14 +251,14 @@ async def _figures(
     figures = []
     for topic in found:
         places = [(topic.name, number) for number in topic.leaders if (topic.name, number) in ends]
-        new = sum(ends[each] - recent[each] for each in places if recent.get(each, -1) >= 0)
+        new = sum(ends[place] - recent[place] for place in places if recent.get(place, -1) >= 0)
         figures.append(
             TopicFigures(
                 topic.name,
                 len(topic.leaders),
-                sum(records.get(each, 0) for each in places),
+                sum(records.get(place, 0) for place in places),
                 new * 1000 / RATE_MS,
-                None if sizes is None else sum(sizes.get(each, 0) for each in places),
+                None if sizes is None else sum(sizes.get(place, 0) for place in places),
                 topic.is_internal,
             )
         )
@@ -289,5 +289,5 @@ async def _described(cluster: Cluster, counts: RecordCounts, name: str) -> objec
         **msgspec.structs.asdict(figures),
         "id": topic.topic_id,
         "partitions": partitions,
-        "configs": None if configs is None else [each._asdict() for each in configs],
+        "configs": None if configs is None else [config._asdict() for config in configs],
     }

@@ -112,12 +112,12 @@ def _kind(asked: HttpRequest) -> str:
     """
     accepted: dict[str, float] = {}
     for part in asked.headers.get("accept", "*/*").split(","):
-        name, *options = (each.strip() for each in part.split(";"))
-        weight = next((each[2:] for each in options if each.startswith("q=")), "1")
+        name, *options = (piece.strip() for piece in part.split(";"))
+        weight = next((option[2:] for option in options if option.startswith("q=")), "1")
         accepted[name.lower()] = float(weight) if re.fullmatch(r"[01](\.\d*)?", weight) else 1
     acceptable = {
-        each: max(accepted.get(name, 0) for name in (each, "application/*", "*/*"))
-        for each in CONTENT_TYPES
+        content_type: max(accepted.get(name, 0) for name in (content_type, "application/*", "*/*"))
+        for content_type in CONTENT_TYPES
     }
     best = max(acceptable, key=lambda each: acceptable[each])
     if not acceptable[best]:

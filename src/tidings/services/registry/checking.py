@@ -98,11 +98,11 @@ def _add(
 ) -> None:
     """Add the reasons why one schema cannot read data that another wrote."""
     problems = reader.misreads(writer, is_lenient=is_lenient)
-    found.problems.extend(f"{told}: {each}" for each in problems)
+    found.problems.extend(f"{told}: {problem}" for problem in problems)
     if not problems and len(found.notes) < PROBLEMS_MAX:
         found.notes.extend(
-            f"every value fits, but Confluent Schema Registry would say: {told}: {each}"
-            for each in reader.objections(writer, is_lenient=is_lenient)
+            f"every value fits, but Confluent Schema Registry would say: {told}: {objection}"
+            for objection in reader.objections(writer, is_lenient=is_lenient)
         )
 
 
@@ -121,5 +121,5 @@ def _to_check(registry: Registry, new: SchemaVersion) -> Sequence[SchemaVersion]
     group = registry.setting(CONFIG, new.subject).get("compatibilityGroup")
     if group:
         wanted = new.properties.get(str(group))
-        live = [each for each in live if each.properties.get(str(group)) == wanted]
+        live = [schema for schema in live if schema.properties.get(str(group)) == wanted]
     return live if registry.level(new.subject).is_transitive else live[:1]

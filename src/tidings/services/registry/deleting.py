@@ -33,7 +33,7 @@ def delete_subject(registry: Registry, request: Request, subject: str) -> Reply:
             )
         _check_unused(registry, versions, for_good=True)
         records = registry.catalog.records(_without(registry, subject, versions))
-        return Reply([each.version for each in versions], records)
+        return Reply([schema.version for schema in versions], records)
     if not live:
         raise Refused(
             40404, f"Subject '{subject}' was soft deleted.Set permanent=true to delete permanently"
@@ -41,7 +41,7 @@ def delete_subject(registry: Registry, request: Request, subject: str) -> Reply:
     _check_unused(registry, live, for_good=False)
     deleted = {"subject": subject, "version": live[-1].version}
     records = registry.catalog.records({Key(DELETE_SUBJECT, subject): deleted})
-    return Reply([each.version for each in live], records)
+    return Reply([schema.version for schema in live], records)
 
 
 def delete_version(registry: Registry, request: Request, subject: str, version: str) -> Reply:
@@ -72,7 +72,7 @@ def _without(
     registry: Registry, subject: str, versions: Sequence[SchemaVersion]
 ) -> dict[Key, Json]:
     """Return the records that remove versions; with the last one, also the subject's settings."""
-    changes: dict[Key, Json] = {Key(SCHEMA, subject, each.version): None for each in versions}
+    changes: dict[Key, Json] = {Key(SCHEMA, subject, schema.version): None for schema in versions}
     if len(versions) == len(registry.catalog.subjects[subject]):
         for kind in (CONFIG, MODE):
             if subject in registry.catalog.settings[kind]:
@@ -82,7 +82,7 @@ def _without(
 
 def _check_unused(registry: Registry, versions: Sequence[SchemaVersion], *, for_good: bool) -> None:
     """Reject deleting versions that others refer to, even if those are soft-deleted."""
-    leaving = {(each.subject, each.version) for each in versions}
+    leaving = {(schema.subject, schema.version) for schema in versions}
     for each in versions:
         for user in registry.catalog.referring(each.subject, each.version):
             if (user.subject, user.version) not in leaving and (for_good or not user.deleted):

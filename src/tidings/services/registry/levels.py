@@ -127,9 +127,9 @@ def _clearing(registry: Registry, subject: str | None) -> dict[Key, Json]:
     catalog = registry.catalog
     is_context = subject is GLOBAL or (subject.startswith(":.") and subject.endswith(":"))
     names = [
-        each
-        for each in catalog.subjects
-        if (context_of(each) == context_of(subject) if is_context else each == subject)
+        candidate
+        for candidate in catalog.subjects
+        if (context_of(candidate) == context_of(subject) if is_context else candidate == subject)
     ]
     removals: dict[Key, Json] = {}
     for name in names:
@@ -139,13 +139,13 @@ def _clearing(registry: Registry, subject: str | None) -> dict[Key, Json]:
                 f"Cannot import since found existing subjects: '{name}' has schemas. Add "
                 "force=true if their ids are those of the other registry",
             )
-        for each in catalog.subjects[name].values():
-            users = catalog.referring(name, each.version)
+        for schema in catalog.subjects[name].values():
+            users = catalog.referring(name, schema.version)
             if any(user.subject not in names for user in users):
                 raise Refused(
-                    42206, f"Version {each.version} of subject '{name}' is referenced by another"
+                    42206, f"Version {schema.version} of subject '{name}' is referenced by another"
                 )
-            removals[Key(SCHEMA, name, each.version)] = None
+            removals[Key(SCHEMA, name, schema.version)] = None
     return removals
 
 

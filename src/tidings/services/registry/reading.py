@@ -91,7 +91,7 @@ def _with_guid(registry: Registry, guid: str) -> list[SchemaVersion]:
 
 
 def _shown(request: Request, schemas: list[SchemaVersion]) -> list[SchemaVersion]:
-    return [each for each in schemas if request.flag("deleted") or not each.deleted]
+    return [schema for schema in schemas if request.flag("deleted") or not schema.deleted]
 
 
 def _with_id(registry: Registry, request: Request, text: str) -> list[SchemaVersion]:
@@ -103,9 +103,9 @@ def _with_id(registry: Registry, request: Request, text: str) -> list[SchemaVers
     if subject and contexts == [DEFAULT_CONTEXT]:
         # Another context may have a subject of this name.
         contexts += [
-            each
-            for each in registry.catalog.contexts()
-            if f":{each}:{subject}" in registry.catalog.subjects
+            other_context
+            for other_context in registry.catalog.contexts()
+            if f":{other_context}:{subject}" in registry.catalog.subjects
         ]
     for context in contexts:
         matching = registry.catalog.with_id(context, int(text))
@@ -145,7 +145,7 @@ def schemas(registry: Registry, request: Request) -> Reply:
         shown = _shown(request, list(versions.values()))
         if subject.startswith(prefix) or prefix == ":*:":
             matching += shown[-1:] if request.flag("latestOnly") else shown
-    return Reply([told(each, request) for each in request.page(matching)])
+    return Reply([told(schema, request) for schema in request.page(matching)])
 
 
 def subjects(registry: Registry, request: Request) -> Reply:
@@ -154,7 +154,7 @@ def subjects(registry: Registry, request: Request) -> Reply:
     only_deleted = request.flag("deletedOnly")
     names = []
     for subject, versions in registry.catalog.subjects.items():
-        is_live = any(not each.deleted for each in versions.values())
+        is_live = any(not schema.deleted for schema in versions.values())
         is_wanted = not is_live if only_deleted else is_live or request.flag("deleted")
         if is_wanted and (subject.startswith(prefix) or prefix == ":*:"):
             names.append(subject)
@@ -203,7 +203,7 @@ def with_metadata(registry: Registry, request: Request, subject: str) -> Reply:
     """Return the latest version whose metadata has the requested properties."""
     keys, values = request.query.get("key", ()), request.query.get("value", ())
     wanted = dict(zip(keys, values, strict=False)).items()
-    for each in reversed(registry.versions(subject, deleted=request.flag("deleted"))):
-        if all(each.properties.get(key) == value for key, value in wanted):
-            return Reply(told(_rendered(registry, request, each), request))
+    for schema in reversed(registry.versions(subject, deleted=request.flag("deleted"))):
+        if all(schema.properties.get(key) == value for key, value in wanted):
+            return Reply(told(_rendered(registry, request, schema), request))
     raise Refused(40402, f"No version of subject '{subject}' has this metadata.")

@@ -78,11 +78,11 @@ def _id_of(registry: Registry, new: SchemaVersion, parsed: ParsedSchema) -> int:
     """Return the existing id of a schema's content, or a new one (I3)."""
     catalog, context = registry.catalog, context_of(new.subject)
     deleted = _known(registry, new, parsed, deleted=True)
-    for each in [*catalog.same_content(new), *([] if deleted is None else [deleted])]:
+    for candidate in [*catalog.same_content(new), *([] if deleted is None else [deleted])]:
         # The id may belong to another schema if a backup was restored on top of newer schemas.
-        owner = catalog.owner(context, each.id)
-        if owner is not None and same(owner, each):
-            return each.id
+        owner = catalog.owner(context, candidate.id)
+        if owner is not None and same(owner, candidate):
+            return candidate.id
     next_id = catalog.next_id(context)
     if next_id > VERSION_MAX:
         raise Refused(50001, f"All schema ids up to {VERSION_MAX} are used")
@@ -104,7 +104,9 @@ def _import(registry: Registry, request: Request, new: SchemaVersion, body: Body
             return Reply(_registered(request, new))
         raise Refused(42205, f"Version {new.version} of '{new.subject}' is another schema")
     owners = [
-        each for each in registry.catalog.with_id(context_of(new.subject), new.id) if each != there
+        other
+        for other in registry.catalog.with_id(context_of(new.subject), new.id)
+        if other != there
     ]
     identities = registry.parser.identities([new, *owners])
     if len(set(identities)) > 1:
@@ -156,12 +158,12 @@ def _known(
 ) -> SchemaVersion | None:
     """Return the newest version of a subject with the same content; live ones come first."""
     versions = [
-        each
-        for each in reversed(registry.catalog.subjects.get(schema.subject, {}).values())
-        if (deleted or not each.deleted)
-        and each.schema_type == schema.schema_type
-        and schema.metadata in (None, each.metadata)
-        and schema.rule_set in (None, each.rule_set)
+        version
+        for version in reversed(registry.catalog.subjects.get(schema.subject, {}).values())
+        if (deleted or not version.deleted)
+        and version.schema_type == schema.schema_type
+        and schema.metadata in (None, version.metadata)
+        and schema.rule_set in (None, version.rule_set)
     ]
     versions.sort(key=lambda each: each.deleted)
     for each in versions:
@@ -170,8 +172,8 @@ def _known(
     identities = registry.parser.identities(versions)
     return next(
         (
-            each
-            for each, identity in zip(versions, identities, strict=True)
+            version
+            for version, identity in zip(versions, identities, strict=True)
             if identity == parsed.identity
         ),
         None,

@@ -65,7 +65,9 @@ def handle(registry: Registry, request: Request) -> Reply:
     Raises:
         Refused: The response is an error.
     """
-    request = without_context(replace(request, path=[each for each in request.path if each]))
+    request = without_context(
+        replace(request, path=[segment for segment in request.path if segment])
+    )
     parts = request.path
     for pattern, handlers in _patterns():
         if len(pattern) == len(parts) and all(
@@ -86,7 +88,8 @@ def handle(registry: Registry, request: Request) -> Reply:
 @cache
 def _patterns() -> list[tuple[list[str], dict[str, Handler]]]:
     patterns = [
-        ([each for each in path.split("/") if each], routes) for path, routes in ROUTES.items()
+        ([segment for segment in path.split("/") if segment], routes)
+        for path, routes in ROUTES.items()
     ]
     # Literal segments take precedence over parameters.
     return sorted(patterns, key=lambda each: sum(name.startswith("{") for name in each[0]))

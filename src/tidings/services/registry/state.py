@@ -58,7 +58,10 @@ class Registry:
         if subject.startswith(":"):
             return [subject]
         contexts = self.catalog.contexts()
-        return [subject, *(within(each, subject) for each in contexts if each != DEFAULT_CONTEXT)]
+        return [
+            subject,
+            *(within(context, subject) for context in contexts if context != DEFAULT_CONTEXT),
+        ]
 
     def version(self, subject: str, text: str, *, deleted: bool = False) -> SchemaVersion:
         """Return the requested version of a subject. `deleted` includes soft-deleted ones.
@@ -69,7 +72,7 @@ class Registry:
         number = version_number(text)
         versions = self.versions(subject, deleted=deleted)
         if number is None:
-            live = [each for each in versions if not each.deleted]
+            live = [schema for schema in versions if not schema.deleted]
             if live:
                 return live[-1]
             raise Refused(40402, "Version -1 not found.")
