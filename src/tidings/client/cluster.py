@@ -97,7 +97,7 @@ class Cluster:
         if node_id not in self._brokers:
             await self.metadata([])
         if node_id not in self._brokers:
-            raise Unavailable(f"broker {node_id} is not there any more")
+            raise Unavailable(f"broker {node_id} is no longer available")
         return await self._connection(self._brokers[node_id])
 
     async def controller(self) -> Connection:

@@ -245,7 +245,7 @@ class Broker:
             async with asyncio.timeout(CATCH_UP_PATIENCE_S):
                 await self.log.barrier()
         except (Unavailable, TimeoutError) as error:
-            logger.info("answered with what was known: %s", str(error) or "no answer in time")
+            logger.info("responding from cached state: %s", str(error) or "no answer in time")
 
     async def run(self) -> None:
         """Run the broker's own tasks until cancelled."""

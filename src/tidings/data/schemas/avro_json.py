@@ -54,7 +54,7 @@ class _Input:
 
     def take(self, count: int) -> bytes:
         if not 0 <= count <= self.left:
-            raise ValueError("the bytes end amid a value")
+            raise ValueError("the data ends in the middle of a value")
         self._next += count
         return self._data[self._next - count : self._next]
 
@@ -73,7 +73,7 @@ class _Input:
             if byte < 0x80:
                 return value >> 1 ^ -(value & 1)
             shift += 7
-        raise ValueError("a number is too long")
+        raise ValueError("a varint is too long")
 
 
 def json_of(payload: bytes, schema: AvroType, *, is_standard: bool = False) -> Json:
@@ -237,7 +237,7 @@ def _write(out: bytearray, value: Json, schema: AvroType, where: str) -> None:
         case "fixed", _:
             data = _raw(value, schema, where)
             if len(data) != schema.size:
-                raise ValueError(f"{where}: {len(data)} bytes are not the {schema.size} that fit")
+                raise ValueError(f"{where}: {len(data)} bytes, expected {schema.size}")
             out += data
         case "enum", str() if value in schema.symbols:
             _write_number(out, schema.symbols.index(value))
@@ -361,7 +361,7 @@ def _number_of(text: str, logical: str) -> int:
             assert isinstance(start, datetime), "all others are timestamps"
             at_ = datetime.fromisoformat(text)
             if (at_.tzinfo is None) != (start.tzinfo is None):
-                raise ValueError("a time zone is missing, or is too much")
+                raise ValueError("a time zone is missing, or is not allowed")
             return (at_ - start) // unit
         case _:
             raise ValueError("this is not a number")

@@ -172,7 +172,7 @@ class AvroReader:
             case {"type": str(kind)}:
                 pass
             case dict():
-                raise InvalidSchema(f"{where}: 'type' must be a text here")
+                raise InvalidSchema(f"{where}: 'type' must be a string here")
             case _:
                 raise InvalidSchema(f"{where}: {document!r} is not a type")
         if kind in PRIMITIVES:
@@ -230,7 +230,7 @@ class AvroReader:
         elif kind == "fixed":
             size = document.get("size")
             if type(size) is not int or not 0 <= size <= _SIZE_MAX:
-                raise InvalidSchema(f"{where}: the size of {full} is not a whole number from 0 on")
+                raise InvalidSchema(f"{where}: the size of {full} is not a non-negative integer")
             defined.size = size
         else:
             self._fill_record(defined, document, where)
@@ -272,7 +272,7 @@ class AvroReader:
     def _define(self, found: AvroType, where: str) -> None:
         known = self.types.setdefault(found.name, found)
         if known is not found and not _is_same(known, found, set()):
-            raise InvalidSchema(f"{where}: the type {found.name} is already another one")
+            raise InvalidSchema(f"{where}: the type {found.name} has a conflicting definition")
         for part in found.name.split("."):
             self._check_name(part, where, "a type or namespace")
         for alias in found.aliases:

@@ -199,7 +199,7 @@ class Sharing:
             try:
                 await self.forget(lambda key: key.topic_id not in self._log.state.topic_ids)
             except TidingsError as error:
-                logger.warning("share groups remember deleted topics for now: %s", error)
+                logger.warning("cannot remove share state of deleted topics yet: %s", error)
 
     async def stored(self) -> AsyncIterator[ShareKey]:
         """Yield the partitions of all groups whose state is stored."""

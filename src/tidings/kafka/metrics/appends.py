@@ -50,7 +50,7 @@ class AppendMetrics:
         yield Family(
             "tidings_publish_batches",
             "histogram",
-            "Record batches in an entry of the journal that has any: how well group commit works.",
+            "Record batches per non-empty journal entry: how well group commit works.",
             self._batches.samples({}),
         )
         yield Family(
@@ -62,6 +62,6 @@ class AppendMetrics:
         yield Family(
             "tidings_appended_bytes_total",
             "counter",
-            "Bytes of record batches in these, as their producers compressed them.",
+            "Compressed bytes of the record batches that this broker published.",
             [Sample(self._bytes)],
         )

@@ -147,7 +147,7 @@ class RequestMetrics:
         yield Family(
             "tidings_request_duration_seconds",
             "histogram",
-            "From when a request's turn had come to its answer; a Fetch may wait for records.",
+            "Time from a request's start to its response; a Fetch may wait for records.",
             [
                 sample
                 for api, counts in by_api.items()
@@ -167,7 +167,7 @@ class RequestMetrics:
         yield Family(
             "tidings_request_failures_total",
             "counter",
-            "Requests that had no answer, but their connection closed.",
+            "Requests that failed without a response, which closes their connection.",
             [Sample(counts.failures, {"api": api}) for api, counts in by_api.items()],
         )
         yield Family(

@@ -267,7 +267,9 @@ class Connection(asyncio.Protocol):
         if self._state is State.LOST:
             if now_s - self._last_s > DEPARTED_PATIENCE_S:
                 at_work = ", ".join(self.requests_at_work())
-                logger.warning("gave up requests of %s, which has left: %s", self._host, at_work)
+                logger.warning(
+                    "cancelled requests of disconnected client %s: %s", self._host, at_work
+                )
                 self.cancel()
             return
         if self._unsent_bytes:
@@ -280,7 +282,7 @@ class Connection(asyncio.Protocol):
         else:
             patience_s = settings.idle_patience_s
         if now_s - self._last_s > patience_s:
-            logger.info("closed the connection of %s, which did nothing", self._host)
+            logger.info("closed the connection of %s, which was idle", self._host)
             self.abort()
 
     def requests_at_work(self) -> list[str]:

@@ -71,7 +71,7 @@ async def log_in(guest: Guest, login: Login, settings: BrokerSettings, answer: A
                     return
             case _ if login.is_chosen:
                 guest.write(b"".join(_refused(pending)))
-                raise LoginRefused(f"it sent a {pending.api.module} request amid its login")
+                raise LoginRefused(f"it sent a {pending.api.module} request during its login")
             case _:
                 raise InvalidRequest(f"it sent a {pending.api.module} request before its login")
 
@@ -85,7 +85,7 @@ def _refused(pending: Pending) -> Buffers:
     """Return the error response to a request that is not allowed during authentication."""
     module, version = pending.api.module, pending.prefix.api_version
     request = decode(module, version, pending.frame)
-    reason = f"a {module} request has no place in a login"
+    reason = f"a {module} request is not allowed during a login"
     body = refusing(module, version, request.body, ErrorCode.illegal_sasl_state, reason)
     return response(pending.api, pending.prefix, body)
 

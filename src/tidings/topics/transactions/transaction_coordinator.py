@@ -331,7 +331,7 @@ class TransactionCoordinator:
             try:
                 is_aborted = await self.abort(transactional_id, known, is_overdue=True)
             except TidingsError as error:
-                logger.debug("%s has its transaction still: %s", transactional_id, error)
+                logger.debug("the transaction of %s is still open: %s", transactional_id, error)
                 continue
             if is_aborted:
                 logger.info(
