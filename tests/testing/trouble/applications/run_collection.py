@@ -1,6 +1,6 @@
-"""Runs the collection: make trouble. Writes its table into docs/trouble-results.md.
+"""Runs the common mistakes and writes their tables into docs/trouble-results.md: `make trouble`.
 
-The table has the newest figures of each application, so that they can be run one by one.
+The tables have the latest result of each application, so applications can be run separately.
 """
 
 import argparse
@@ -32,7 +32,7 @@ BEGIN, END = "<!-- collection -->\n", "<!-- end of collection -->\n"
 
 
 class Tried(NamedTuple):
-    """What came out of the runs of an application."""
+    """The result of running an application."""
 
     place: int
     """Its place in the collection."""
@@ -87,7 +87,7 @@ def table(all_tried: Iterable[Tried]) -> str:
 
 
 def main() -> int:
-    """Run it; the exit status is 1 if something did not come out as it should."""
+    """Run the collection; the exit status is 1 after a miss or a false alarm."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runs", type=int, default=200, help="of correct applications")
     parser.add_argument("--mistake-runs", type=int, default=20, help="at most, of the others")
@@ -111,17 +111,18 @@ def main() -> int:
             sys.stdout.write(f"{name}: {outcome}, {tried.runs} runs, {tried.seconds:.0f} s\n")
             sys.stdout.flush()
             results.write_text(json.dumps(list(newest.items())))
+    not_run = Tried(0, 0, 0.0, problem="not run")
     all_tried = [
-        newest[name_of(each)]._replace(place=place)
-        for place, each in enumerate(collection.ALL)
-        if name_of(each) in newest
+        newest.get(name_of(application), not_run)._replace(place=place)
+        for place, application in enumerate(collection.ALL)
     ]
-    if all_tried:
-        before, _, rest = PAGE.read_text().partition(BEGIN)
-        _, _, after = rest.partition(END)
-        PAGE.write_text(f"{before}{BEGIN}\n{table(all_tried)}\n{END}{after}")
+    before, _, rest = PAGE.read_text().partition(BEGIN)
+    _, _, after = rest.partition(END)
+    PAGE.write_text(f"{before}{BEGIN}\n{table(all_tried)}\n{END}{after}")
     wrong = [
-        each for each in all_tried if bool(each.kinds) != bool(collection.ALL[each.place].mistake)
+        tried
+        for tried in all_tried
+        if tried.place in places and bool(tried.kinds) != bool(collection.ALL[tried.place].mistake)
     ]
     return 1 if wrong else 0
 

@@ -49,7 +49,7 @@ faststream = partial(
 faust = partial(Release, "pypi", "faust-streaming", app="with_faust.py")
 
 OLD_AIOKAFKA = ("kafka-python==2.0.2", "packaging")
-OLD_FAUST = ("kafka-python==2.0.2", "mode-streaming==0.3.5", "setuptools<70")
+OLD_FAUST = ("kafka-python==2.0.2", "setuptools<70")
 
 INPUT_LAYOUTS = ("transactional input", "aborted input", "compacted input")
 
@@ -206,8 +206,8 @@ BUGS = (
         "Faust 273",
         "https://github.com/faust-streaming/faust/pull/273",
         "Offsets are committed before the producer is flushed",
-        faust("0.8.2", requirements=OLD_FAUST),
-        faust("0.8.4", requirements=OLD_FAUST),
+        faust("0.8.2", requirements=OLD_FAUST, python="3.8"),
+        faust("0.8.4", requirements=OLD_FAUST, python="3.8"),
         Trial(ordered=False, exclude=INPUT_LAYOUTS),
     ),
     Bug(

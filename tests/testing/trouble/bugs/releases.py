@@ -30,6 +30,8 @@ class Release(NamedTuple):
     """A file or folder in `apps`."""
     requirements: tuple[str, ...] = ()
     """Further Python packages, at versions from the time of the release."""
+    python: str = ""
+    """The Python version, if the release does not run on the current one."""
 
     def command(self) -> list[str]:
         """Return the command line of the application.
@@ -41,7 +43,7 @@ class Release(NamedTuple):
         name = f"bug-{self.package.rpartition('/')[2]}-{self.version}{'+'.join(self.requirements)}"
         if self.registry == "pypi":
             folder = fetched._kept(name, [], self._install_python)
-            return ["env", f"PYTHONPATH={folder}", sys.executable, "-S", str(app)]
+            return ["env", f"PYTHONPATH={folder}", self._python, "-S", str(app)]
         if self.registry == "npm":
             modules = fetched._kept(name, [], self._install_npm) / "node_modules"
             return ["env", f"NODE_PATH={modules}", fetched.program("node"), str(app)]
@@ -50,11 +52,15 @@ class Release(NamedTuple):
         folder = fetched._kept(name, [app], self._build_java)
         return fetched.java("-cp", f"{folder}:{folder}/*", app.stem)
 
+    @property
+    def _python(self) -> str:
+        return fetched.python(self.python) if self.python else sys.executable
+
     def _install_python(self, folder: Path) -> None:
         packages = [f"{self.package}=={self.version}", *self.requirements]
         # Compiled extensions are optional, and those of old releases do not build on new Pythons.
         pure = ["env", "NO_CYTHON=1", "AIOKAFKA_NO_EXTENSIONS=1"]
-        pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile"]
+        pip = [self._python, "-m", "pip", "install", "--quiet", "--no-compile"]
         fetched._run([*pure, *pip, "--target", str(folder), *packages])
 
     def _install_npm(self, folder: Path) -> None:

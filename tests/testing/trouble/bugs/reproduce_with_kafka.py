@@ -79,7 +79,7 @@ async def running(
         yield traffic
     finally:
         with suppress(ProcessLookupError):
-            process.terminate()
+            process.kill()  # Faust does not always exit after SIGTERM.
         await process.wait()
 
 
@@ -99,7 +99,8 @@ async def faststream_commits_early(cluster: KafkaCluster) -> tuple[int, str]:
 
 
 async def faust_bypasses_transactions(cluster: KafkaCluster) -> tuple[int, str]:
-    async with running(cluster, faust("0.15.3"), "exactly_once") as traffic:
+    release = faust("0.15.3", requirements=("aiokafka==0.14.0",))
+    async with running(cluster, release, "exactly_once") as traffic:
         await traffic.wait_until(lambda: traffic.written >= ORDER_COUNT)
     count = traffic.written - traffic.written_in_transactions
     return count, f"Faust 0.15.3: {count} of {traffic.written} records were not in a transaction"

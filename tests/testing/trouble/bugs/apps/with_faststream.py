@@ -6,7 +6,8 @@ import os
 from faststream import AckPolicy, FastStream
 from faststream.confluent import KafkaBroker
 
-broker = KafkaBroker(os.environ["KAFKA_BOOTSTRAP_SERVERS"], acks="all", enable_idempotence=True)
+servers = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
+broker = KafkaBroker(servers, acks="all", enable_idempotence=True, logger=None)
 
 
 @broker.subscriber(
