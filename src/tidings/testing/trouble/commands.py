@@ -48,7 +48,7 @@ FUTILE_EXITS_MAX = 3
 """Restarts end after this many consecutive exits without a new commit or new trouble."""
 
 RESTARTS_MAX = 100
-"""The most restarts in one run."""
+"""An application that exits by itself is not restarted after this many restarts in a run."""
 
 DISCONNECT_TIMEOUT_S = 5.0
 """How long the broker may take to finish the requests of a process that has ended."""
@@ -176,20 +176,21 @@ class _Supervisor:
 
     def run(self, path: Path) -> Result:
         """Run the command, and restart it as often as needed."""
-        exits = futile_exits = 0
+        restarts = exits = futile_exits = 0
         was_killed = False
-        for restarts in range(RESTARTS_MAX + 1):
+        while True:
             achievements = self._achievements()
             end, status, is_graceful = self._run_once(path)
             was_killed |= not is_graceful
             if end is End.EXITED:
                 futile_exits = futile_exits + 1 if achievements == self._achievements() else 0
-                is_futile = futile_exits >= FUTILE_EXITS_MAX or restarts == RESTARTS_MAX
+                is_futile = futile_exits >= FUTILE_EXITS_MAX or restarts >= RESTARTS_MAX
                 if is_futile or not self._needs_restart(status):
                     break
                 exits += 1
             elif end is not End.SHUT_DOWN:
                 break
+            restarts += 1
             self._note_exit(status)
             self._broker.expire_clients()
         seconds = time.perf_counter() - self._started_s

@@ -245,7 +245,8 @@ class Moments:
                     spans.append((partition, offset - passed, offset))
         if spans:
             positions = self._step(At.COMMIT, group_id, sum(end - start for _, start, end in spans))
-            yield Moment(At.COMMIT, group_id, *positions, request, *spans[0])
+            partition, start, end = spans[0]
+            yield Moment(At.COMMIT, group_id, *positions, request, partition, start, end)
 
 
 def batches(state: State, request: ClientRequest) -> Iterator[tuple[TopicPartition, bytes]]:

@@ -11,6 +11,7 @@ import pytest
 
 if TYPE_CHECKING:
     from tidings.testing.trouble.plan import Plan
+    from tidings.testing.trouble.pytest_runner import TroubleRunner
     from tidings.testing.trouble.scope import Scope
 
 MARK = "kafka_trouble"
@@ -29,7 +30,7 @@ _LIMITS = {
 }
 """The mark's arguments that limit trouble, each with the name, value and help of its option."""
 
-_RUNNER = pytest.StashKey["TroubleRunner"]()
+_RUNNER: "pytest.StashKey[TroubleRunner]" = pytest.StashKey()
 _SHARE = pytest.StashKey[tuple[str, int, int]]()
 """The test's original node id, the number of this share of its runs, and the number of shares."""
 

@@ -46,7 +46,8 @@ class _Election(ErrorKind):
                 return _client_epoch(cluster, moment) >= 0
             case ErrorCode.unknown_leader_epoch:
                 return _client_epoch(cluster, moment) > 0
-        return True
+            case _:
+                return True
 
     async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
         if self.code is not ErrorCode.unknown_leader_epoch:
