@@ -65,7 +65,7 @@ def test_brokers_registration_takes_the_place_of_a_former_life() -> None:
 def test_brokers_beyond_the_bound_do_not_register() -> None:
     full = [broker(node_id) for node_id in range(BROKERS_MAX)]
     assert len(registered(full, broker(0, beat=1))) == BROKERS_MAX
-    with pytest.raises(Unavailable, match="most"):
+    with pytest.raises(Unavailable, match="maximum of 1000 brokers"):
         registered(full, broker(BROKERS_MAX))
 
 
