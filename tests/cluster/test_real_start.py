@@ -41,7 +41,7 @@ def waiting(server: databases.Server) -> Iterator["subprocess.Popen[str]"]:
     server.kill()
     with started(databases.postgres_url(server.address)) as broker:
         assert broker.stderr
-        assert "waits for its stores: PostgreSQL" in broker.stderr.readline()
+        assert "is waiting for its stores: cannot connect to PostgreSQL" in broker.stderr.readline()
         yield broker
 
 
