@@ -137,7 +137,7 @@ endef
 
 test: lint types imports unit  ## all checks, with real servers and clients; about 17 minutes on 2 cores
 
-QUICK := tests/core tests/engine tests/protocol tests/topics tests/inputs tests/embedded tests/test_tidy.py
+QUICK := $(addprefix tests/,core engine protocol topics inputs embedded kafka data cli web metrics test_tidy.py)
 
 quick: setup imports  ## lint and the fast tests that need no server; TESTS=tests/kafka runs one area instead
 	$(BIN)/ruff check .

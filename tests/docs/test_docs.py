@@ -138,7 +138,7 @@ def check_command(words: list[str]) -> None:
                 assert not argument.startswith("tests") or (ROOT / argument).exists()
         case ["python", "billing.py"]:
             pass  # test_tutorial.py runs it
-        case ["python", script, *_]:
+        case ["python" | ".venv/bin/python", script, *_]:
             assert (ROOT / script).exists()
         case ["echo" | "seq", _, "|", "tidings", *arguments]:
             check_tidings(arguments)

@@ -147,7 +147,7 @@ def test_data_folder_without_a_broker_is_asked(tmp_path: Path) -> None:
     assert run(QUERY, "--data", str(tmp_path / "d")).output.splitlines()[1] == "figs   1"
     empty = tmp_path / "empty"
     empty.mkdir()
-    assert "not a data folder" in run(QUERY, "--data", str(empty)).output
+    assert "not a Tidings data folder" in run(QUERY, "--data", str(empty)).output
     assert list(empty.iterdir()) == []
 
 
