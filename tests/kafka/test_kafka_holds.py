@@ -41,7 +41,10 @@ SMALLER = 4
 GROUPS = 1000
 
 GROWTH_MAX = 1.2 * SMALLER
-PATIENCE_S = 100
+PACING_CALLS_MAX = 5000
+"""Calls that only a large request makes, to free its items over many loop iterations."""
+
+TIMEOUT_S = 100
 
 FIRST = {
     "offset_fetch": "offset_commit",
@@ -152,7 +155,7 @@ class World:
         with self.calls:
             connection.data_received(len(frame).to_bytes(4, "big") + frame)
             other.data_received(len(versions).to_bytes(4, "big") + versions)
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 while not transport.sent:
                     assert transport.state == "open", "the broker refuses the request"
                     # Others go first: time passes when nobody has anything to do.
@@ -164,7 +167,8 @@ class World:
 
 @pytest.fixture(scope="module")
 def worlds() -> Iterator[list[World]]:
-    worlds = [World(TOPICS // SMALLER), World(TOPICS)]
+    # The first is not measured. It builds the codecs, unless an earlier test did.
+    worlds = [World(TOPICS // SMALLER), World(TOPICS // SMALLER), World(TOPICS)]
     yield worlds
     for world in worlds:
         world.loop.cancel_all()
@@ -179,9 +183,9 @@ def test_large_request_leaves_the_loop_to_others_and_costs_no_more_than_its_size
             for each in APIS:
                 if each.module == module:
                     world.loop.run_until_complete(world.ask(each))
-    smaller, larger = (world.calls for world in worlds)
+    _, smaller, larger = (world.calls for world in worlds)
     assert larger.longest <= CALLS_MAX
-    assert larger.all <= GROWTH_MAX * smaller.all
+    assert larger.all <= GROWTH_MAX * smaller.all + PACING_CALLS_MAX
 
 
 def test_list_of_many_groups_leaves_the_loop_to_others() -> None:
