@@ -34,7 +34,7 @@ def _name(application):
 
 @pytest.mark.parametrize("application", PLAIN, ids=_name)
 def test_mistake_that_needs_no_trouble_is_found_without_any(kafka, application):
-    assert not run(kafka, application, Plan(0), patience_s=1).is_kept
+    assert not run(kafka, application, Plan(0), patience_s=1, start_timeout_s=10).is_kept
 
 
 @pytest.mark.parametrize("application", RIGHT, ids=_name)

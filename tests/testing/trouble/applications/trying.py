@@ -169,7 +169,11 @@ class Shop:
 
 
 def run(
-    kafka: RunningBroker, application: Application, plan: Plan, patience_s: float = PATIENCE_S
+    kafka: RunningBroker,
+    application: Application,
+    plan: Plan,
+    patience_s: float = PATIENCE_S,
+    start_timeout_s: float = START_PATIENCE_S,
 ) -> Verdict:
     """Run an application once, with the trouble of a plan."""
     kafka.begin_trouble(plan, scope=Scope(exempt_clients=("shop",)))
@@ -183,7 +187,7 @@ def run(
     steps = recorder.steps
     running = application.start(kafka.bootstrap_servers)
     try:
-        recorder.wait(steps + FIRST_STEPS, START_PATIENCE_S)
+        recorder.wait(steps + FIRST_STEPS, start_timeout_s)
         shop.order(ORDERS // 2, ORDERS)
         wait_until_done([promised], recorder, patience_s, is_rebalancing=kafka.is_rebalancing)
     finally:
