@@ -10,7 +10,7 @@ from brokers import free_port
 from databases import Server
 
 import clients
-from tidings.client.scraping import read_page
+from tidings.client.metrics_client import read_page
 
 PATIENCE_S = 60.0
 

@@ -13,7 +13,7 @@ import databases
 import processes
 from databases import Server
 
-from tidings.client.scraping import Page, read_page
+from tidings.client.metrics_client import Page, read_page
 
 ETCD, S3, POSTGRES = "etcd", "S3 server", "PostgreSQL"
 """What the servers are called in tables."""

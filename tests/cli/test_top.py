@@ -14,8 +14,8 @@ from confluent_kafka import Producer
 
 from tidings.cli import main
 from tidings.cli.top import screen
+from tidings.client.metrics_client import Sample, parse, read_page
 from tidings.client.overview import Calls, GroupLag, overview, quantile
-from tidings.client.scraping import Sample, parse, read_page
 from tidings.errors import InvalidRequest
 from tidings.web.prometheus import Family, Histogram, render
 from tidings.web.prometheus import Sample as Exported

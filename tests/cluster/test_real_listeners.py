@@ -57,7 +57,7 @@ def two_brokers() -> Iterator[list[Way]]:
         inside = sorted(broker.address for broker in brokers)
         outside = sorted(f"{OUTSIDE}:{port}" for port in ports)
         ways = [Way(INSIDE, inside[0], inside), Way(OUTSIDE, outside[0], outside)]
-        until(lambda: all(told_brokers(way) == way.addresses for way in ways))
+        until(lambda: all(bootstrap_addresses(way) == way.addresses for way in ways))
         yield ways
 
 
@@ -67,7 +67,7 @@ def ways() -> Iterator[list[Way]]:
         yield found
 
 
-def told_brokers(way: Way) -> list[str]:
+def bootstrap_addresses(way: Way) -> list[str]:
     """Return where clients that come this way are told that the brokers are."""
     brokers = metadata_from(way.bootstrap).brokers
     return sorted(f"{each.host}:{each.port}" for each in brokers.values())

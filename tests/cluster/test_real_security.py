@@ -18,7 +18,7 @@ from ports import free_port
 from real_cluster import PATIENCE_S, patiently, printed, quiet, until
 
 from tidings.cli import main
-from tidings.client.scraping import read_page
+from tidings.client.metrics_client import read_page
 
 pytestmark = pytest.mark.real
 

@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from tidings.engine.settings import Settings
-from tidings.engine.write.preference import PATIENCE_FACTOR, Preference
+from tidings.engine.write.preference import PUBLISH_TIMEOUT_FACTOR, Preference
 
 NODES = ["n0", "n1", "n2", "n3", "n4"]
 SETTINGS = Settings(
@@ -109,7 +109,7 @@ def test_patience_starts_at_its_bound_and_follows_what_publishing_takes() -> Non
     assert preference.patience_s == 2.0
     for _ in range(50):
         preference.note_outcome(0.25)
-    assert preference.patience_s == pytest.approx(PATIENCE_FACTOR * 0.25, rel=0.01)
+    assert preference.patience_s == pytest.approx(PUBLISH_TIMEOUT_FACTOR * 0.25, rel=0.01)
 
 
 def test_patience_stays_within_its_bounds() -> None:

@@ -10,7 +10,7 @@ from memory_transport import MemoryTransport
 
 from tidings.engine.log import Log
 from tidings.kafka.apis import APIS
-from tidings.kafka.server.connection import DEPARTED_PATIENCE_S, Connection
+from tidings.kafka.server.connection import DISCONNECTED_TIMEOUT_S, Connection
 from tidings.kafka.server.connections import SWEEP_INTERVAL_S, Connections
 from tidings.storage.standalone import Alone
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
@@ -101,7 +101,7 @@ class HostileWorld:
         transport.abort()
         await asyncio.sleep(0)
         if self._connections.requests_at_work():
-            await asyncio.sleep(DEPARTED_PATIENCE_S + 2 * SWEEP_INTERVAL_S)
+            await asyncio.sleep(DISCONNECTED_TIMEOUT_S + 2 * SWEEP_INTERVAL_S)
         room = self._connections.answer_bytes_max * 4
         assert room == self._broker.settings.memory_bytes_max, "it holds something of nobody"
         return transport

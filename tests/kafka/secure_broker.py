@@ -12,7 +12,7 @@ import trustme
 from broker_in_memory import read_response, request_frame
 
 from tidings.kafka.serve import Serving, loop_factory, serving
-from tidings.kafka.server.listening import listen_as_told
+from tidings.kafka.server.listeners import open_listeners
 from tidings.kafka.server.request_handler import Peer, Pending, RequestHandler, answer
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
 from tidings.protocol.security.protocols import SecurityProtocol
@@ -136,7 +136,7 @@ async def secure_broker(
     ]
     told = BrokerSettings(port=0, listeners=tuple(listeners), **settings)
     handler = RequestHandler(note, lambda *_: None)
-    async with serving(storage or new_memory(), told, listen_as_told(told), handler) as at_work:
+    async with serving(storage or new_memory(), told, open_listeners(told), handler) as at_work:
         running = Running(at_work, asked, [])
         try:
             yield running

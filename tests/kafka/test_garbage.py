@@ -5,20 +5,20 @@ import sys
 
 PROGRAM = """
 import gc, weakref
-from tidings.kafka.server.process import WHOLE_EVERY, spare_garbage_collection
+from tidings.kafka.server.process import UNFREEZE_EVERY, tune_garbage_collection
 
 class Ring:
     def __init__(self):
         self.itself = self
 
-spare_garbage_collection()
+tune_garbage_collection()
 ring = Ring()
 found = weakref.ref(ring)
 gc.collect()
 assert not any(each is ring for each in gc.get_objects()), "it is looked at again"
 del ring
 assert found() is not None
-for _ in range(WHOLE_EVERY):
+for _ in range(UNFREEZE_EVERY):
     gc.collect()
 assert found() is None, "it stays for ever"
 """

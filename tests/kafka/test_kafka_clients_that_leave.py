@@ -17,7 +17,7 @@ from broker_in_memory import request_frame
 
 from tidings.engine.log import Log
 from tidings.kafka import serve
-from tidings.kafka.server.listening import Listening, listen_as_told
+from tidings.kafka.server.listeners import Listening, open_listeners
 from tidings.kafka.settings import BrokerSettings
 from tidings.storage.standalone import new_memory
 from tidings.types import TopicPartition
@@ -45,7 +45,7 @@ def play(request: pytest.FixtureRequest) -> Callable[[Coroutine[Any, Any, None]]
 
 @pytest.fixture
 def listening() -> Iterator[Sequence[Listening]]:
-    found = listen_as_told(BrokerSettings(port=0))
+    found = open_listeners(BrokerSettings(port=0))
     yield found
     found[0].socket.close()
 
@@ -184,7 +184,7 @@ def test_client_learns_of_its_end_though_a_forked_process_has_its_socket(
 
 def test_listener_on_all_addresses_of_ipv6_answers_ipv4() -> None:
     try:
-        (found,) = listen_as_told(BrokerSettings(host="::", port=0))
+        (found,) = open_listeners(BrokerSettings(host="::", port=0))
     except Exception:  # noqa: BLE001 -- whatever it is, this machine has no IPv6
         pytest.skip("there is no IPv6 here")
     with found.socket, socket.create_connection(("127.0.0.1", found.address.port)) as client:

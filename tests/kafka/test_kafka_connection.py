@@ -22,7 +22,7 @@ from memory_transport import MemoryTransport
 
 from tidings.errors import Unavailable
 from tidings.kafka.apis import API_OF_KEY, Answer, Api
-from tidings.kafka.server.connection import DEPARTED_PATIENCE_S, Connection
+from tidings.kafka.server.connection import DISCONNECTED_TIMEOUT_S, Connection
 from tidings.kafka.settings import ListenerSettings
 
 
@@ -292,7 +292,7 @@ def test_requests_of_a_client_that_leaves_have_their_time(gate: Gate) -> None:
         sweep = scene.tasks.create_task(scene.connections.sweep())
         await scene.receive(asking("a") + asking("b"))
         scene.connection.connection_lost(None)
-        await asyncio.sleep(DEPARTED_PATIENCE_S - 1)
+        await asyncio.sleep(DISCONNECTED_TIMEOUT_S - 1)
         assert gate.cancelled == []
         await asyncio.sleep(10)
         assert (gate.begun, gate.cancelled) == (["a"], ["a"])

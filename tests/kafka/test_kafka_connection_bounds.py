@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from connection_scene import Gate, Scene, answering, asking, frame, play, settle, stand_in
 
-from tidings.kafka.server.connections import FAVOURED_PATIENCE_S
+from tidings.kafka.server.connections import FAVORED_TIMEOUT_S
 
 
 @pytest.fixture
@@ -139,7 +139,7 @@ def test_favoured_client_that_takes_its_time_is_cut_off() -> None:
         await scene.receive(asking("a")[:15])
         other.data_received(asking("b")[:10])
         assert transport.is_paused()
-        await asyncio.sleep(FAVOURED_PATIENCE_S + 1)
+        await asyncio.sleep(FAVORED_TIMEOUT_S + 1)
         assert scene.transport.state == "aborted"
         assert not transport.is_paused()
 

@@ -16,7 +16,12 @@ from tidings.core.entry import Append, Entry, Inline, Submission, encode_entry
 from tidings.engine.log import NewBatch
 from tidings.kafka.broker import Broker
 from tidings.kafka.state import fetch_sessions
-from tidings.kafka.state.fetch_sessions import EPOCH_MAX, IDLE_S, LOOK_AT_ALL_S, PARTITIONS_MIN
+from tidings.kafka.state.fetch_sessions import (
+    EPOCH_MAX,
+    FULL_SCAN_INTERVAL_S,
+    IDLE_S,
+    PARTITIONS_MIN,
+)
 from tidings.protocol.security.acls import Operation, ResourceType
 from tidings.testing.loop import run
 from tidings.types import Offset, TopicPartition
@@ -237,7 +242,7 @@ async def test_moved_log_start_offset_reaches_the_session():
         for _ in range(3):
             await consumer.fetch()
         await broker.log.delete_records(TopicPartition("news", 1), Offset(1))
-        await asyncio.sleep(LOOK_AT_ALL_S)
+        await asyncio.sleep(FULL_SCAN_INTERVAL_S)
         assert await consumer.fetch() == {1: NONE}
 
 

@@ -10,7 +10,7 @@ from lone_broker import lone_broker
 from tidings.errors import InvalidRequest
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.settings import BrokerSettings
-from tidings.kafka.state.large_responses import SMALL_BYTES_MAX, AnswerSize, LargeAnswers
+from tidings.kafka.state.large_responses import SMALL_BYTES_MAX, LargeResponses, ResponseSize
 from tidings.types import TopicPartition
 from virtual_time import on_virtual_time
 
@@ -19,11 +19,11 @@ BATCH = batch_of([MadeRecord()] * 3)
 
 @on_virtual_time
 async def test_large_answer_waits_for_another_one_and_small_answers_do_not():
-    answers = LargeAnswers(10 * SMALL_BYTES_MAX)
+    answers = LargeResponses(10 * SMALL_BYTES_MAX)
     ended: list[str] = []
 
     async def make(name: str, size_bytes: int, duration_s: float) -> None:
-        async with AnswerSize(answers) as size:
+        async with ResponseSize(answers) as size:
             await size.grow(size_bytes)
             await asyncio.sleep(duration_s)
             ended.append(name)
@@ -37,12 +37,12 @@ async def test_large_answer_waits_for_another_one_and_small_answers_do_not():
 
 @on_virtual_time
 async def test_answers_count_while_they_are_made_and_take_turns_when_memory_is_full():
-    answers = LargeAnswers(SMALL_BYTES_MAX)
+    answers = LargeResponses(SMALL_BYTES_MAX)
     answers.memory = connections = Connections(BrokerSettings(memory_bytes_max=1000))
     held: list[tuple[str, int]] = []
 
     async def make(name: str, size_bytes: int, duration_s: float) -> None:
-        async with AnswerSize(answers) as size:
+        async with ResponseSize(answers) as size:
             await size.grow(size_bytes)
             await asyncio.sleep(duration_s)
             held.append((name, connections.held_bytes))

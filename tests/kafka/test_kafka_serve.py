@@ -23,7 +23,7 @@ from tidings.engine.settings import Settings
 from tidings.kafka import serve
 from tidings.kafka.cluster.membership import Nobody
 from tidings.kafka.known_brokers import Listener
-from tidings.kafka.server.listening import listen_as_told
+from tidings.kafka.server.listeners import open_listeners
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.wire.schema import Entity
 from tidings.storage.standalone import new_memory
@@ -110,7 +110,7 @@ def test_serve_lets_clients_wait_until_others_know_of_the_broker() -> None:
             at_work.around.close()
 
     settings = BrokerSettings(port=0)
-    listening = listen_as_told(settings)
+    listening = open_listeners(settings)
     asyncio.run(scene())
 
 

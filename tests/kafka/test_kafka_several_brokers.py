@@ -12,7 +12,7 @@ from topics_log import TopicsLog
 
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.errors import Unavailable
-from tidings.kafka.broker import CATCH_UP_PATIENCE_S, Broker
+from tidings.kafka.broker import CATCH_UP_TIMEOUT_S, Broker
 from tidings.kafka.known_brokers import KnownBroker, Listener, group_key, partition_key
 from tidings.kafka.settings import BrokerSettings
 from tidings.testing.clock import SimClock
@@ -192,7 +192,7 @@ async def test_metadata_is_answered_from_memory_while_the_order_store_is_away(
     answer = await call(cluster_broker(log), "metadata", 12, topics=None)
     assert [topic.name for topic in answer.topics] == ["a"]
     now = asyncio.get_running_loop().time()
-    assert now == (CATCH_UP_PATIENCE_S if hangs else 0)
+    assert now == (CATCH_UP_TIMEOUT_S if hangs else 0)
 
 
 @on_virtual_time
@@ -201,7 +201,7 @@ async def test_metadata_waits_for_a_broker_that_has_not_read_the_journal_yet() -
     log.recovered.clear()
     async with asyncio.TaskGroup() as tasks:
         asked = tasks.create_task(call(cluster_broker(log), "metadata", 12, topics=None))
-        await asyncio.sleep(10 * CATCH_UP_PATIENCE_S)
+        await asyncio.sleep(10 * CATCH_UP_TIMEOUT_S)
         assert not asked.done()
         log.recovered.set()
     assert [topic.name for topic in asked.result().topics] == ["a"]

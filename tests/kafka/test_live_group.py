@@ -4,7 +4,7 @@ import asyncio
 
 from tidings.core.membership.classic_group import Group, GroupLimits
 from tidings.core.membership.messages import Answer, LeaveAnswer
-from tidings.kafka.groups.live_group import ANSWERS_PER_TURN, LiveGroup
+from tidings.kafka.groups.live_group import RESPONSES_PER_TURN, LiveGroup
 from tidings.kafka.groups.turnstile import REQUESTS_PER_TURN, Turnstile
 from tidings.testing.loop import run
 
@@ -24,11 +24,11 @@ class Keeper:
 
 def test_members_of_a_large_group_are_answered_in_several_turns() -> None:
     async def main() -> None:
-        keeper, members = Keeper(), range(3 * ANSWERS_PER_TURN)
+        keeper, members = Keeper(), range(3 * RESPONSES_PER_TURN)
         live = LiveGroup("g", Group(GroupLimits()), 0, keeper)
         live.do([Answer(member, LeaveAnswer()) for member in members])
         for turn in range(1, 4):
-            assert keeper.answered == list(members)[: turn * ANSWERS_PER_TURN]
+            assert keeper.answered == list(members)[: turn * RESPONSES_PER_TURN]
             await asyncio.sleep(0)
 
     run(main())

@@ -16,7 +16,7 @@ from obtaining import needed
 from secure_broker import Authority
 
 from tidings.errors import InvalidRequest
-from tidings.protocol.security.certificates import Certificates, refusal_of_clients
+from tidings.protocol.security.certificates import Certificates, client_rejection
 from tidings.protocol.security.settings import ClientAuth, PemText, TlsSettings
 
 
@@ -150,11 +150,11 @@ def test_broker_knows_what_clients_will_refuse(authority: Authority) -> None:
     past = datetime(2020, 1, 1, tzinfo=UTC)
     good = TlsSettings(authority.issue("good", "log.example", "127.0.0.1"))
     expired = TlsSettings(authority.issue("expired", "log.example", not_after=past))
-    assert refusal_of_clients(good, "log.example") is None
-    assert refusal_of_clients(good, "127.0.0.1") is None
-    assert "log.test" in str(refusal_of_clients(good, "log.test"))
-    assert "127.0.0.2" in str(refusal_of_clients(good, "127.0.0.2"))
-    assert refusal_of_clients(expired, "log.example") == "certificate has expired"
+    assert client_rejection(good, "log.example") is None
+    assert client_rejection(good, "127.0.0.1") is None
+    assert "log.test" in str(client_rejection(good, "log.test"))
+    assert "127.0.0.2" in str(client_rejection(good, "127.0.0.2"))
+    assert client_rejection(expired, "log.example") == "certificate has expired"
     assert Certificates(expired).expires_s is None
     soon = TlsSettings(authority.issue("soon", not_after=datetime(2099, 1, 1, tzinfo=UTC)))
     assert Certificates(soon).expires_s == datetime(2099, 1, 1, tzinfo=UTC).timestamp()

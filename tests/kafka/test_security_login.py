@@ -12,8 +12,8 @@ from secure_broker import LOOPS, Authority, Client, Running, in_time, secure_bro
 from tidings.errors import Unavailable
 from tidings.kafka.security import authenticator, login
 from tidings.kafka.security.users import Users
-from tidings.kafka.server import logging_in
-from tidings.kafka.server.listening import listen_as_told
+from tidings.kafka.server import authentication as logging_in
+from tidings.kafka.server.listeners import open_listeners
 from tidings.kafka.server.secure_listeners import warn_of_weakness
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
 from tidings.protocol.security.protocols import SecurityProtocol
@@ -276,7 +276,7 @@ def test_listener_with_unencrypted_plain_logins_is_named_in_the_log(
         listeners=(ListenerSettings("wide", host, 0, protocol=SASL),),
         login=LoginSettings((mechanism,)),
     )
-    (listening,) = listen_as_told(settings)
+    (listening,) = open_listeners(settings)
     with listening.socket:
         warn_of_weakness(settings, listening)
     assert ("listener wide exposes the passwords" in caplog.text) is is_named

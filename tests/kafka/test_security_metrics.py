@@ -16,7 +16,7 @@ from click.testing import CliRunner
 from secure_broker import Authority
 
 from tidings.cli import main
-from tidings.client.scraping import read_page
+from tidings.client.metrics_client import read_page
 
 pytestmark = pytest.mark.real
 

@@ -14,8 +14,8 @@ from memory_transport import MemoryTransport
 from tidings.errors import InvalidRequest
 from tidings.kafka.security.authenticator import Authenticator
 from tidings.kafka.security.login import Login
+from tidings.kafka.server.authentication import LOGIN_BYTES_MAX, log_in
 from tidings.kafka.server.guest import Guest
-from tidings.kafka.server.logging_in import LOGIN_BYTES_MAX, log_in
 from tidings.kafka.server.request_handler import Pending
 from tidings.protocol.login.exchange import LoginRefused
 from tidings.protocol.security.settings import LoginSettings

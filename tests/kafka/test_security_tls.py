@@ -193,8 +193,8 @@ def test_client_that_takes_too_long_for_its_handshake_is_cut_off(
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    monkeypatch.setattr(entrance, "GUEST_PATIENCE_S", 0.05)
-    assert guest.GUEST_PATIENCE_S > 1, "an honest client may be slow"
+    monkeypatch.setattr(entrance, "GUEST_TIMEOUT_S", 0.05)
+    assert guest.GUEST_TIMEOUT_S > 1, "an honest client may be slow"
 
     async def scene() -> None:
         async with secure_broker(SSL, tls=authority.settings()) as broker:

@@ -9,7 +9,7 @@ from tidings.client.security import ClientLogin, ClientSecurity
 from tidings.client.users import delete_user, set_password, users
 from tidings.errors import Unavailable
 from tidings.kafka.serve import serving
-from tidings.kafka.server.listening import listen_as_told
+from tidings.kafka.server.listeners import open_listeners
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
 from tidings.protocol.security.protocols import SecurityProtocol
 from tidings.storage.standalone import new_memory
@@ -31,7 +31,7 @@ def test_deleted_user_is_disconnected_and_the_log_names_changes(
         caplog.set_level("INFO")
         listener = ListenerSettings("in", "127.0.0.1", 0, protocol=SecurityProtocol.SASL_PLAINTEXT)
         settings = BrokerSettings(listeners=(listener,), has_unnamed_listener=False)
-        async with serving(new_memory(), settings, listen_as_told(settings)) as at_work:
+        async with serving(new_memory(), settings, open_listeners(settings)) as at_work:
             known = at_work.broker.users
             await known.change("admin", dict(known.new_credentials("first")))
             address = at_work.listening[0].address

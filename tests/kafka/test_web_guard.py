@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 from secure_broker import Authority
 
-from tidings.kafka.server.listening import Listening
+from tidings.kafka.server.listeners import Listening
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
 from tidings.kafka.web.guard import protection_like
 from tidings.protocol.security.protocols import SecurityProtocol

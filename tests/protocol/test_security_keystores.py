@@ -7,7 +7,7 @@ import pytest
 
 from tidings.client.security import security_of_file
 from tidings.errors import InvalidRequest
-from tidings.protocol.security.certificates import Certificates, refusal_of_clients
+from tidings.protocol.security.certificates import Certificates, client_rejection
 from tidings.protocol.security.settings import ClientAuth, TlsSettings
 
 KEYSTORES = Path(__file__).parent / "keystores"
@@ -22,7 +22,7 @@ def test_broker_can_use_a_keystore_of_java(kind: str) -> None:
         client_auth=ClientAuth.REQUIRED,
         client_authorities_password="truststore",
     )
-    assert refusal_of_clients(settings, "log.example") is None
+    assert client_rejection(settings, "log.example") is None
     trusted = Certificates(settings).context.cert_store_stats()
     assert trusted["x509"] == 1
 

@@ -27,7 +27,7 @@ from tidings.testing.contract import (
     peers_checks,
 )
 from tidings.testing.contract.blob import BlobPromise
-from tidings.testing.contract.order_demands import OrderPromise
+from tidings.testing.contract.order_assertions import OrderPromise
 from tidings.testing.contract.peers import PeersPromise
 from tidings.testing.loop import run
 

@@ -42,7 +42,7 @@ from tidings.stores.etcd.messages import (
 )
 from tidings.stores.etcd.order import READ_SLOTS_MAX, TRIM_STEP_SLOTS
 from tidings.testing.contract import order_store_checks
-from tidings.testing.contract.order_demands import fill
+from tidings.testing.contract.order_assertions import fill
 from tidings.types import Slot
 
 pytestmark = pytest.mark.real

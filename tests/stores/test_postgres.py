@@ -42,7 +42,7 @@ from tidings.stores.postgres.order import READ_SLOTS_MAX, TRIM_STEP_SLOTS
 from tidings.stores.postgres.schema import MIGRATIONS
 from tidings.stores.postgres.servers import Servers
 from tidings.testing.contract import blob_store_checks, order_store_checks
-from tidings.testing.contract.order_demands import fill
+from tidings.testing.contract.order_assertions import fill
 from tidings.types import Slot
 
 pytestmark = pytest.mark.real

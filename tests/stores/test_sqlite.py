@@ -42,7 +42,7 @@ def disk() -> Iterator[FailingDisk]:
 @pytest.fixture
 def no_second_looks(monkeypatch: pytest.MonkeyPatch) -> None:
     """For tests in which the same damage is met again and again."""
-    monkeypatch.setattr(store, "SECOND_LOOKS_AFTER_S", ())
+    monkeypatch.setattr(store, "RECHECK_DELAYS_S", ())
 
 
 async def fill(order: SqliteOrderStore, entries: list[bytes], start: int = 0) -> None:

@@ -157,7 +157,7 @@ def test_what_was_acknowledged_outlives_any_end_of_any_life(
     tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(store, "WAL_BYTES_MAX", 400_000)
-    monkeypatch.setattr(store, "SECOND_LOOKS_AFTER_S", ())
+    monkeypatch.setattr(store, "RECHECK_DELAYS_S", ())
     rng = Random(seed)
 
     async def main() -> None:

@@ -9,7 +9,7 @@ from starlette.responses import PlainTextResponse
 
 from tidings.errors import InvalidRequest
 from tidings.kafka.serve import serving
-from tidings.kafka.server.listening import listen_as_told
+from tidings.kafka.server.listeners import open_listeners
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.parts import WebPart, listen_for, serving_parts
 from tidings.storage.standalone import new_memory
@@ -33,7 +33,7 @@ def test_parts_answer_for_the_broker_each_on_its_port() -> None:
         settings = BrokerSettings(node_id=7, port=0)
         parts = listen_for([part(), part()._replace(name="other")])
         async with (
-            serving(new_memory(), settings, listen_as_told(settings)) as at_work,
+            serving(new_memory(), settings, open_listeners(settings)) as at_work,
             serving_parts(parts, at_work.broker, at_work.listening) as addresses,
         ):
             assert list(addresses) == ["page", "other"]
@@ -82,7 +82,7 @@ def test_part_that_fails_restarts_and_the_broker_keeps_running(monkeypatch) -> N
         settings = BrokerSettings(node_id=7, port=0)
         parts = listen_for([part(beside=background)])
         async with (
-            serving(new_memory(), settings, listen_as_told(settings)) as at_work,
+            serving(new_memory(), settings, open_listeners(settings)) as at_work,
             serving_parts(parts, at_work.broker, at_work.listening) as addresses,
         ):
             await restarted.wait()

@@ -5,8 +5,8 @@ A command is imported only when it is used, so that a challenge node starts quic
 - `serve` runs a broker with its `settings`; `serve_output` reports its addresses, and `logs`
   configures logging.
 - `acls`, `cluster`, `console`, `consume`, `export`, `groups`, `health`, `produce`, `schemas`,
-  `tables`, `top`, `topics`, `transactions` and `users` are clients. They share `asking` (`--broker`
-  and error handling), `connecting` (TLS and logins), `positions`, `confirming` and `completing`.
+  `tables`, `top`, `topics`, `transactions` and `users` are clients. They share `client_options` (`--broker`
+  and error handling), `security_options` (TLS and logins), `positions`, `confirmation` and `completion`.
 - `produce_input` reads the input formats of `produce`, and `record_format` has the format strings
   of `consume`. `topic_changes` and `group_reset` have subcommands of `topics` and `groups`.
 - `sql` prints results with `sql_results`, and has the shell in `sql_shell`.

@@ -6,7 +6,7 @@ from typing import TypeVar
 
 import click
 
-from tidings.cli.asking import Brokers, ask, broker_option, json_option
+from tidings.cli.client_options import Brokers, ask, broker_option, json_option
 from tidings.cli.output import say_json, say_table
 from tidings.cli.settings.values import Value
 from tidings.client import acls as client

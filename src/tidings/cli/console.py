@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from tidings.cli.asking import INTERRUPTED, Brokers, broker_option
-from tidings.cli.connecting import told_brokers, told_security
+from tidings.cli.client_options import INTERRUPTED, Brokers, broker_option
 from tidings.cli.logs import logs
 from tidings.cli.output import say
+from tidings.cli.security_options import bootstrap_addresses, security_settings
 from tidings.cli.settings.console import NAMES_METAVAR, PORT, names_of
 from tidings.cli.settings.values import HOST, Integer, Value
 from tidings.client.cluster import Cluster, reach
@@ -19,7 +19,7 @@ from tidings.client.errors import BrokerRefused
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.inputs.addresses import write_address
 from tidings.inputs.urls import read_http_url
-from tidings.kafka.server.listening import listen_or_advise
+from tidings.kafka.server.listeners import listen_or_explain
 from tidings.web.limits import UPLOAD_BYTES_MAX
 from tidings.web.serving import MakeApplication, serving
 
@@ -70,8 +70,8 @@ def console(
 
     `tidings serve` includes the same console.
     """
-    security = told_security()
-    broker = told_brokers(broker)
+    security = security_settings()
+    broker = bootstrap_addresses(broker)
     address = ", ".join(write_address(*each) for each in broker)
 
     async def reach_brokers(_visitor: object = None) -> Cluster:
@@ -89,7 +89,7 @@ def console(
         )
 
     try:
-        listening = listen_or_advise(host, port, "--port")
+        listening = listen_or_explain(host, port, "--port")
         here = write_address(host, listening.getsockname()[1])
         say(f"The console of {address} is at http://{here}")
         with logs("text", "warning"):

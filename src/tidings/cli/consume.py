@@ -8,19 +8,19 @@ import msgspec
 from click.core import ParameterSource
 
 from tidings import extras
-from tidings.cli.asking import Brokers, ask, broker_option, json_option
-from tidings.cli.completing import topics_argument
+from tidings.cli.client_options import Brokers, ask, broker_option, json_option
+from tidings.cli.completion import topics_argument
 from tidings.cli.output import say, say_bytes, say_json, warn
 from tidings.cli.positions import Position, offsets_of_position, position
 from tidings.cli.record_format import FORMAT_HELP, Formatter, read_format
 from tidings.cli.settings.values import Value
 from tidings.client import admin
-from tidings.client.browsing import Browsing
 from tidings.client.cluster import Cluster
 from tidings.client.consuming import MAX_WAIT_MS, Consumed, fetch, records_of
 from tidings.client.record_filter import RecordFilter
 from tidings.client.record_lines import json_of
 from tidings.client.schemas import RegisteredSchemas
+from tidings.client.topic_search import Browsing
 from tidings.clock import SystemClock
 from tidings.data.schemas.decoding import schema_header
 from tidings.errors import InvalidRequest

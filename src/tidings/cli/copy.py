@@ -9,8 +9,8 @@ from random import SystemRandom
 
 import click
 
-from tidings.cli.asking import INTERRUPTED
-from tidings.cli.confirming import confirm
+from tidings.cli.client_options import INTERRUPTED
+from tidings.cli.confirmation import confirm
 from tidings.cli.logs import logs
 from tidings.cli.output import say, show_progress
 from tidings.cli.settings.values import EnvironmentOption

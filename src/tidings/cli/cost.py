@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import click
 
-from tidings.cli.asking import json_option
+from tidings.cli.client_options import json_option
 from tidings.cli.output import say_json, say_table, say_text
 from tidings.cli.settings.values import Duration, Size, Word
 from tidings.inputs.quantities import HOUR, MILLISECOND

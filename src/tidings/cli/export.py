@@ -8,8 +8,8 @@ from pathlib import Path
 import click
 
 from tidings import extras
-from tidings.cli.asking import Brokers, ask, broker_option
-from tidings.cli.completing import topic_argument
+from tidings.cli.client_options import Brokers, ask, broker_option
+from tidings.cli.completion import topic_argument
 from tidings.cli.output import counted, say
 from tidings.cli.positions import Position, offsets_of_position, position
 from tidings.cli.settings.values import FilePath

@@ -10,9 +10,9 @@ from typing import BinaryIO, NamedTuple
 
 import click
 
-from tidings.cli.asking import Brokers, ask, broker_option, json_option
-from tidings.cli.completing import group_argument
-from tidings.cli.confirming import confirm
+from tidings.cli.client_options import Brokers, ask, broker_option, json_option
+from tidings.cli.completion import group_argument
+from tidings.cli.confirmation import confirm
 from tidings.cli.output import counted, say, say_json, say_table, warn
 from tidings.cli.positions import Position, position
 from tidings.client import admin

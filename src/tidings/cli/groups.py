@@ -2,8 +2,8 @@
 
 import click
 
-from tidings.cli.asking import Brokers, ask, broker_option, json_option
-from tidings.cli.completing import group_argument
+from tidings.cli.client_options import Brokers, ask, broker_option, json_option
+from tidings.cli.completion import group_argument
 from tidings.cli.group_reset import reset
 from tidings.cli.output import say, say_json, say_table
 from tidings.client import admin

@@ -4,9 +4,9 @@ import asyncio
 
 import click
 
-from tidings.cli.asking import Brokers, broker_option, carry_out, json_option
-from tidings.cli.connecting import told_brokers, told_security
+from tidings.cli.client_options import Brokers, broker_option, carry_out, json_option
 from tidings.cli.output import counted, say, say_json
+from tidings.cli.security_options import bootstrap_addresses, security_settings
 from tidings.cli.settings.values import Duration
 from tidings.client.cluster import join
 from tidings.client.security import ClientSecurity
@@ -39,8 +39,8 @@ def health(*, timeout_s: float, wait_s: float, broker: Brokers, as_json: bool) -
     The exit status is 0 if the broker responds to a metadata request, and 1 otherwise. The check
     changes nothing, and does not connect to the advertised addresses.
     """
-    security = told_security()
-    addresses = told_brokers(broker)
+    security = security_settings()
+    addresses = bootstrap_addresses(broker)
 
     async def check() -> None:
         address, count = await _wait(addresses, security, timeout_s, wait_s)

@@ -9,8 +9,8 @@ from typing import BinaryIO, NamedTuple, TypeVar
 import click
 
 from tidings import extras
-from tidings.cli.asking import Brokers, ask, broker_option, pairs, split_pair
-from tidings.cli.completing import topic_argument
+from tidings.cli.client_options import Brokers, ask, broker_option, pairs, split_pair
+from tidings.cli.completion import topic_argument
 from tidings.cli.output import counted, progress_bar, say, show_progress, warn
 from tidings.cli.produce_input import (
     FORMATS,

@@ -7,10 +7,10 @@ from typing import BinaryIO, TypeVar
 import click
 import msgspec
 
-from tidings.cli.asking import json_option, or_of_group
-from tidings.cli.confirming import confirm
-from tidings.cli.connecting import connection_options, told_security
+from tidings.cli.client_options import json_option, or_of_group
+from tidings.cli.confirmation import confirm
 from tidings.cli.output import counted, say, say_json, say_table, say_text, warn
+from tidings.cli.security_options import connection_options, security_settings
 from tidings.cli.settings.values import EnvironmentOption, InputFile, Value, Word
 from tidings.errors import Unavailable
 from tidings.inputs.text import decode_text
@@ -195,7 +195,7 @@ def delete(
 
 class _Registry:
     def __init__(self, url: str) -> None:
-        self._registry = UrlRegistry(url, told_security())
+        self._registry = UrlRegistry(url, security_settings())
 
     def call(
         self,

@@ -10,7 +10,7 @@ from tidings.inputs.addresses import write_address
 from tidings.inputs.private import make_private
 from tidings.kafka import serve as broker
 from tidings.kafka.known_brokers import Address, Listener
-from tidings.kafka.server.listening import Listening
+from tidings.kafka.server.listeners import Listening
 from tidings.kafka.web.guard import WebAddress
 from tidings.types import Json
 

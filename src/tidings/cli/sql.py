@@ -9,7 +9,7 @@ import click
 
 import tidings
 from tidings import extras
-from tidings.cli.asking import Brokers, ask, broker_option, carry_out, json_option
+from tidings.cli.client_options import Brokers, ask, broker_option, carry_out, json_option
 from tidings.cli.output import is_terminal
 from tidings.cli.settings.values import FilePath
 from tidings.client.cluster import Cluster

@@ -4,8 +4,8 @@ import asyncio
 
 import click
 
-from tidings.cli.asking import Brokers, ask, broker_option
-from tidings.cli.completing import topic_argument
+from tidings.cli.client_options import Brokers, ask, broker_option
+from tidings.cli.completion import topic_argument
 from tidings.cli.output import say
 from tidings.client import admin
 from tidings.client.cluster import Cluster

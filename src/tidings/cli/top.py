@@ -10,12 +10,12 @@ from rich.console import Console
 from rich.live import Live
 from rich.text import Text
 
-from tidings.cli.asking import INTERRUPTED
-from tidings.cli.connecting import connection_options, told_security
+from tidings.cli.client_options import INTERRUPTED
 from tidings.cli.output import say
+from tidings.cli.security_options import connection_options, security_settings
 from tidings.cli.settings.values import Duration
+from tidings.client.metrics_client import read_page
 from tidings.client.overview import Calls, Overview, overview
-from tidings.client.scraping import read_page
 from tidings.client.security import ClientSecurity
 from tidings.errors import TidingsError
 from tidings.inputs.urls import without_password
@@ -42,7 +42,7 @@ def top(*, url: str, interval_s: float, count: int | None) -> None:
     """
     console = Console()
     try:
-        looks = itertools.islice(_looks(url, interval_s, told_security()), count)
+        looks = itertools.islice(_looks(url, interval_s, security_settings()), count)
         if not console.is_terminal:
             for seen in looks:
                 for line in [*screen(url, seen), ""]:

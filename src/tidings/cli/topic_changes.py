@@ -5,9 +5,9 @@ from datetime import datetime
 
 import click
 
-from tidings.cli.asking import Brokers, ask, broker_option, pairs
-from tidings.cli.completing import topic_argument
-from tidings.cli.confirming import confirm
+from tidings.cli.client_options import Brokers, ask, broker_option, pairs
+from tidings.cli.completion import topic_argument
+from tidings.cli.confirmation import confirm
 from tidings.cli.output import counted, say
 from tidings.cli.positions import offsets_of_position, position
 from tidings.client import admin

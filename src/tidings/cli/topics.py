@@ -5,14 +5,14 @@ from collections.abc import Mapping, Sequence
 import click
 from kio.schema.errors import ErrorCode
 
-from tidings.cli.asking import Brokers, ask, broker_option, json_option
-from tidings.cli.completing import topic_argument
+from tidings.cli.client_options import Brokers, ask, broker_option, json_option
+from tidings.cli.completion import topic_argument
 from tidings.cli.output import counted, say, say_json, say_table, warn
 from tidings.cli.topic_changes import alter, configs_with_units, purge
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.counting import RecordCounts
 from tidings.client.errors import BrokerRefused
+from tidings.client.record_counts import RecordCounts
 from tidings.client.topics import sizes as sizes_of
 from tidings.client.topics import summary
 

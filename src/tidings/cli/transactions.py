@@ -2,7 +2,7 @@
 
 import click
 
-from tidings.cli.asking import Brokers, ask, broker_option, json_option
+from tidings.cli.client_options import Brokers, ask, broker_option, json_option
 from tidings.cli.output import say, say_json, say_table
 from tidings.client import transactions as client
 from tidings.client.cluster import Cluster

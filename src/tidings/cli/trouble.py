@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 from click.decorators import FC
 
-from tidings.cli.asking import INTERRUPTED
+from tidings.cli.client_options import INTERRUPTED
 from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
 from tidings.cli.output import say
 from tidings.cli.promising import promise_options

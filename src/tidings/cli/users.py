@@ -4,7 +4,7 @@ from pathlib import Path
 
 import click
 
-from tidings.cli.asking import Brokers, ask, broker_option, json_option
+from tidings.cli.client_options import Brokers, ask, broker_option, json_option
 from tidings.cli.output import say, say_json, say_table
 from tidings.cli.settings.values import FilePath
 from tidings.client import users as client

@@ -7,16 +7,16 @@ the request over a `connection`.
   manages topics and groups.
 - `record_lines` has records as JSON, and `loading` sends the rows of data files.
 - `record_filter` selects records by conditions and full-text `search`.
-- `coordinated` asks the coordinators of groups from within another broker.
+- `checked_coordinator` asks the coordinators of groups from within another broker.
 - `share_offsets` has the positions of share groups.
 - `group_reader` is a member of a consumer group, for the REST proxy.
-- For the console, `browsing` searches topics by time, `topics` describes many of them, `counting`
+- For the console, `topic_search` searches topics by time, `topics` describes many of them, `record_counts`
   counts their records, and `group_details` describes the members and offsets of a group.
 - `acls` manages ACLs, `users` users with a password, `quotas` quotas, and `configs` the
   configs of topics and brokers.
 - `schemas` decodes records by the cluster's schema registry, whose topic `schema_topic` reads.
 - `transactions` lists, describes and aborts transactions.
-- `scraping` reads the metrics pages of our brokers, for `brokers` and `overview`.
-- `security` has the settings for TLS and logins, and `logging_in` logs in.
+- `metrics_client` reads the metrics pages of our brokers, for `brokers` and `overview`.
+- `security` has the settings for TLS and logins, and `authentication` logs in.
 - `errors` translates the errors of brokers. `rights` asks what the user may do.
 """

@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import NamedTuple
 
+from tidings.client.metrics_client import Page, Sample, ask_page, parse, read_page
 from tidings.client.overview import quantile
-from tidings.client.scraping import Page, Sample, ask_page, parse, read_page
 from tidings.client.security import OPEN, ClientSecurity
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.inputs.urls import without_password

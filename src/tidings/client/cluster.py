@@ -8,8 +8,8 @@ from typing import NamedTuple, TypeVar
 
 from kio.schema.errors import ErrorCode
 
+from tidings.client.checked_coordinator import CheckedCoordinator, Coordinator
 from tidings.client.connection import Connection, connect
-from tidings.client.coordinated import CheckedCoordinator, Coordinator
 from tidings.client.errors import BrokerRefused, check
 from tidings.client.security import OPEN, ClientSecurity
 from tidings.errors import Unavailable, UnknownTopicOrPartition

@@ -278,7 +278,7 @@ async def connect(host: str, port: int, security: ClientSecurity = OPEN) -> Conn
         await connection.learn_versions()
         if security.login is not None:
             # Imported lazily, since most clients need no login.
-            from tidings.client.logging_in import log_in  # noqa: PLC0415
+            from tidings.client.authentication import log_in  # noqa: PLC0415
 
             is_encrypted = security.tls is not None
             await log_in(connection, security.login, is_encrypted=is_encrypted)

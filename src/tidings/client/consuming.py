@@ -178,10 +178,10 @@ def _found(topic: str, partition: Entity) -> Fetched:
     transactions = [
         (one.first_offset, one.producer_id) for one in partition.aborted_transactions or ()
     ]
-    return Fetched(number, data, _aborted_batches(data, transactions) if transactions else ())
+    return Fetched(number, data, aborted_batches(data, transactions) if transactions else ())
 
 
-def _aborted_batches(data: bytes, transactions: Sequence[tuple[int, int]]) -> list[int]:
+def aborted_batches(data: bytes, transactions: Sequence[tuple[int, int]]) -> list[int]:
     """Return the base offsets of the batches of aborted transactions.
 
     Kafka sends the producer id and first offset of each transaction. The transaction ends at that

@@ -7,8 +7,8 @@ from typing import NamedTuple
 from kio.schema.errors import ErrorCode
 
 from tidings.client import admin
+from tidings.client.checked_coordinator import Coordinator
 from tidings.client.cluster import Cluster, patiently
-from tidings.client.coordinated import Coordinator
 from tidings.client.errors import BrokerRefused, check
 from tidings.client.topics import Place, offsets_of, summaries
 from tidings.errors import InvalidRequest

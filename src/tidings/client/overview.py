@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from itertools import pairwise
 from typing import NamedTuple
 
-from tidings.client.scraping import Page, Sample
+from tidings.client.metrics_client import Page, Sample
 
 LAGS_MAX = 10
 """The number of groups to show, largest lag first."""

@@ -28,8 +28,8 @@ from tidings.core.state import Applied, State
 from tidings.engine.read.cache import LoadingCache
 from tidings.engine.read.footprint import entry_footprint
 from tidings.engine.settings import Settings
-from tidings.engine.write.ahead import Ahead, HeldEntry
 from tidings.engine.write.backoff import Backoff
+from tidings.engine.write.early_entries import Ahead, HeldEntry
 from tidings.engine.write.reach import Reach
 from tidings.errors import Corrupt, Unavailable
 from tidings.ports import BlobStore, OrderStore, Trimmed

@@ -2,7 +2,7 @@
 
 From the outside in; each part imports only those below it:
 
-- `serve` assembles a broker and runs it. `kept_for_tables` delays the deletion of records until
+- `serve` assembles a broker and runs it. `table_retention` delays the deletion of records until
   the table of their topic has them. `support_page` generates docs/kafka-support.md.
 - `metrics` serves metrics and health checks.
 - `cluster` joins several brokers into a cluster, and `web` hosts the HTTP services.

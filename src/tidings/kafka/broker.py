@@ -31,7 +31,7 @@ from tidings.kafka.state.assignments import Assignments
 from tidings.kafka.state.deadlines import Deadlines
 from tidings.kafka.state.encoded_topics import EncodedTopics
 from tidings.kafka.state.fetch_sessions import FetchSessions
-from tidings.kafka.state.large_responses import LargeAnswers
+from tidings.kafka.state.large_responses import LargeResponses
 from tidings.kafka.state.loop_holds import Holds
 from tidings.kafka.state.refusals import Refusals
 from tidings.ports import BlobStore, Clock, OrderStore
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-CATCH_UP_PATIENCE_S = 2.0
+CATCH_UP_TIMEOUT_S = 2.0
 """How long a Metadata request waits for an unresponsive order store."""
 
 
@@ -96,7 +96,7 @@ class Broker:
     fetch_sessions: FetchSessions = field(init=False)
     """The incremental fetch sessions."""
 
-    large_answers: LargeAnswers = field(init=False)
+    large_answers: LargeResponses = field(init=False)
     """The responses under construction."""
 
     encoded_topics: EncodedTopics = field(default_factory=EncodedTopics)
@@ -137,7 +137,7 @@ class Broker:
 
     def __post_init__(self) -> None:
         settings = self.settings
-        self.large_answers = LargeAnswers(settings.memory_bytes_max)
+        self.large_answers = LargeResponses(settings.memory_bytes_max)
         self.brokers = self.known or OneBroker(settings.node_id)
         self.authorizer = Authorizer(
             self.log,
@@ -242,7 +242,7 @@ class Broker:
             return
         await self.log.wait_until_recovered()
         try:
-            async with asyncio.timeout(CATCH_UP_PATIENCE_S):
+            async with asyncio.timeout(CATCH_UP_TIMEOUT_S):
                 await self.log.barrier()
         except (Unavailable, TimeoutError) as error:
             logger.info("responding from cached state: %s", str(error) or "no answer in time")

@@ -17,17 +17,17 @@ from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.membership import ClusterMembership, Surround, alone
-from tidings.kafka.kept_for_tables import KeptForTables
 from tidings.kafka.metrics.service import Metrics
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.server.guest import GUESTS_MAX
-from tidings.kafka.server.listening import Listening, listen_as_told, listen_or_advise
-from tidings.kafka.server.process import allow_open_files, on_stop_signals, spare_garbage_collection
+from tidings.kafka.server.listeners import Listening, listen_or_explain, open_listeners
+from tidings.kafka.server.process import allow_open_files, on_stop_signals, tune_garbage_collection
 from tidings.kafka.server.request_handler import REQUEST_HANDLER, RequestHandler
 from tidings.kafka.server.runtime import Runtime
 from tidings.kafka.server.server import Server
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.state.loop_holds import Holds
+from tidings.kafka.table_retention import TableRetention
 from tidings.kafka.web.exposure import warn_of_open_listeners
 from tidings.kafka.web.guard import WebAddress
 from tidings.kafka.web.parts import WebPart, listen_for, serving_parts
@@ -50,7 +50,7 @@ _OTHER_FILES = 1000 + GUESTS_MAX + 3 * PAGE_CONNECTIONS_MAX
 console and the schema registry.
 """
 
-WANTED_LOOK_S = 0.5
+HANDOVER_POLL_S = 0.5
 """How often a broker checks whether another process has requested its data folder."""
 
 SayReady = Callable[[Sequence[Listening], WebAddress | None, Mapping[str, WebAddress]], None]
@@ -120,7 +120,7 @@ def run(
 
     allow_open_files(settings.connections_max + _OTHER_FILES)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
-    spare_garbage_collection()
+    tune_garbage_collection()
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         runner.run(_open_and_serve(settings, place, parts, say, between))
 
@@ -177,7 +177,7 @@ async def _stop_when_wanted(folder: Path, stop: "StopSignal") -> None:
     loop = asyncio.get_running_loop()
     is_requested = False
     while not is_requested:
-        await asyncio.sleep(WANTED_LOOK_S)
+        await asyncio.sleep(HANDOVER_POLL_S)
         is_requested = await loop.run_in_executor(None, is_wanted, folder)
     logger.info("`tidings copy` moves the data to other stores: stopping")
     stop.received.set()
@@ -208,7 +208,7 @@ async def serve(
         InvalidRequest: An address cannot be bound.
         Corrupt: Stored data is damaged (raised in an exception group).
     """
-    listening, opened = listen_as_told(settings), listen_for(parts)
+    listening, opened = open_listeners(settings), listen_for(parts)
     make_serving = serving if settings.metrics_port is None else _serving_counted
     async with (
         make_serving(storage, settings, listening, surround=surround, between=between) as running,
@@ -230,7 +230,7 @@ async def _serving_counted(
     """Like `serving`, but with metrics."""
     assert settings.metrics_port is not None, "metrics require a port"
     host = settings.metrics_host or (LOOPBACK if settings.is_secure else settings.host)
-    metrics_listening = listen_or_advise(host, settings.metrics_port, "--metrics-port")
+    metrics_listening = listen_or_explain(host, settings.metrics_port, "--metrics-port")
     metrics = Metrics()
     settings = replace(settings, metrics_port=int(metrics_listening.getsockname()[1]))
     counted = metrics.stores.around(storage)
@@ -330,7 +330,7 @@ async def working(
         known_level=around.known_level,
         batch_format=KeyedBatches(),
     )
-    log.hold_records(KeptForTables(log, asyncio.get_running_loop().time).first)
+    log.hold_records(TableRetention(log, asyncio.get_running_loop().time).first)
     broker = Broker(
         log,
         runtime.clock,

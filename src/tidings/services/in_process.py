@@ -12,7 +12,7 @@ from tidings.client.connection import Connection
 from tidings.client.security import ClientLogin, ClientSecurity, neighbour_context
 from tidings.errors import Unavailable
 from tidings.kafka.broker import Broker
-from tidings.kafka.server.listening import Listening
+from tidings.kafka.server.listeners import Listening
 from tidings.kafka.server.request_handler import Peer, accept
 from tidings.protocol.security.principal import ANONYMOUS, Client, user
 from tidings.services.visitors import Visitor

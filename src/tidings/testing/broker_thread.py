@@ -27,10 +27,10 @@ from tidings.errors import Unavailable
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.membership import Nobody
 from tidings.kafka.serve import loop_factory, working
-from tidings.kafka.server.hanging_up import shut_down
-from tidings.kafka.server.listening import Listening, listen_or_advise
+from tidings.kafka.server.listeners import Listening, listen_or_explain
 from tidings.kafka.server.runtime import Runtime
 from tidings.kafka.server.server import Server
+from tidings.kafka.server.socket_shutdown import shut_down
 from tidings.kafka.settings import BrokerSettings
 from tidings.storage.standalone import Storage, new_memory
 from tidings.stores.folder import BLOBS_FOLDER, IDENTITY_FILE, JOURNAL_FILE, open_folder
@@ -209,7 +209,7 @@ class BrokerThread:
         self._loop = asyncio.get_running_loop()
         failure: Exception | None = None
         # It stays open between lives, so that no other process gets the port.
-        with listen_or_advise(self._settings.host, self._settings.port, "port=") as listening:
+        with listen_or_explain(self._settings.host, self._settings.port, "port=") as listening:
             self.port = listening.getsockname()[1]
             async with asyncio.TaskGroup() as requests, AsyncExitStack() as stack:
                 self._requests = requests

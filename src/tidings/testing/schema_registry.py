@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from tidings import extras
 from tidings.kafka.broker import Broker
-from tidings.kafka.server.listening import listen
+from tidings.kafka.server.listeners import listen
 from tidings.services.registry.web_part import BODY_BYTES_MAX
 from tidings.web.serving import serving
 

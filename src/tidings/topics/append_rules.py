@@ -95,7 +95,7 @@ class Accepted(NamedTuple):
     """-1 if the records keep their producer's timestamps."""
 
 
-class TakesLong(Exception):
+class TooSlowForLoop(Exception):
     """A batch would block the event loop for too long, and must be handled on another thread."""
 
 
@@ -111,7 +111,7 @@ class Room:
     def __init__(
         self, decompressed_bytes_max: int = DECOMPRESSED_BYTES_MAX, *, is_on_loop: bool = False
     ) -> None:
-        """With `is_on_loop`, work that is too slow for the event loop raises `TakesLong`."""
+        """With `is_on_loop`, work that is too slow for the event loop raises `TooSlowForLoop`."""
         self.bytes_left = decompressed_bytes_max
         self.is_on_loop = is_on_loop
 
@@ -121,19 +121,19 @@ class Room:
         Raises:
             InvalidRequest: The data is not valid for that codec.
             TooManyBytes: The records exceed the budget.
-            TakesLong: The work is too slow for the event loop.
+            TooSlowForLoop: The work is too slow for the event loop.
         """
         if self.is_on_loop and code and len(data) > COMPRESSED_ON_LOOP_BYTES_MAX:
-            raise TakesLong
+            raise TooSlowForLoop
         try:
             records = decompress_for_all(code, memoryview(data)[HEADER_BYTES:], self.bytes_left)
         except TooManyBytes as error:
             if self.is_on_loop:
-                raise TakesLong from error
+                raise TooSlowForLoop from error
             raise
         self.bytes_left = max(0, self.bytes_left - len(records))
         if self.is_on_loop and (not self.bytes_left or record_count > RECORDS_ON_LOOP_MAX):
-            raise TakesLong
+            raise TooSlowForLoop
         return records
 
 
@@ -170,7 +170,7 @@ def accept(
     """Return the batch to store, or why the topic rejects it.
 
     Raises:
-        TakesLong: `room` is for the event loop, and the batch needs too much work.
+        TooSlowForLoop: `room` is for the event loop, and the batch needs too much work.
     """
     room = room or Room()
     header = check(data, produce_version=produce_version, size_bytes_max=rules.max_message_bytes)
@@ -201,7 +201,7 @@ def accept(
     max_ms = now_ms if rules.log_append_time else newest_ms
     is_compressed_again = rules.compression not in (None, header.compression_code)
     if room.is_on_loop and (is_compressed_again or not is_numbered):
-        raise TakesLong
+        raise TooSlowForLoop
     if not is_numbered:
         records = memoryview(_numbered(records, header.record_count))
     stored = _as_stored(data, header, rules, max_ms, records, is_changed=not is_numbered)
@@ -230,7 +230,7 @@ def accept_plain(
     `InTransaction`.
 
     Raises:
-        TakesLong: See `accept`.
+        TooSlowForLoop: See `accept`.
     """
     if rules.log_append_time or len(data) > rules.max_message_bytes:
         return None

@@ -9,7 +9,7 @@ import pytest
 from tidings.client import topics
 from tidings.errors import Unavailable
 from tidings.kafka.serve import Serving, serving
-from tidings.kafka.server.listening import listen_as_told
+from tidings.kafka.server.listeners import open_listeners
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
 from tidings.protocol.security.acls import (
     Acl,
@@ -36,7 +36,7 @@ async def broker() -> AsyncIterator[Serving]:
     settings = BrokerSettings(
         listeners=(listener,), has_unnamed_listener=False, super_users=("User:admin",)
     )
-    async with serving(new_memory(), settings, listen_as_told(settings)) as at_work:
+    async with serving(new_memory(), settings, open_listeners(settings)) as at_work:
         await at_work.broker.log.create_topic("news")
         users = at_work.broker.users
         await users.change(ANN.name, dict(users.new_credentials(ANN.password)))

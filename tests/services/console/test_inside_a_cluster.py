@@ -19,7 +19,7 @@ from tidings.client.group_reader import GroupReader
 from tidings.kafka.cluster.membership import Nobody
 from tidings.kafka.known_brokers import KnownBroker, Listener, OneBroker
 from tidings.kafka.serve import Serving, serving
-from tidings.kafka.server.listening import listen_as_told
+from tidings.kafka.server.listeners import open_listeners
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
 from tidings.protocol.security.acls import (
     Acl,
@@ -102,7 +102,7 @@ async def two_brokers() -> AsyncIterator[Scene]:
                 has_unnamed_listener=False,
                 super_users=("User:admin",),
             )
-            listening = listen_as_told(settings)
+            listening = open_listeners(settings)
             ports[node_id] = listening[0].told.port
 
             async def surround(settings: BrokerSettings, _: Sequence[Listener]) -> Member:

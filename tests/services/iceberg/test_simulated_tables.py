@@ -11,7 +11,7 @@ from table_world import CONFIGS, DAY_S, TOPIC, Archive, TableWorld
 
 from tidings.engine.write.reserve import RESERVE_BYTES
 from tidings.errors import UnknownTopicOrPartition
-from tidings.kafka.kept_for_tables import KeptForTables
+from tidings.kafka.table_retention import TableRetention
 from tidings.services.iceberg import cleaning, files, writer
 from tidings.services.iceberg.table import Table
 from tidings.testing.loop import run
@@ -190,7 +190,7 @@ def test_table_leaves_a_nearly_full_disk_room_for_deletions() -> None:
             await asyncio.sleep(10)
             assert not world.files_left()
             # Retention may free space, though the table lacks the records.
-            assert KeptForTables(world.log, lambda: 0).first(TopicPartition(TOPIC, 0)) is None
+            assert TableRetention(world.log, lambda: 0).first(TopicPartition(TOPIC, 0)) is None
             world.order.free_bytes = 10**12
             assert (await world.written()).offsets == [3, 0]
             writing.cancel()

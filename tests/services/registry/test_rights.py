@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tidings.kafka.serve import serving
-from tidings.kafka.server.listening import listen_as_told
+from tidings.kafka.server.listeners import open_listeners
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.parts import listen_for, serving_parts
 from tidings.protocol.security.acls import (
@@ -41,7 +41,7 @@ def test_rights_to_schemas_are_those_to_their_topic():
         settings = BrokerSettings(port=0, super_users=("User:admin",))
         part = registry_part(BrokerRegistry(), "127.0.0.1", 0, option="", takes_any_port=True)
         async with (
-            serving(new_memory(), settings, listen_as_told(settings)) as at_work,
+            serving(new_memory(), settings, open_listeners(settings)) as at_work,
             serving_parts(listen_for([part]), at_work.broker, at_work.listening) as addresses,
         ):
             (address,) = addresses.values()

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from tidings.cli import main
 from tidings.kafka.serve import serving
-from tidings.kafka.server.listening import listen_as_told
+from tidings.kafka.server.listeners import open_listeners
 from tidings.kafka.settings import BrokerSettings
 from tidings.storage.standalone import in_memory
 from tidings.testing.trouble.moments import At
@@ -31,7 +31,7 @@ def test_trouble_of_a_served_broker_does_not_end(caplog: pytest.LogCaptureFixtur
             asyncio.timeout(PATIENCE_S),
             in_memory() as storage,
             serving(
-                storage, settings, listen_as_told(settings), between=EndlessTrouble(Plan(3))
+                storage, settings, open_listeners(settings), between=EndlessTrouble(Plan(3))
             ) as at_work,
             aiokafka.AIOKafkaProducer(
                 bootstrap_servers=f"127.0.0.1:{at_work.listening[0].told.port}"

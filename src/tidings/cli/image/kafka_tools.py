@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 import click
 
-from tidings.cli.asking import Brokers, ask, broker_option, pairs
+from tidings.cli.client_options import Brokers, ask, broker_option, pairs
 from tidings.cli.output import say, say_bytes
 from tidings.cli.produce import produce
 from tidings.client import admin

@@ -13,7 +13,7 @@ from tidings.cli.settings.values import HOST, Integer
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import write_address
 from tidings.kafka.broker import Broker
-from tidings.kafka.server.listening import Listening
+from tidings.kafka.server.listeners import Listening
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.parts import WebPart
 from tidings.services.registry.web_part import BrokerRegistry

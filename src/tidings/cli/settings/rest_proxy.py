@@ -9,7 +9,7 @@ from tidings.cli.settings.console import names_told
 from tidings.cli.settings.reading import Setting
 from tidings.cli.settings.values import HOST, Integer
 from tidings.kafka.broker import Broker
-from tidings.kafka.server.listening import Listening
+from tidings.kafka.server.listeners import Listening
 from tidings.kafka.web.parts import WebPart
 from tidings.services.registry.web_part import BrokerRegistry
 from tidings.web.serving import MakeApplication

@@ -11,9 +11,9 @@ import fastavro
 
 from tidings.data.schemas.avro_compatibility import misreadings
 from tidings.data.schemas.avro_json import from_standard, json_of, parse_value, payload_of
-from tidings.data.schemas.avro_reading import is_endless, runtime_schema
+from tidings.data.schemas.avro_reader import is_endless, runtime_schema
+from tidings.data.schemas.avro_schema_writer import canonical, normalized
 from tidings.data.schemas.avro_types import AvroReader
-from tidings.data.schemas.avro_writing import canonical, normalized
 from tidings.data.schemas.json_text import check_depth, compact, parse_json
 from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema, Source, identity_of
 from tidings.types import Json

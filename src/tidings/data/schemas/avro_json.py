@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from tidings.data.schemas.avro_reading import TIMES, unscaled
+from tidings.data.schemas.avro_reader import TIMES, unscaled
 from tidings.data.schemas.avro_types import MISSING, AvroType, branch_name
 from tidings.types import Json
 

@@ -24,7 +24,7 @@ from referencing.exceptions import NoSuchResource
 from referencing.jsonschema import specification_with
 
 from tidings.data.schemas.json_containment import Containment
-from tidings.data.schemas.json_loading import draft_of, load
+from tidings.data.schemas.json_loader import draft_of, load
 from tidings.data.schemas.json_node import Document, Node
 from tidings.data.schemas.json_parts import Part
 from tidings.data.schemas.json_patterns import with_patterns

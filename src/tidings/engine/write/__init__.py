@@ -5,7 +5,7 @@ deletions. `lane` stores large batches through `blob_writer`, and numbers the su
 `preference` chooses the node that should publish it, and `gossip` sends it there. `publisher` fills
 a slot.
 
-- `ahead` buffers entries that arrive out of order.
+- `early_entries` buffers entries that arrive out of order.
 - `lost_blobs` decides what to publish of a submission whose blobs a replica lacks.
 - `refused_batches` keeps a producer's later batch from overtaking a rejected one.
 - `reach` tracks whether the order store is reachable, and `backoff` paces retries.

@@ -13,7 +13,7 @@ from tidings.engine.settings import Settings
 SMOOTHING = 0.2
 """The weight of the latest sample in the moving average of the publish latency."""
 
-PATIENCE_FACTOR = 4
+PUBLISH_TIMEOUT_FACTOR = 4
 """The timeout for the preferred publisher, as a multiple of its average latency."""
 
 
@@ -34,7 +34,7 @@ class Preference:
         # The suspected nodes, and the loop time at which each may be pinged next.
         self._suspected: dict[str, float] = {}
         # Smoothed seconds from forwarding to the outcome.
-        self._usual_s = settings.forward_patience_max_s / PATIENCE_FACTOR
+        self._usual_s = settings.forward_patience_max_s / PUBLISH_TIMEOUT_FACTOR
 
     def preferred(self) -> str:
         """Return the node that should publish; it may be this one."""
@@ -70,7 +70,7 @@ class Preference:
     @property
     def patience_s(self) -> float:
         """How long this node waits for the preferred publisher before it publishes itself."""
-        wanted = PATIENCE_FACTOR * self._usual_s
+        wanted = PUBLISH_TIMEOUT_FACTOR * self._usual_s
         low, high = self._settings.forward_patience_min_s, self._settings.forward_patience_max_s
         return min(max(wanted, low), high)
 

@@ -14,7 +14,7 @@ from tidings.core.membership.mixed_group import MixedGroup
 from tidings.core.membership.share_group import ShareGroup
 from tidings.core.membership.streams_group import StreamsGroup
 
-ANSWERS_PER_TURN = 20
+RESPONSES_PER_TURN = 20
 """The maximum number of responses per event loop iteration. Each one wakes up a task."""
 
 AnyGroup: TypeAlias = Group | MixedGroup | ShareGroup | StreamsGroup
@@ -127,10 +127,10 @@ class LiveGroup:
         self._continue()
 
     def _continue(self) -> None:
-        """Execute effects up to the next save (H1), or until `ANSWERS_PER_TURN` is reached."""
+        """Execute effects up to the next save (H1), or until `RESPONSES_PER_TURN` is reached."""
         answered = 0
         while self._effects and not self.is_saving:
-            if answered == ANSWERS_PER_TURN:
+            if answered == RESPONSES_PER_TURN:
                 if not self._goes_on:
                     self._goes_on = True
                     asyncio.get_running_loop().call_soon(self._go_on)

@@ -60,7 +60,7 @@ class Wish(NamedTuple):
     """Whether the number of records is exact; otherwise batches are delivered whole."""
 
 
-class Handed(NamedTuple):
+class FetchedShare(NamedTuple):
     """The result of a ShareFetch for one partition."""
 
     error: ErrorCode = ErrorCode.none
@@ -230,7 +230,7 @@ class Sharing:
 
     async def fetch(
         self, who: SessionKey, names: Sequence[TopicIdPartition], wish: Wish
-    ) -> dict[TopicIdPartition, Handed]:
+    ) -> dict[TopicIdPartition, FetchedShare]:
         """Lock records for a member; wait for records if there are none.
 
         Partitions without records or errors are left out.
@@ -266,7 +266,7 @@ class Sharing:
 
     async def _save_moved(
         self, live: Mapping[TopicIdPartition, LiveSharePartition]
-    ) -> dict[TopicIdPartition, Handed]:
+    ) -> dict[TopicIdPartition, FetchedShare]:
         """Save start offsets that advanced without a delivery, such as past a transaction marker.
 
         Otherwise the group would seem to lag behind until the next record. Return the errors.
@@ -275,13 +275,15 @@ class Sharing:
         async with asyncio.TaskGroup() as tasks:
             saving = {name: tasks.create_task(_save(each)) for name, each in moved.items()}
         codes = {name: task.result() for name, task in saving.items()}
-        return {name: Handed(code) for name, code in codes.items() if code is not ErrorCode.none}
+        return {
+            name: FetchedShare(code) for name, code in codes.items() if code is not ErrorCode.none
+        }
 
     async def _find_all(
         self, group_id: str, names: Sequence[TopicIdPartition], settings: GroupSettings
-    ) -> tuple[dict[TopicIdPartition, LiveSharePartition], dict[TopicIdPartition, Handed]]:
+    ) -> tuple[dict[TopicIdPartition, LiveSharePartition], dict[TopicIdPartition, FetchedShare]]:
         live: dict[TopicIdPartition, LiveSharePartition] = {}
-        refused: dict[TopicIdPartition, Handed] = {}
+        refused: dict[TopicIdPartition, FetchedShare] = {}
         async for some in slices(names):
             async with asyncio.TaskGroup() as tasks:
                 finding = {
@@ -290,7 +292,7 @@ class Sharing:
             for name, task in finding.items():
                 found = task.result()
                 if isinstance(found, ErrorCode):
-                    refused[name] = Handed(found)
+                    refused[name] = FetchedShare(found)
                 else:
                     live[name] = found
         return live, refused
@@ -302,9 +304,9 @@ class Sharing:
         places: Mapping[TopicIdPartition, TopicPartition],
         wish: Wish,
         settings: GroupSettings,
-    ) -> dict[TopicIdPartition, Handed]:
+    ) -> dict[TopicIdPartition, FetchedShare]:
         """Acquire records partition by partition until the request's limits are reached."""
-        results: dict[TopicIdPartition, Handed] = {}
+        results: dict[TopicIdPartition, FetchedShare] = {}
         left = wish
         for name, place in places.items():
             if left.records_max <= 0 or left.bytes_max <= 0:
@@ -312,7 +314,7 @@ class Sharing:
             try:
                 handed = await self._acquire(who, live[name], place, left, settings)
             except TidingsError as error:
-                handed = Handed(_code(error))
+                handed = FetchedShare(_code(error))
             if handed.acquired or handed.error is not ErrorCode.none:
                 results[name] = handed
                 left = left._replace(
@@ -328,7 +330,7 @@ class Sharing:
         place: TopicPartition,
         wish: Wish,
         settings: GroupSettings,
-    ) -> Handed:
+    ) -> FetchedShare:
         """Lock records of one partition. Markers and aborted records are skipped."""
         rules, partition = settings.sharing, live.partition
         if partition.expire(loop_now_ms(), rules):
@@ -342,7 +344,7 @@ class Sharing:
             end = state.stable_offset(place) if is_committed else state.end_offset(place)
             offset = partition.first_available(rules)
             if offset is None or offset >= end or offset == passed:
-                return Handed()
+                return FetchedShare()
             found = await self._read(place, Offset(offset), wish.bytes_max)
             batches = [batch for batch in found if batch.base_offset < end]
             aborted: Sequence[AbortedTransaction] = ()
@@ -362,9 +364,9 @@ class Sharing:
                     is_strict=wish.is_strict,
                 )
                 if acquired:
-                    return Handed(ErrorCode.none, acquired, _with_any(readable, acquired))
+                    return FetchedShare(ErrorCode.none, acquired, _with_any(readable, acquired))
             passed = offset
-        return Handed(ErrorCode.not_leader_or_follower)
+        return FetchedShare(ErrorCode.not_leader_or_follower)
 
     def _is_usable(self, live: LiveSharePartition, place: TopicPartition) -> bool:
         """Whether this broker still leads a partition, of a topic that still exists."""

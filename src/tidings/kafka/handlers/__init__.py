@@ -19,5 +19,5 @@ Several handlers share the other modules:
 - `fetch_partition` says what a client is told of one partition.
 - `pending_append` waits for the outcome of an append, without a task.
 - `refusal` refuses one item of a request without refusing the others.
-- `together` carries out many changes of one request.
+- `concurrency` carries out many changes of one request.
 """

@@ -15,7 +15,7 @@ from kio.schema.errors import ErrorCode
 from tidings.core.topics import Topic
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.metadata import (
-    OPERATIONS_NOT_ASKED,
+    OPERATIONS_NOT_REQUESTED,
     cluster_operations,
     partition_row,
     topic_operations,
@@ -54,7 +54,7 @@ async def describe_cluster(broker: Broker, context: Context, request: Entity) ->
         "cluster_authorized_operations": (
             cluster_operations(context)
             if request.include_cluster_authorized_operations
-            else OPERATIONS_NOT_ASKED
+            else OPERATIONS_NOT_REQUESTED
         ),
     }
 
@@ -70,7 +70,7 @@ def _wrong_endpoint(endpoint_type: int) -> Values:
         "error_message": "this is a broker; request endpoint type 1",
         "endpoint_type": _ENDPOINT_BROKER,
         "controller_id": -1,
-        "cluster_authorized_operations": OPERATIONS_NOT_ASKED,
+        "cluster_authorized_operations": OPERATIONS_NOT_REQUESTED,
     }
 
 
@@ -102,7 +102,7 @@ def _refused(name: str, error_code: ErrorCode) -> Values:
     return {
         "error_code": error_code,
         "name": name,
-        "topic_authorized_operations": OPERATIONS_NOT_ASKED,
+        "topic_authorized_operations": OPERATIONS_NOT_REQUESTED,
     }
 
 

@@ -14,7 +14,7 @@ from tidings.engine.log import Log
 from tidings.errors import OffsetOutOfRange, TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
-from tidings.kafka.handlers.together import together
+from tidings.kafka.handlers.concurrency import together
 from tidings.kafka.security.rights import DELETE_TOPIC
 from tidings.protocol.wire.schema import Entity
 from tidings.types import Offset, TopicPartition

@@ -41,7 +41,7 @@ from tidings.topics.names import INTERNAL_TOPICS, METADATA_TOPIC, name_refusal
 LEADER_EPOCH = 0
 """Constant, because every broker can append to every partition."""
 
-OPERATIONS_NOT_ASKED = -(2**31)
+OPERATIONS_NOT_REQUESTED = -(2**31)
 """The value of the authorized operations if they were not requested."""
 
 
@@ -59,7 +59,7 @@ async def metadata(broker: Broker, context: Context, request: Entity) -> dict[st
         "controller_id": broker.settings.node_id,
         "topics": _topics(broker, context, request),
         "cluster_authorized_operations": (
-            cluster_operations(context) if wants_cluster else OPERATIONS_NOT_ASKED
+            cluster_operations(context) if wants_cluster else OPERATIONS_NOT_REQUESTED
         ),
     }
 
@@ -122,7 +122,7 @@ class _Topics:
         cached = self._known.get(name)
         if cached is not None and cached[0] is topic:
             return cached[1]
-        values = {**self._values(name, topic), **_operations(OPERATIONS_NOT_ASKED)}
+        values = {**self._values(name, topic), **_operations(OPERATIONS_NOT_REQUESTED)}
         # The view may have changed since the request began, and may change meanwhile.
         view, version = self._view(), self._context.api_version
         data = await encode_item_paced("metadata", version, "topics", values, self._pace)
@@ -201,7 +201,7 @@ def _missing(
         "error_code": code,
         "name": name,
         "topic_id": topic_id,
-        **_operations(OPERATIONS_NOT_ASKED),
+        **_operations(OPERATIONS_NOT_REQUESTED),
     }
 
 

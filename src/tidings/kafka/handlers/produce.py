@@ -44,7 +44,7 @@ from tidings.topics.append_rules import (
     Accepted,
     AppendRules,
     Room,
-    TakesLong,
+    TooSlowForLoop,
     accept,
     rules_of,
 )
@@ -125,7 +125,7 @@ def begin(
     """Begin to append record batches; `respond` makes the response from the body.
 
     Raises:
-        TakesLong: Nothing was appended; `produce_large` can do it.
+        TooSlowForLoop: Nothing was appended; `produce_large` can do it.
 
     To ask for the response raises:
         InvalidRequest: No response is wanted (acks=0), and something was not appended: only a
@@ -171,7 +171,7 @@ def batches_per_entry(request: Entity) -> int:
 
 
 def _check_size(request: Entity) -> None:
-    """Raise TakesLong if the batch headers show that a request is slow to validate."""
+    """Raise TooSlowForLoop if the batch headers show that a request is slow to validate."""
     partitions_max = min(PARTITIONS_ON_LOOP_MAX, batches_per_entry(request))
     partitions = compressed_bytes = 0
     for topic in request.topic_data:
@@ -180,7 +180,7 @@ def _check_size(request: Entity) -> None:
             if data.records and is_compressed(data.records):
                 compressed_bytes += len(data.records)
             if partitions > partitions_max or compressed_bytes > COMPRESSED_ON_LOOP_BYTES_MAX:
-                raise TakesLong
+                raise TooSlowForLoop
 
 
 class Wanted(NamedTuple):

@@ -73,7 +73,7 @@ def read_in_python(frame: bytes | memoryview, plans: Plans, /) -> UsualProduce |
     """Return a usual Produce request, given without its size; None for any other bytes.
 
     Raises:
-        TakesLong: From `TopicPlan.accept`.
+        TooSlowForLoop: From `TopicPlan.accept`.
     """
     try:
         prefix = read_prefix(frame)

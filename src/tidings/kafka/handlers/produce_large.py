@@ -29,7 +29,7 @@ from tidings.protocol.wire.codec import Encoded
 from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.produce_response import ProducedPartition
 from tidings.protocol.wire.schema import Entity
-from tidings.topics.append_rules import Accepted, Room, TakesLong, accept
+from tidings.topics.append_rules import Accepted, Room, TooSlowForLoop, accept
 
 BATCHES_PER_PART = 50
 """Batches that are checked and appended together."""
@@ -50,7 +50,7 @@ async def produce(
     """
     try:
         pending = begin(broker, context, request, lambda body: body)
-    except TakesLong:
+    except TooSlowForLoop:
         return await _produce_in_parts(broker, context, request)
     context.turn.end()
     return await pending.wait()

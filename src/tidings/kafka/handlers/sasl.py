@@ -1,6 +1,6 @@
 """SaslHandshake, v0 to v1, and SaslAuthenticate, v0 to v2, outside of authentication.
 
-`tidings.kafka.server.logging_in` intercepts authentication and re-authentication. These handlers
+`tidings.kafka.server.authentication` intercepts authentication and re-authentication. These handlers
 reject SASL requests on a listener without SASL, or in a session that never expires. The connection
 stays open.
 """

@@ -17,7 +17,7 @@ from tidings.core.sharing import Acknowledgement, Acquired, Verdict
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.share_sessions import BEGINS, ENDS, SessionKey, ShareSession
-from tidings.kafka.groups.sharing import Handed, Wish
+from tidings.kafka.groups.sharing import FetchedShare, Wish
 from tidings.kafka.known_brokers import partition_key
 from tidings.kafka.security.rights import READ_GROUP, READ_TOPIC
 from tidings.protocol.batches.record_batch import LEADER_EPOCH, add_stamped
@@ -27,7 +27,7 @@ from tidings.protocol.wire.schema import Entity
 
 _MILLISECOND = timedelta(milliseconds=1)
 _STRICT = 1
-_NO_RECORDS = Handed()
+_NO_RECORDS = FetchedShare()
 _NO_LEADER = {"leader_id": -1, "leader_epoch": -1}
 
 Acknowledgements = dict[TopicIdPartition, list[Acknowledgement] | None]
@@ -46,7 +46,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
     if isinstance(session, ErrorCode):
         return await _answer(broker, context, request, error=session)
     # As in Kafka, the response confirms new partitions, even if they have no records.
-    added: dict[TopicIdPartition, Handed] = {}
+    added: dict[TopicIdPartition, FetchedShare] = {}
     async for some in slices(_each_partition(request)):
         added |= {name: _NO_RECORDS for name, _ in some if name not in session.partitions}
         session.partitions |= dict.fromkeys([name for name, _ in some])
@@ -56,7 +56,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
             session.partitions.pop(name, None)
             added.pop(name, None)
     outcomes = await _acknowledge(broker, context, request, who, acknowledgements)
-    handed: Mapping[TopicIdPartition, Handed] = {}
+    handed: Mapping[TopicIdPartition, FetchedShare] = {}
     if request.share_session_epoch == ENDS:
         broker.sharing.end_session(who)
     elif not field(request, "is_renew_ack", default=False):
@@ -69,7 +69,9 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
             wait_ms=0 if acknowledgements else request.max_wait // _MILLISECOND,
             is_strict=field(request, "share_acquire_mode", 0) == _STRICT,
         )
-        refused = dict.fromkeys(session.partitions, Handed(ErrorCode.topic_authorization_failed))
+        refused = dict.fromkeys(
+            session.partitions, FetchedShare(ErrorCode.topic_authorization_failed)
+        )
         handed = await broker.sharing.fetch(who, _in_turn(broker, allowed), wish)
         for name in allowed:
             del refused[name]
@@ -207,7 +209,7 @@ async def _answer(
     *,
     error: ErrorCode = ErrorCode.none,
     outcomes: Mapping[TopicIdPartition, ErrorCode] | None = None,
-    handed: Mapping[TopicIdPartition, Handed] | None = None,
+    handed: Mapping[TopicIdPartition, FetchedShare] | None = None,
 ) -> dict[str, Any]:
     """Build the response to either API. The encoder omits fields that it does not have."""
     acknowledgements, got = outcomes or {}, handed or {}
@@ -215,7 +217,7 @@ async def _answer(
     leaders: dict[int, None] = {}
     is_fetch = hasattr(request, "max_records")
     async for name in Pace().over(dict.fromkeys((*acknowledgements, *got))):
-        outcome, found = acknowledgements.get(name, ErrorCode.none), got.get(name, Handed())
+        outcome, found = acknowledgements.get(name, ErrorCode.none), got.get(name, FetchedShare())
         leader = _NO_LEADER
         if ErrorCode.not_leader_or_follower in (outcome, found.error):
             leader = _leader_of(broker, name)
@@ -278,7 +280,7 @@ def _leader_of(broker: Broker, name: TopicIdPartition) -> dict[str, int]:
     return {"leader_id": leader_id, "leader_epoch": LEADER_EPOCH}
 
 
-def _records(found: Handed) -> bytes:
+def _records(found: FetchedShare) -> bytes:
     out = bytearray()
     for batch in found.batches:
         add_stamped(out, batch.data, batch.base_offset)

@@ -33,6 +33,7 @@ from tidings.core.topics import Topic
 from tidings.errors import TidingsError, UnknownTopicOrPartition
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.configs.broker_configs import PARTITION_COUNT_MAX
+from tidings.kafka.handlers.concurrency import together
 from tidings.kafka.handlers.configs import describe_topic_configs, topic_table
 from tidings.kafka.handlers.reassignments import check_brokers
 from tidings.kafka.handlers.refusal import (
@@ -44,7 +45,6 @@ from tidings.kafka.handlers.refusal import (
     lacking,
     repeated,
 )
-from tidings.kafka.handlers.together import together
 from tidings.kafka.known_brokers import broker_count
 from tidings.kafka.security.quota_limits import Limit
 from tidings.kafka.security.rights import (

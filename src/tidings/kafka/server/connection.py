@@ -8,7 +8,7 @@ not read.
 
 The broker carries out every request that it has received whole, also if the client closes the
 connection at once: a producer with `acks=0` may send, flush and exit. Then the broker drops only
-requests that change nothing. The others have `DEPARTED_PATIENCE_S` to finish.
+requests that change nothing. The others have `DISCONNECTED_TIMEOUT_S` to finish.
 
 A connection holds a bounded number of bytes: waiting requests, requests in progress, the part of
 the next one that has arrived, and responses that the transport has not sent.
@@ -31,8 +31,7 @@ from tidings.kafka.broker import Broker, Turn
 from tidings.kafka.security.quota_limits import Limit
 from tidings.kafka.server.connections import Connections, Held
 from tidings.kafka.server.encrypted_output import EncryptedOutput
-from tidings.kafka.server.hanging_up import hang_up, unread
-from tidings.kafka.server.listening import plain_address
+from tidings.kafka.server.listeners import plain_address
 from tidings.kafka.server.request_handler import (
     REQUEST_HANDLER,
     Begun,
@@ -41,6 +40,7 @@ from tidings.kafka.server.request_handler import (
     RequestHandler,
     accept,
 )
+from tidings.kafka.server.socket_shutdown import hang_up, unread
 from tidings.kafka.server.throttling import Throttled
 from tidings.kafka.server.unsupported import UnsupportedRequest
 from tidings.kafka.settings import ListenerSettings
@@ -50,7 +50,7 @@ from tidings.protocol.wire.framing import SIZE_BYTES, FrameReader
 
 logger = logging.getLogger(__name__)
 
-DEPARTED_PATIENCE_S = 60.0
+DISCONNECTED_TIMEOUT_S = 60.0
 """How long requests may run after their client has disconnected, before they are cancelled."""
 
 UNKNOWN_HOST = "unknown"
@@ -265,7 +265,7 @@ class Connection(asyncio.Protocol):
         settings = self._settings
         patience_s = settings.stall_patience_s
         if self._state is State.LOST:
-            if now_s - self._last_s > DEPARTED_PATIENCE_S:
+            if now_s - self._last_s > DISCONNECTED_TIMEOUT_S:
                 at_work = ", ".join(self.requests_at_work())
                 logger.warning(
                     "cancelled requests of disconnected client %s: %s", self._host, at_work

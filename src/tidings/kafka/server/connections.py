@@ -17,7 +17,7 @@ from tidings.kafka.settings import BrokerSettings
 
 logger = logging.getLogger(__name__)
 
-FAVOURED_PATIENCE_S = 5.0
+FAVORED_TIMEOUT_S = 5.0
 """How long the other connections wait for the rest of the favored request."""
 
 UNSERVED_MAX = 1000
@@ -250,7 +250,7 @@ class Connections:
     def _favour(self, connection: Held) -> None:
         self._favoured = connection
         loop = asyncio.get_running_loop()
-        self._favoured_until = loop.call_later(FAVOURED_PATIENCE_S, connection.abort)
+        self._favoured_until = loop.call_later(FAVORED_TIMEOUT_S, connection.abort)
 
     def _end_favour(self) -> None:
         assert self._favoured_until is not None, "a favoured connection has a deadline"

@@ -18,12 +18,12 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.security.authenticator import Authenticator
 from tidings.kafka.security.certificate_names import distinguished_name
 from tidings.kafka.security.login import Login
-from tidings.kafka.server.complaints import Complaints
-from tidings.kafka.server.guest import GUEST_PATIENCE_S, GUESTS_MAX, Guest
-from tidings.kafka.server.listening import Listening, plain_address
-from tidings.kafka.server.logging_in import LOGIN_BYTES_MAX, log_in
+from tidings.kafka.server.authentication import LOGIN_BYTES_MAX, log_in
+from tidings.kafka.server.guest import GUEST_TIMEOUT_S, GUESTS_MAX, Guest
+from tidings.kafka.server.listeners import Listening, plain_address
+from tidings.kafka.server.rejection_log import RejectionLog
 from tidings.kafka.server.request_handler import Peer, Pending, RequestHandler
-from tidings.kafka.server.secure_listeners import Way, warn_of_weakness, ways_in
+from tidings.kafka.server.secure_listeners import Way, tls_by_listener, warn_of_weakness
 from tidings.kafka.server.user_watch import UserWatch
 from tidings.kafka.settings import ListenerSettings
 from tidings.protocol.login.exchange import LoginRefused
@@ -33,7 +33,7 @@ from tidings.protocol.wire.codec import Buffers
 
 logger = logging.getLogger(__name__)
 
-SHUTDOWN_PATIENCE_S = 5.0
+TLS_SHUTDOWN_TIMEOUT_S = 5.0
 """How long a client may take to confirm a TLS shutdown."""
 
 ACCEPT_PAUSE_S = 1.0
@@ -79,12 +79,12 @@ class Entrance:
         self._tasks = tasks
         self._handler = handler
         self._admit = admit
-        self._ways = ways_in(settings)
+        self._ways = tls_by_listener(settings)
         # The tasks that accept clients and reload certificates.
         self._doors: list[asyncio.Task[None]] = []
         # The task of each guest, oldest first.
         self._guests: dict[asyncio.Task[None], None] = {}
-        self.complaints = Complaints()
+        self.complaints = RejectionLog()
         self._authenticators: dict[LoginSettings, Authenticator] = {}
         self._open: list[Listening] = []
         for tls in dict.fromkeys(self._ways.values()):
@@ -200,7 +200,7 @@ class Entrance:
         has_login = listener.protocol.has_login
         guest = Guest(LOGIN_BYTES_MAX if has_login else None)
         try:
-            async with asyncio.timeout(GUEST_PATIENCE_S):
+            async with asyncio.timeout(GUEST_TIMEOUT_S):
                 await self._connect(guest, client, listener)
                 if has_login:
                     login = await self._log_in(guest, peer, listener)
@@ -239,8 +239,8 @@ class Entrance:
                 lambda: guest,
                 client,
                 ssl=self._ways[listener.name].certificates.context,
-                ssl_handshake_timeout=GUEST_PATIENCE_S,
-                ssl_shutdown_timeout=SHUTDOWN_PATIENCE_S,
+                ssl_handshake_timeout=GUEST_TIMEOUT_S,
+                ssl_shutdown_timeout=TLS_SHUTDOWN_TIMEOUT_S,
             )
         else:
             await loop.connect_accepted_socket(lambda: guest, client)
@@ -278,7 +278,7 @@ class Entrance:
 def _reason(error: Exception) -> str:
     match error:
         case TimeoutError():
-            return f"it did not authenticate within {GUEST_PATIENCE_S:g} s"
+            return f"it did not authenticate within {GUEST_TIMEOUT_S:g} s"
         case ssl.SSLCertVerificationError():
             return f"its certificate failed verification: {error.verify_message}"
         case ssl.SSLError():

@@ -8,7 +8,7 @@ from tidings.protocol.wire.framing import SIZE_BYTES, read_size
 GUESTS_MAX = 1000
 """The maximum number of unauthenticated connections."""
 
-GUEST_PATIENCE_S = 30.0
+GUEST_TIMEOUT_S = 30.0
 """The timeout for the TLS handshake and authentication together."""
 
 

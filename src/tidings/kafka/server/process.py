@@ -20,11 +20,11 @@ requests. The second number keeps the intermediate pauses to a few milliseconds.
 _OLDEST = 2
 """The generation of a full collection."""
 
-WHOLE_EVERY = 20
+UNFREEZE_EVERY = 20
 """One in this many full collections also scans frozen objects."""
 
 
-def spare_garbage_collection() -> None:
+def tune_garbage_collection() -> None:
     """Shorten garbage collection pauses, which stop all threads.
 
     A full collection skips the objects that survived an earlier one, such as imported modules and
@@ -40,7 +40,7 @@ def spare_garbage_collection() -> None:
             gc.freeze()
             return
         count += 1
-        if count % WHOLE_EVERY == 0:
+        if count % UNFREEZE_EVERY == 0:
             gc.unfreeze()
 
     gc.freeze()

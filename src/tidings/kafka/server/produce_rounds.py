@@ -32,7 +32,7 @@ from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.codec import PRODUCE_KEY, Buffers, Encoded, Prefix
 from tidings.protocol.wire.framing import SIZE_BYTES
 from tidings.protocol.wire.produce_response import FLEXIBLE_FROM
-from tidings.topics.append_rules import AppendRules, Room, TakesLong, accept_plain, rules_of
+from tidings.topics.append_rules import AppendRules, Room, TooSlowForLoop, accept_plain, rules_of
 from tidings.topics.names import INTERNAL_TOPICS
 from tidings.types import TopicPartition
 
@@ -191,7 +191,7 @@ class ProduceRounds:
             plans = self._plans[peer.client] = _Plans(broker, peer, self._room)
         try:
             request = produce_codec.read(frame, plans)
-        except TakesLong:
+        except TooSlowForLoop:
             return False
         if request is None:
             return False

@@ -17,7 +17,7 @@ from tidings.kafka.known_brokers import Listener
 from tidings.kafka.server.throttling import Charging
 from tidings.kafka.server.unsupported import unsupported_request
 from tidings.kafka.settings import BrokerSettings
-from tidings.kafka.state.large_responses import ITEM_BYTES, AnswerSize, Held
+from tidings.kafka.state.large_responses import ITEM_BYTES, Held, ResponseSize
 from tidings.kafka.state.loop_holds import Timed
 from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.codec import (
@@ -36,7 +36,7 @@ from tidings.protocol.wire.codec import (
 )
 from tidings.protocol.wire.decoding import TooManyItems, drop_items
 from tidings.protocol.wire.schema import Entity
-from tidings.topics.append_rules import TakesLong
+from tidings.topics.append_rules import TooSlowForLoop
 
 DECODED_ON_LOOP_BYTES_MAX = 4096
 """Larger requests are decoded on another thread."""
@@ -159,7 +159,7 @@ async def _body(broker: Broker, context: Context, api: Api, request: Entity) -> 
     body = await api.handler(broker, context, request)
     if body is None or isinstance(body, Encoded):
         return body
-    async with AnswerSize(broker.large_answers) as size:
+    async with ResponseSize(broker.large_answers) as size:
         data = await encode_response_paced(api.module, context.api_version, body, size.grow)
     return Encoded([data])
 
@@ -189,7 +189,7 @@ def begin(broker: Broker, peer: Peer, pending: Pending) -> Begun | None:
             return api.begin(broker, context, request.body, respond)
         charging = Charging(broker, context, api, len(frame), respond)
         pending_append = api.begin(broker, context, request.body, charging)
-    except (TakesLong, TooManyItems):
+    except (TooSlowForLoop, TooManyItems):
         return None
     charging.busy_s = broker.holds.now_s() - begun_s
     return pending_append

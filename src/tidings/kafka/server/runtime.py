@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from tidings.clock import SystemClock
 from tidings.core.pages import PageFormat
-from tidings.kafka.server.listening import listen
+from tidings.kafka.server.listeners import listen
 from tidings.ports import Clock
 from tidings.topics.workers import Workers, WorkerThreads
 
@@ -23,7 +23,7 @@ class Runtime:
     secret_rng: random.Random = field(default_factory=random.SystemRandom)
     """For ids and keys that must be unique and unguessable."""
     listen: Callable[[str, int], socket.socket] = listen
-    """Binds an address; see `tidings.kafka.server.listening.listen`."""
+    """Binds an address; see `tidings.kafka.server.listeners.listen`."""
     now_s: Callable[[], float] = time.perf_counter
     """A monotonic clock that measures how long requests hold the event loop."""
     make_workers: Callable[[], Workers] = WorkerThreads

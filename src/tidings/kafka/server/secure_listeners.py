@@ -7,10 +7,10 @@ from typing import NamedTuple
 from tidings.errors import InvalidRequest
 from tidings.kafka.security.certificate_names import MappingRules
 from tidings.kafka.security.tokens import require_joserfc
-from tidings.kafka.server.listening import Listening
+from tidings.kafka.server.listeners import Listening
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.login.plain import PLAIN
-from tidings.protocol.security.certificates import Certificates, refusal_of_clients
+from tidings.protocol.security.certificates import Certificates, client_rejection
 from tidings.protocol.security.protocols import SecurityProtocol
 from tidings.protocol.security.settings import TlsSettings
 
@@ -25,7 +25,7 @@ class Way(NamedTuple):
     """Derive a principal from a client's certificate."""
 
 
-def ways_in(settings: BrokerSettings) -> dict[str, Way]:
+def tls_by_listener(settings: BrokerSettings) -> dict[str, Way]:
     """Return certificates and rules by listener name. Listeners with equal settings share them.
 
     Raises:
@@ -54,7 +54,7 @@ def check_security(settings: BrokerSettings) -> None:
     Raises:
         InvalidRequest: A certificate is unusable, or a certificate or dependency is missing.
     """
-    ways_in(settings)
+    tls_by_listener(settings)
     if any(settings.login_of(listener).tokens is not None for listener in settings.every_listener):
         require_joserfc()
 
@@ -75,7 +75,7 @@ def warn_of_weakness(settings: BrokerSettings, listening: Listening) -> None:
     tls = settings.tls_of(listening.settings)
     if tls is None or host in ("0.0.0.0", "::"):  # noqa: S104
         return
-    refusal = refusal_of_clients(tls, host)
+    refusal = client_rejection(tls, host)
     if refusal is not None:
         logger.warning(
             "clients that connect to %s will refuse the certificate in %s: %s",

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.connection import Connection
 from tidings.kafka.server.connections import Connections
-from tidings.kafka.server.listening import BACKLOG, Listening
+from tidings.kafka.server.listeners import BACKLOG, Listening
 from tidings.kafka.server.request_handler import REQUEST_HANDLER, RequestHandler
 from tidings.kafka.settings import ListenerSettings
 from tidings.protocol.security.principal import ANONYMOUS
@@ -108,7 +108,7 @@ class Server:
         if login is None:
             guest.give_way(self._connection(listener, principal))
             return
-        from tidings.kafka.server.logging_in import Renewals  # noqa: PLC0415 -- see above
+        from tidings.kafka.server.authentication import Renewals  # noqa: PLC0415 -- see above
 
         renewals = Renewals(login, self._request_handler)
         connection = self._connection(listener, principal, renewals.request_handler)

@@ -13,7 +13,7 @@ from tidings.protocol.wire.codec import FETCH_KEY, PRODUCE_KEY, Buffers, Encoded
 _CHANGE_PARTITIONS = ("create_topics", "delete_topics", "create_partitions")
 """The handlers of these APIs charge the partition quota themselves."""
 
-SILENCE_S_MAX = 3600.0
+THROTTLE_S_MAX = 3600.0
 """The maximum throttle time of one request."""
 
 _PERCENT = 100
@@ -44,7 +44,7 @@ class Charging:
     def __call__(self, body: Encoded | None) -> Buffers:
         """Return the response with this body, as a `Throttled` if the client must wait after it."""
         response = self.respond(body)
-        delay_s = min(self._delay_s(response), SILENCE_S_MAX)
+        delay_s = min(self._delay_s(response), THROTTLE_S_MAX)
         if not delay_s:
             return response
         delayed = Throttled(self.respond(self._telling(body, round(delay_s * 1000))))

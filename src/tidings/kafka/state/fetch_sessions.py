@@ -43,7 +43,7 @@ NAME_MAX = 256
 IDLE_S = 120.0
 """A session that has been idle for this long may be evicted."""
 
-LOOK_AT_ALL_S = 30.0
+FULL_SCAN_INTERVAL_S = 30.0
 """How often the broker checks all partitions, including idle ones.
 
 This is the only way to notice that a log start offset has moved.
@@ -123,7 +123,7 @@ class Session:
         """Return the partitions to check now."""
         now_s = _now_s()
         self._due.update(self.watch.take())
-        if now_s - self._looked_s >= LOOK_AT_ALL_S:
+        if now_s - self._looked_s >= FULL_SCAN_INTERVAL_S:
             self._looked_s = now_s
             self._due.update(dict.fromkeys(self.wanted))
         for item in [self.wanted[name] for name in self._due if name in self.wanted]:

@@ -45,7 +45,7 @@ class _NoConnections:
         """See `Memory`."""
 
 
-class LargeAnswers:
+class LargeResponses:
     """The responses that a broker is building."""
 
     def __init__(self, size_bytes_max: int) -> None:
@@ -87,15 +87,15 @@ class Held:
             self._memory.release(-size_bytes)
 
 
-class AnswerSize:
+class ResponseSize:
     """A context manager that tracks the size of a response while it is built."""
 
-    def __init__(self, answers: LargeAnswers) -> None:
+    def __init__(self, answers: LargeResponses) -> None:
         self._answers = answers
         self._held = Held(answers.memory)
         self._has_turn = False
 
-    async def __aenter__(self) -> "AnswerSize":
+    async def __aenter__(self) -> "ResponseSize":
         return self
 
     async def __aexit__(

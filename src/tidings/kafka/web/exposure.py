@@ -4,7 +4,7 @@ import logging
 from collections.abc import Sequence
 from ipaddress import ip_address
 
-from tidings.kafka.server.listening import Listening
+from tidings.kafka.server.listeners import Listening
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.security.settings import ClientAuth
 

@@ -11,8 +11,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 
 from tidings.kafka.broker import Broker
-from tidings.kafka.server.complaints import Complaints
-from tidings.kafka.server.listening import Listening
+from tidings.kafka.server.listeners import Listening
+from tidings.kafka.server.rejection_log import RejectionLog
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.exposure import is_here, is_open, leads_to
 from tidings.protocol.login.exchange import LoginRefused, hide_effort
@@ -47,7 +47,7 @@ def protection(broker: Broker, host: str, is_right: IsRight) -> Protection:
 
     Without a certificate there is no HTTPS, just as there is no TLS for logins.
     """
-    complaints = Complaints()
+    complaints = RejectionLog()
 
     async def is_user(user: User, address: str) -> bool:
         """Check a login. A failure is delayed and logged like that of a Kafka client."""

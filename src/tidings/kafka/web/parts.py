@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
-from tidings.kafka.server.listening import Listening, listen, listen_or_advise, plain_address
+from tidings.kafka.server.listeners import Listening, listen, listen_or_explain, plain_address
 from tidings.kafka.web.guard import WebAddress, protection_like
 from tidings.web.limits import BODY_BYTES_MAX
 from tidings.web.serving import MakeApplication, serving
@@ -60,7 +60,7 @@ def listen_for(parts: Sequence[WebPart]) -> Sequence[ListeningPart]:
 
 def _listen(part: WebPart) -> socket.socket:
     try:
-        return listen_or_advise(part.host, part.port, part.option)
+        return listen_or_explain(part.host, part.port, part.option)
     except InvalidRequest as error:
         in_use = isinstance(error.__cause__, OSError) and error.__cause__.errno == errno.EADDRINUSE
         if not (in_use and part.takes_any_port):

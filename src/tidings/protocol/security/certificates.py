@@ -223,7 +223,7 @@ def _reason(
     return f"{certificate} cannot be used: {error.reason or error}."
 
 
-def refusal_of_clients(settings: TlsSettings, host: str) -> str | None:
+def client_rejection(settings: TlsSettings, host: str) -> str | None:
     """Return why clients that connect to `host` would reject the certificate, or None."""
     try:
         _self_handshake(settings, host)

@@ -28,8 +28,8 @@ from tidings.protocol.security.acls import (
     is_host,
 )
 from tidings.services.access import Access
-from tidings.services.console.answers import Json, body_of, number_of
-from tidings.services.console.fresh import Fresh
+from tidings.services.console.cache import Fresh
+from tidings.services.console.responses import Json, body_of, number_of
 from tidings.services.visitors import ForEach
 
 COUNT_MAX = 200

@@ -28,8 +28,8 @@ from tidings.services.console import (
     upload,
     users,
 )
-from tidings.services.console.answers import FAILURES, Json, explain
 from tidings.services.console.lag_history import LagHistory
+from tidings.services.console.responses import FAILURES, Json, explain
 from tidings.services.console.safety import RequestContext
 from tidings.services.console.sql import queries as sql
 from tidings.services.visitors import visitor

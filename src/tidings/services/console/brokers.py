@@ -13,17 +13,17 @@ from tidings.client.brokers import cluster_state
 from tidings.client.cluster import Cluster
 from tidings.client.configs import ALL_BROKERS, Owner, change_configs, describe_configs
 from tidings.client.errors import BrokerRefused
+from tidings.client.metrics_client import Page, read_page
 from tidings.client.overview import Overview, overview
 from tidings.client.rights import may_describe_cluster
-from tidings.client.scraping import Page, read_page
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.addresses import write_address
 from tidings.inputs.urls import without_password
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS
 from tidings.services.access import Access
-from tidings.services.console.answers import Json, body_of
+from tidings.services.console.cache import Fresh
 from tidings.services.console.configs import explained, plain
-from tidings.services.console.fresh import Fresh
+from tidings.services.console.responses import Json, body_of
 from tidings.services.visitors import ForEach
 
 _APART_S = 1.0

@@ -18,9 +18,9 @@ from tidings.client.group_details import GroupOffset, ListedGroup
 from tidings.client.search import Search
 from tidings.client.topics import Place, summary
 from tidings.services.access import Access
-from tidings.services.console.answers import Json, body_of, number_of
-from tidings.services.console.fresh import Fresh
+from tidings.services.console.cache import Fresh
 from tidings.services.console.lag_history import LagHistory, Pace
+from tidings.services.console.responses import Json, body_of, number_of
 from tidings.services.visitors import ForEach
 
 COUNT_MAX = 50

@@ -9,7 +9,7 @@ from tidings.client import quotas as client
 from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import read_size
 from tidings.services.access import Access
-from tidings.services.console.answers import Json, body_of
+from tidings.services.console.responses import Json, body_of
 
 
 class QuotaChange(msgspec.Struct, forbid_unknown_fields=True):

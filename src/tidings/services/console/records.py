@@ -14,18 +14,25 @@ from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
 from tidings.client import admin
-from tidings.client.browsing import Browsing, Filter, Match, follow
 from tidings.client.cluster import Cluster
 from tidings.client.consuming import Consumed
 from tidings.client.record_filter import SCOPES, RecordFilter
+from tidings.client.topic_search import Browsing, Filter, Match, follow
 from tidings.clock import SystemClock
 from tidings.inputs.conditions.parser import read_condition
 from tidings.services.access import Access
-from tidings.services.console.answers import FAILURES, Json, body_of, choice_of, failure, number_of
 from tidings.services.console.content import WHOLE_CHARACTERS
 from tidings.services.console.producing import NewRecord, append, record_at
 from tidings.services.console.record_views import Line, View, for_file, for_page
 from tidings.services.console.registered import Schemas
+from tidings.services.console.responses import (
+    FAILURES,
+    Json,
+    body_of,
+    choice_of,
+    failure,
+    number_of,
+)
 
 COUNT = 50
 COUNT_MAX = 500

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 from starlette.routing import Mount, Route
 
-from tidings.services.console.answers import Json
+from tidings.services.console.responses import Json
 
 if TYPE_CHECKING:
     from starlette.requests import Request

@@ -6,7 +6,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from tidings.services.console.answers import Json
+from tidings.services.console.responses import Json
 from tidings.services.visitors import Visitor, visitor
 
 TableOf = Callable[[Visitor, str], Awaitable[object]]

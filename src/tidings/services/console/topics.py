@@ -13,16 +13,16 @@ from starlette.routing import Route
 from tidings.client import admin, topics
 from tidings.client.cluster import Cluster
 from tidings.client.configs import Owner, change_configs
-from tidings.client.counting import RecordCounts
 from tidings.client.errors import BrokerRefused
+from tidings.client.record_counts import RecordCounts
 from tidings.client.search import Search
 from tidings.client.topics import Place, TopicSummary
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
 from tidings.services.access import Access
-from tidings.services.console.answers import Json, body_of, number_of
+from tidings.services.console.cache import Fresh
 from tidings.services.console.configs import explained, plain
-from tidings.services.console.fresh import Fresh
+from tidings.services.console.responses import Json, body_of, number_of
 from tidings.services.visitors import ForEach
 from tidings.topics.configs import TOPIC_CONFIGS
 

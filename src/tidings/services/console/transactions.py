@@ -7,7 +7,7 @@ from starlette.routing import Route
 
 from tidings.client import transactions
 from tidings.services.access import Access
-from tidings.services.console.answers import Json
+from tidings.services.console.responses import Json
 
 COUNT_MAX = 200
 """The most transactions that are described; the others are only counted."""

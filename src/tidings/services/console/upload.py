@@ -29,9 +29,9 @@ from tidings.inputs.rows.formats import ROW_FORMATS, detect_format
 from tidings.inputs.rows.model import RowFile, RowOptions, read_delimiter, read_types
 from tidings.inputs.text import read_encoding
 from tidings.services.access import Access
-from tidings.services.console.answers import Json, choice_of, failure, number_of
 from tidings.services.console.content import PREVIEW_CHARACTERS
 from tidings.services.console.registered import Schemas
+from tidings.services.console.responses import Json, choice_of, failure, number_of
 
 UPLOADS_MAX = 2
 """The number of files that are read at the same time. Further uploads wait."""

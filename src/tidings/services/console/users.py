@@ -12,7 +12,7 @@ from tidings.client.search import Search
 from tidings.protocol.security.acls import AclFilter
 from tidings.protocol.security.principal import user
 from tidings.services.access import Access
-from tidings.services.console.answers import Json, body_of, number_of
+from tidings.services.console.responses import Json, body_of, number_of
 
 COUNT_MAX = 200
 """The most users in a response."""

@@ -7,7 +7,11 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import cache
 
-from tidings.services.registry import checking, deleting, levels, reading, registering
+from tidings.services.registry import compatibility as checking
+from tidings.services.registry import deletion as deleting
+from tidings.services.registry import levels
+from tidings.services.registry import queries as reading
+from tidings.services.registry import registration as registering
 from tidings.services.registry.contexts import subject_name, without_context
 from tidings.services.registry.requests import Refused, Reply, Request
 from tidings.services.registry.state import Registry

@@ -18,7 +18,7 @@ from tidings.kafka.cluster.joining import join
 from tidings.kafka.cluster.membership import ClusterMembership, Nobody
 from tidings.kafka.known_brokers import Listener
 from tidings.kafka.serve import Serving, serving
-from tidings.kafka.server.listening import Listening
+from tidings.kafka.server.listeners import Listening
 from tidings.kafka.server.runtime import Runtime
 from tidings.kafka.settings import BrokerSettings
 from tidings.simulator.brokers.process import Process, ProcessLoop

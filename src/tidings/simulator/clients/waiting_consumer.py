@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from kio.schema.errors import ErrorCode
 
-from tidings.client.consuming import _aborted_batches, records_of
+from tidings.client.consuming import aborted_batches, records_of
 from tidings.protocol.batches.fetched import end_of
 from tidings.protocol.wire.schema import Entity
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld, SimBroker
@@ -152,6 +152,6 @@ class WaitingConsumer:
         ]
         self.received[partition] += [
             (record.offset, RecordId.decode(record.fields.value or b""))
-            for record in records_of(partition, data, _aborted_batches(data, transactions))
+            for record in records_of(partition, data, aborted_batches(data, transactions))
         ]
         self.positions[partition] = max(self.positions[partition], end_of(data))

@@ -72,7 +72,7 @@ See docs/decisions/0010.
 TRIM_STEP_SLOTS = 256
 """Rows that one transaction deletes, so that appends can run between two of them."""
 
-SECOND_LOOKS_AFTER_S = (0.05, 0.5)
+RECHECK_DELAYS_S = (0.05, 0.5)
 """The delays before rechecking what SQLite reports as corrupt, which it also does for read errors.
 """
 
@@ -358,7 +358,7 @@ def _looking_again(function: Callable[[], T]) -> T:
     Raises:
         Unavailable, Corrupt: See `translated`.
     """
-    for pause_s in SECOND_LOOKS_AFTER_S:
+    for pause_s in RECHECK_DELAYS_S:
         try:
             with translated():
                 return function()

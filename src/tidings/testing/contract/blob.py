@@ -19,12 +19,12 @@ from tidings.testing.contract.check import (
     require_equal,
 )
 from tidings.testing.contract.history import History, RecordingBlobStore
-from tidings.testing.contract.unreliable import Link, UnreliableBlobStore, until_answered
+from tidings.testing.contract.unreliable_stores import Link, UnreliableBlobStore, until_answered
 
 ROUNDS = 20
 """The number of blobs per visibility check, since a stale read does not occur every time."""
 
-DELETES_BESIDE_READERS = 50
+CONCURRENT_DELETES = 50
 """The number of deletes that race with readers. Few of them hit the critical moment."""
 
 RACE_BLOBS = 12
@@ -213,7 +213,7 @@ async def blob_that_is_deleted_while_it_is_read_is_whole_or_missing(trial: BlobT
                 require_equal(result, data, BlobPromise.GET, of=f"get({name!r}) during a delete")
             await asyncio.sleep(0)
 
-    for number in range(DELETES_BESIDE_READERS):
+    for number in range(CONCURRENT_DELETES):
         name, deleted = f"blob/{number}", asyncio.Event()
         await deleter.put(name, data)
         with raising_one():

@@ -9,7 +9,7 @@ from tidings.ports import (
     append_after,
 )
 from tidings.testing.contract.check import require, require_equal
-from tidings.testing.contract.order_demands import (
+from tidings.testing.contract.order_assertions import (
     OrderPromise,
     OrderTrial,
     fill,

@@ -11,8 +11,8 @@ from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import OrderStore, Trimmed, Unsettled
 from tidings.testing.contract.check import require
 from tidings.testing.contract.history import History, RecordingOrderStore
-from tidings.testing.contract.order_demands import OrderPromise, OrderTrial
-from tidings.testing.contract.unreliable import (
+from tidings.testing.contract.order_assertions import OrderPromise, OrderTrial
+from tidings.testing.contract.unreliable_stores import (
     TRIES_MAX,
     Link,
     UnreliableOrderStore,

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from kio.schema.errors import ErrorCode
 
 from tidings.kafka.broker import Broker
-from tidings.kafka.server.listening import Listening
+from tidings.kafka.server.listeners import Listening
 from tidings.kafka.server.request_handler import (
     REQUEST_HANDLER,
     Begun,

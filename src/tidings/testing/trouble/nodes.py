@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.kafka.known_brokers import KnownBroker, KnownBrokers, Listener, transaction_key
-from tidings.kafka.server.listening import Listening, listen
+from tidings.kafka.server.listeners import Listening, listen
 from tidings.types import TopicPartition
 
 NODES = 3

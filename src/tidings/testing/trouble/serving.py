@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.connections import Connections
-from tidings.kafka.server.listening import Listening
+from tidings.kafka.server.listeners import Listening
 from tidings.kafka.server.request_handler import RequestHandler
 from tidings.testing.trouble.injector import Setup, Trouble
 from tidings.testing.trouble.plan import Plan

@@ -39,7 +39,7 @@ from tidings.errors import (
 )
 from tidings.ports import Clock
 from tidings.topics.transactions.markers import marker
-from tidings.topics.transactions.time_outs import TimeOuts
+from tidings.topics.transactions.timeouts import TransactionTimeouts
 from tidings.types import TopicPartition
 
 TRIES_MAX = 3
@@ -89,7 +89,7 @@ class TransactionCoordinator:
         self._clock = clock
         self._id_expiration_ms = id_expiration_ms
         self._is_own = is_own
-        self._time_outs = TimeOuts()
+        self._time_outs = TransactionTimeouts()
 
     # Requests -----------------------------------------------------------------------------------
     #

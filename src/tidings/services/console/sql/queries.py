@@ -15,7 +15,7 @@ from tidings.data.sql.messages import Done, Progress, QueryRequest
 from tidings.data.sql.query_process import Queries
 from tidings.errors import InvalidRequest
 from tidings.services.access import Access
-from tidings.services.console.answers import FAILURES, Json, failure
+from tidings.services.console.responses import FAILURES, Json, failure
 from tidings.web.guard import OWN_PAGE_HEADER
 
 

@@ -11,14 +11,14 @@ from tidings.engine.log import Log
 from tidings.topics.configs import TABLE_ENABLE
 from tidings.types import Offset, TopicPartition
 
-KEPT_S_MAX = 24 * 60 * 60.0
+PROTECTION_S_MAX = 24 * 60 * 60.0
 """How long records are protected while their table makes no progress."""
 
 PARTITIONS_MAX = 100_000
 """The maximum number of partitions for which a table's waiting time is tracked."""
 
 
-class KeptForTables:
+class TableRetention:
     """Tracks the records that tables do not contain yet."""
 
     def __init__(self, log: Log, now_s: Callable[[], float]) -> None:
@@ -50,4 +50,4 @@ class KeptForTables:
             if len(self._lacking) >= PARTITIONS_MAX:
                 self._lacking.clear()
             self._lacking[name] = known = topic.topic_id, offset, self._now_s()
-        return offset if self._now_s() - known[2] <= KEPT_S_MAX else None
+        return offset if self._now_s() - known[2] <= PROTECTION_S_MAX else None

@@ -8,7 +8,7 @@ from typing import TypeVar
 import click
 from click.core import ParameterSource
 
-from tidings.cli.connecting import connection_options, told_brokers, told_security
+from tidings.cli.security_options import bootstrap_addresses, connection_options, security_settings
 from tidings.cli.settings.values import BROKERS, EnvironmentOption
 from tidings.client.cluster import Cluster, join
 from tidings.client.errors import BrokerRefused
@@ -66,8 +66,8 @@ def json_option(command: _Command) -> _Command:
 
 def ask(brokers: Brokers, act: Callable[[Cluster], Awaitable[None]]) -> None:
     """Connect to a cluster and run `act`. On failure, exit with status 1 and a message."""
-    security = told_security()
-    found = told_brokers(brokers)
+    security = security_settings()
+    found = bootstrap_addresses(brokers)
 
     async def main() -> None:
         async with join(*found, security=security) as cluster:

@@ -9,7 +9,7 @@ from typing import TypeVar
 
 import click
 
-from tidings.cli.connecting import is_password_missing, told_brokers, told_security
+from tidings.cli.security_options import bootstrap_addresses, is_password_missing, security_settings
 from tidings.client import admin
 from tidings.client.cluster import Cluster, join
 from tidings.client.errors import BrokerRefused
@@ -62,6 +62,8 @@ def _complete_with(
 async def _ask(context: click.Context, names: _Names) -> list[str]:
     async with (
         asyncio.timeout(PATIENCE_S),
-        join(*told_brokers(context.params["broker"]), security=told_security()) as cluster,
+        join(
+            *bootstrap_addresses(context.params["broker"]), security=security_settings()
+        ) as cluster,
     ):
         return list(await names(cluster))

@@ -9,7 +9,7 @@ from tidings.data.schemas.guids import guid_of
 from tidings.data.schemas.parsed import ParsedSchema
 from tidings.data.schemas.topic_records import CONFIG, SCHEMA, Key, SchemaVersion
 from tidings.services.registry.bodies import LATEST, Body, check_name, check_new, parse, schema_of
-from tidings.services.registry.checking import compare
+from tidings.services.registry.compatibility import compare
 from tidings.services.registry.requests import VERSION_MAX, Refused, Reply, Request
 from tidings.services.registry.state import IMPORT, READWRITE, Registry, not_in_mode, told
 from tidings.types import Json

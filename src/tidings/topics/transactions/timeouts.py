@@ -15,7 +15,7 @@ OpenTransaction = tuple[str, TransactionalProducer]
 """A transactional id, and its producer with an open transaction."""
 
 
-class TimeOuts:
+class TransactionTimeouts:
     """The deadlines of open transactions."""
 
     def __init__(self) -> None:

@@ -14,7 +14,7 @@ CLIENTS_MAX = 1000
 _OTHERS = "other clients"
 
 
-class Complaints:
+class RejectionLog:
     """Logs and counts rejected clients."""
 
     def __init__(self) -> None:

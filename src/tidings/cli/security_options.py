@@ -111,7 +111,7 @@ _OPTIONS = [
 ]
 
 
-def told_security() -> ClientSecurity:
+def security_settings() -> ClientSecurity:
     """Return the TLS and login settings of the running command.
 
     Raises:
@@ -132,7 +132,7 @@ def is_password_missing() -> bool:
     )
 
 
-def told_brokers(given: Sequence[Address]) -> Sequence[Address]:
+def bootstrap_addresses(given: Sequence[Address]) -> Sequence[Address]:
     """Return the value of `--broker`, or else the brokers that a properties file names.
 
     Raises:

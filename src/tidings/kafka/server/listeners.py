@@ -68,7 +68,7 @@ def plain_address(found: Sequence[Any]) -> Address:
     return Address(host, port)
 
 
-def listen_as_told(settings: BrokerSettings) -> Sequence[Listening]:
+def open_listeners(settings: BrokerSettings) -> Sequence[Listening]:
     """Open all listeners, in the order of `every_listener`.
 
     Raises:
@@ -78,14 +78,14 @@ def listen_as_told(settings: BrokerSettings) -> Sequence[Listening]:
         opened = []
         for listener in settings.every_listener:
             option = NAMED if listener.name else "--port"
-            bound = stack.enter_context(listen_or_advise(listener.host, listener.port, option))
+            bound = stack.enter_context(listen_or_explain(listener.host, listener.port, option))
             port = int(bound.getsockname()[1])
             opened.append(Listening(replace(listener, port=port), bound))
         stack.pop_all()
         return opened
 
 
-def listen_or_advise(host: str, port: int, option: str) -> socket.socket:
+def listen_or_explain(host: str, port: int, option: str) -> socket.socket:
     """Listen on an address. `option` names the option that sets the port, for error messages.
 
     Raises:
