@@ -13,7 +13,7 @@ from tidings.challenge.checker.history import Event
 from tidings.challenge.checker.operations import UNKNOWN_OFFSET, read_operations
 from tidings.client import admin
 from tidings.client.cluster import Cluster, join
-from tidings.client.consuming import consume
+from tidings.client.consumer import consume
 from tidings.errors import TidingsError
 from tidings.types import Json
 

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tidings.client import topic_search as browsing
-from tidings.client.consuming import Consumed, Marked
+from tidings.client.consumer import Consumed, Marked
 from tidings.client.topic_search import Browsing
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch

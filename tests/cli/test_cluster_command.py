@@ -15,8 +15,8 @@ from consoles import running_console
 from tidings.cli import main
 from tidings.kafka.metrics.http import Page, pages_application
 from tidings.testing import broker
+from tidings.web.lazy_server import serving
 from tidings.web.prometheus import Family, Sample, render
-from tidings.web.serving import serving
 
 pytestmark = pytest.mark.real
 

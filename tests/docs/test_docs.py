@@ -16,7 +16,7 @@ import tidings.errors
 from tidings.challenge.node.designs import MODULES
 from tidings.challenge.node.protocol import CODE_OF_ERROR
 from tidings.cli import main
-from tidings.cli.settings.reading import settings_of
+from tidings.cli.settings.resolution import settings_of
 from tidings.errors import TidingsError
 
 ROOT = Path(__file__).parents[2]

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tidings.engine.upkeep.chore import FAILURES_MAX, Chore
-from tidings.engine.upkeep.deleting import DELETED_AT_ONCE, delete_all
+from tidings.engine.upkeep.deletion import DELETED_AT_ONCE, delete_all
 from tidings.errors import Corrupt, TidingsError, Unavailable
 from tidings.stores.memory import MemoryBlobStore
 from virtual_time import on_virtual_time

@@ -9,7 +9,7 @@ from kio.schema.errors import ErrorCode
 from tidings.kafka.apis import APIS, Api
 from tidings.kafka.server.request_handler import response
 from tidings.protocol.wire.codec import decode, read_prefix
-from tidings.protocol.wire.refusing import refusing
+from tidings.protocol.wire.error_responses import refusing
 from tidings.protocol.wire.schema import Entity, fields_of, request_class
 
 REFUSED = ErrorCode.illegal_sasl_state

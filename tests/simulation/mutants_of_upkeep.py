@@ -142,7 +142,7 @@ UPKEEP_MUTANTS = [
     ),
     Mutant(
         "blobs are deleted one at a time, too slowly for short-lived nodes",
-        "engine/upkeep/deleting.py",
+        "engine/upkeep/deletion.py",
         "DELETED_AT_ONCE = 16\n",
         "DELETED_AT_ONCE = 1\n",
         test="tests/engine/test_chore.py::"

@@ -10,8 +10,8 @@ from real_loop import run_real
 from remote_stores import Ear, answered, etcd_stores, etcd_url
 
 from tidings.stores.etcd import EtcdOrderStore
-from tidings.stores.etcd.following import Follower
 from tidings.stores.etcd.messages import RANGE, RangeResponse, _number, range_request
+from tidings.stores.etcd.watcher import Follower
 from tidings.types import Slot
 
 pytestmark = pytest.mark.real

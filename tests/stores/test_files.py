@@ -13,8 +13,8 @@ from tidings.errors import Corrupt, Unavailable
 from tidings.stores.files import blob_files
 from tidings.stores.files.blob_files import BlobFiles
 from tidings.stores.files.layout import BLOCK_BYTES, decode_header, encode_header, header_bytes
-from tidings.stores.files.reading import FIRST_READ_BYTES, Place
-from tidings.stores.files.writing import STEP_BYTES
+from tidings.stores.files.reader import FIRST_READ_BYTES, Place
+from tidings.stores.files.writer import STEP_BYTES
 
 DATA = Random("data").randbytes(3 * BLOCK_BYTES + 100)
 

@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from tidings.errors import Corrupt
-from tidings.stores.files import packs, reading, system_calls
+from tidings.stores.files import packs, system_calls
+from tidings.stores.files import reader as reading
 from tidings.stores.files.blob_files import BlobFiles
 from tidings.stores.files.layout import encode_header
 from tidings.stores.files.packs import ALIGNMENT_BYTES, Packs, numbered

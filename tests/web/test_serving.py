@@ -16,8 +16,8 @@ from starlette.routing import Route
 
 from tidings.web import server
 from tidings.web.guard import Guard, user_of
+from tidings.web.lazy_server import serving
 from tidings.web.limits import CONNECTIONS_MAX
-from tidings.web.serving import serving
 from tidings.web.users import User
 
 pytestmark = pytest.mark.real
@@ -295,7 +295,7 @@ def test_application_that_cannot_be_loaded_is_logged(
 def test_nothing_is_loaded_before_the_first_client() -> None:
     program = """
 import asyncio, socket, sys
-from tidings.web.serving import serving
+from tidings.web.lazy_server import serving
 
 async def main():
     def make():

@@ -5,8 +5,9 @@ A command is imported only when it is used, so that a challenge node starts quic
 - `serve` runs a broker with its `settings`; `serve_output` reports its addresses, and `logs`
   configures logging.
 - `acls`, `cluster`, `console`, `consume`, `export`, `groups`, `health`, `produce`, `schemas`,
-  `tables`, `top`, `topics`, `transactions` and `users` are clients. They share `client_options` (`--broker`
-  and error handling), `security_options` (TLS and logins), `positions`, `confirmation` and `completion`.
+  `tables`, `top`, `topics`, `transactions` and `users` are clients. They share `client_options`
+  (`--broker` and error handling), `security_options` (TLS and logins), `positions`, `confirmation`
+  and `completion`.
 - `produce_input` reads the input formats of `produce`, and `record_format` has the format strings
   of `consume`. `topic_changes` and `group_reset` have subcommands of `topics` and `groups`.
 - `sql` prints results with `sql_results`, and has the shell in `sql_shell`.
@@ -14,7 +15,7 @@ A command is imported only when it is used, so that a challenge node starts quic
 - `challenge` (also `tidings check`), `maelstrom` and `sim` share `options`. `copied_options` has
   Maelstrom's options, and `run_folders` saves runs.
 - `trouble` prints its runs with `trouble_session`, and shares the options in
-  `promising` with `check`.
+  `promise_options` with `check`.
 - `output` prints, and `startup` prepares the process.
 """
 

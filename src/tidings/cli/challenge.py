@@ -31,7 +31,7 @@ from tidings.cli.options import (
     design_option,
 )
 from tidings.cli.output import say, say_text
-from tidings.cli.promising import check_application, promise_options, refuse
+from tidings.cli.promise_options import check_application, promise_options, refuse
 from tidings.cli.run_folders import make_run_folder
 from tidings.cli.settings.values import Duration, FilePath, Word
 from tidings.errors import InvalidRequest

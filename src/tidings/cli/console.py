@@ -20,8 +20,8 @@ from tidings.errors import InvalidRequest, Unavailable
 from tidings.inputs.addresses import write_address
 from tidings.inputs.urls import read_http_url
 from tidings.kafka.server.listeners import listen_or_explain
+from tidings.web.lazy_server import MakeApplication, serving
 from tidings.web.limits import UPLOAD_BYTES_MAX
-from tidings.web.serving import MakeApplication, serving
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp

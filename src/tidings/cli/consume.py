@@ -16,7 +16,7 @@ from tidings.cli.record_format import FORMAT_HELP, Formatter, read_format
 from tidings.cli.settings.values import Value
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consuming import MAX_WAIT_MS, Consumed, fetch, records_of
+from tidings.client.consumer import MAX_WAIT_MS, Consumed, fetch, records_of
 from tidings.client.record_filter import RecordFilter
 from tidings.client.record_lines import json_of
 from tidings.client.schemas import RegisteredSchemas

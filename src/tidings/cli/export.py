@@ -92,7 +92,7 @@ def export(
 async def _export(cluster: Cluster, topic: str, spans: Mapping[int, range], file: Path) -> int:
     """Write records to a file, which appears when it is complete. Return their number."""
     from tidings.data.columns.export import to_parquet  # noqa: PLC0415 -- slow to import
-    from tidings.data.sql.reading import export_topic  # noqa: PLC0415
+    from tidings.data.sql.reader import export_topic  # noqa: PLC0415
 
     source = ClusterSource(cluster)
     await source.spans(topic)  # It looks up the leaders.

@@ -23,7 +23,7 @@ from tidings.cli.produce_input import (
 )
 from tidings.cli.settings.values import InputFile, Value, Word
 from tidings.client.cluster import Cluster
-from tidings.client.loading import Encoder, Encoders, Loader, Outgoing, Survey
+from tidings.client.file_loader import Encoder, Encoders, Loader, Outgoing, Survey
 from tidings.client.schemas import RegisteredSchemas
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest

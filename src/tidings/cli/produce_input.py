@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import BinaryIO, NamedTuple, cast
 
-from tidings.client.loading import Encoders, Outgoing, in_chunks, open_file, record_of_row
+from tidings.client.file_loader import Encoders, Outgoing, in_chunks, open_file, record_of_row
 from tidings.client.record_lines import NULL, bytes_of, read_record
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import read_lines, split_line

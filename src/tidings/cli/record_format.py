@@ -4,7 +4,7 @@ import os
 import re
 from collections.abc import Callable
 
-from tidings.client.consuming import Consumed
+from tidings.client.consumer import Consumed
 from tidings.errors import InvalidRequest
 
 FORMAT_HELP = (

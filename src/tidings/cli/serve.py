@@ -15,10 +15,11 @@ from tidings.cli.serve_output import report_ready
 from tidings.cli.settings.cluster import cluster_place
 from tidings.cli.settings.console import console_part
 from tidings.cli.settings.listeners import UNNAMED, Places, Protocols, named_listeners
-from tidings.cli.settings.reading import PREFIX, is_given, origin, settings_of
 from tidings.cli.settings.registry import chosen_registry, registry_parts
+from tidings.cli.settings.resolution import PREFIX, is_given, origin, settings_of
 from tidings.cli.settings.rest_proxy import rest_proxy_parts
-from tidings.cli.settings.securing import (
+from tidings.cli.settings.security import PER_LISTENER
+from tidings.cli.settings.security_builder import (
     check_first_users,
     check_super_users,
     login_settings,
@@ -26,7 +27,6 @@ from tidings.cli.settings.securing import (
     secured,
     tls_settings,
 )
-from tidings.cli.settings.security import PER_LISTENER
 from tidings.cli.settings.serve import FIELDS, SERVE_SETTINGS
 from tidings.cli.settings.single_listeners import Serving, own_settings
 from tidings.cli.settings.sources import SOURCE_OPTIONS, kafka_translation
@@ -106,7 +106,7 @@ def _trouble(values: dict[str, object], place: object) -> broker.Between | None:
     if not (place is None or isinstance(place, Path)):
         raise click.UsageError("--trouble works only with a single broker, not in a cluster.")
     # Imported late: few brokers use --trouble.
-    from tidings.testing.trouble.serving import EndlessTrouble  # noqa: PLC0415
+    from tidings.testing.trouble.continuous_mode import EndlessTrouble  # noqa: PLC0415
 
     return EndlessTrouble(plan)
 

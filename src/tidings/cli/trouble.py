@@ -13,7 +13,7 @@ from click.decorators import FC
 from tidings.cli.client_options import INTERRUPTED
 from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
 from tidings.cli.output import say
-from tidings.cli.promising import promise_options
+from tidings.cli.promise_options import promise_options
 from tidings.cli.settings.values import FilePath, Value
 from tidings.cli.trouble_session import Session
 from tidings.errors import InvalidRequest, TidingsError
@@ -22,6 +22,7 @@ from tidings.inputs.text import read_separator
 from tidings.testing import broker
 from tidings.testing.trouble.commands import VARIABLES, CommandRunner, Task
 from tidings.testing.trouble.history.events import content_of
+from tidings.testing.trouble.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
 from tidings.testing.trouble.input_writer import Input
 from tidings.testing.trouble.kinds import excluded_kinds
 from tidings.testing.trouble.plan import Plan, read_plan
@@ -29,7 +30,6 @@ from tidings.testing.trouble.process import STOP_TIMEOUT_S
 from tidings.testing.trouble.promises import Promise
 from tidings.testing.trouble.promises.keys import FIELD, key_of
 from tidings.testing.trouble.scope import Scope
-from tidings.testing.trouble.waiting import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
 
 _EXIT_SIGNALS = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
 

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 import msgspec
 
 from tidings import extras
-from tidings.client.consuming import Consumed
+from tidings.client.consumer import Consumed
 from tidings.client.schemas import RegisteredSchemas
 from tidings.client.search import Search, fold, literal_parts, searchable_text, unescape
 from tidings.data.schemas.decoding import schema_header

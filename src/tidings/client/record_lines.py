@@ -8,7 +8,7 @@ from typing import Annotated, NamedTuple
 
 import msgspec
 
-from tidings.client.consuming import Consumed
+from tidings.client.consumer import Consumed
 from tidings.errors import InvalidRequest
 from tidings.inputs.text import decode_line
 from tidings.protocol.batches.records import Headers

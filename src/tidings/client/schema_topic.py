@@ -2,7 +2,7 @@
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consuming import consume
+from tidings.client.consumer import consume
 from tidings.client.errors import BrokerRefused
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.topic_records import TOPIC

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Generic, NamedTuple, Protocol, TypeVar
 
 from tidings.client.cluster import Cluster
-from tidings.client.consuming import (
+from tidings.client.consumer import (
     ABORTED,
     MAX_WAIT_MS,
     OPEN,

@@ -8,7 +8,7 @@ from kio.schema.errors import ErrorCode
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consuming import fetch
+from tidings.client.consumer import fetch
 from tidings.client.errors import BrokerRefused
 from tidings.data.sql.source import Part
 from tidings.errors import InvalidRequest

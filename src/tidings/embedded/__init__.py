@@ -1,7 +1,7 @@
 """The embedded log: Tidings as a library, without a server.
 
 `opening` has `tidings.open`, which returns the `EmbeddedLog` of `log`. `batches` encodes appended
-records as Kafka record batches. Records are read one by one in `reading`, as a table in `tables`,
+records as Kafka record batches. Records are read one by one in `reader`, as a table in `tables`,
 and by queries through `topic_source`. `transaction` buffers changes that are written atomically.
 `records` has the record types, and `arguments` validates arguments. `lifetime` handles calls that
 are in progress when the log closes.
@@ -9,7 +9,7 @@ are in progress when the log closes.
 
 from tidings.embedded.log import EmbeddedLog
 from tidings.embedded.opening import open_log
-from tidings.embedded.reading import Reading
+from tidings.embedded.reader import Reading
 from tidings.embedded.records import NewRecord, Record, TopicInfo
 
 __all__ = ["EmbeddedLog", "NewRecord", "Reading", "Record", "TopicInfo", "open_log"]

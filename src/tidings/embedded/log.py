@@ -16,7 +16,7 @@ from tidings.data.sql.opening import open_session
 from tidings.embedded.arguments import mapping, text, texts, whole
 from tidings.embedded.batches import PlacedRecord, PlannedBatch, fields_of, plan_batches
 from tidings.embedded.lifetime import Lifetime
-from tidings.embedded.reading import Reading
+from tidings.embedded.reader import Reading
 from tidings.embedded.records import Header, NewRecord, Record, TopicInfo
 from tidings.embedded.topic_source import LogSource
 from tidings.embedded.transaction import Commit, CompressionName, NewRecords, Transaction

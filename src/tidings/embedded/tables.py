@@ -6,7 +6,7 @@ from collections.abc import Mapping
 import pyarrow as pa
 
 from tidings.data.columns.export import to_table
-from tidings.data.sql.reading import export_topic
+from tidings.data.sql.reader import export_topic
 from tidings.data.sql.source import Source
 
 logger = logging.getLogger(__name__)

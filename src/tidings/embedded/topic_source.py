@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from tidings.data.sql.source import Part
 from tidings.embedded.lifetime import Lifetime
-from tidings.embedded.reading import committed_of
+from tidings.embedded.reader import committed_of
 from tidings.engine.log import Log
 from tidings.errors import UnknownTopicOrPartition
 from tidings.inputs.type_hints import TYPES_CONFIG

@@ -4,8 +4,8 @@ from collections.abc import Callable, Sequence
 
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history import Event, Recorder
+from tidings.testing.trouble.idle_detection import Waiter
 from tidings.testing.trouble.promises import Promise, PromiseBroken, judge
-from tidings.testing.trouble.waiting import Waiter
 
 TIME_LIMIT_S = 120.0
 """The longest wait, besides the idle timeout. An application that retries forever is never idle."""

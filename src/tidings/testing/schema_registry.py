@@ -8,7 +8,7 @@ from tidings import extras
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.listeners import listen
 from tidings.services.registry.web_part import BODY_BYTES_MAX
-from tidings.web.serving import serving
+from tidings.web.lazy_server import serving
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp

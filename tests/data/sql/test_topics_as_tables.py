@@ -10,7 +10,8 @@ import pytest
 import tidings
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
-from tidings.data.sql import reading, table
+from tidings.data.sql import reader as reading
+from tidings.data.sql import table
 from tidings.data.sql.opening import open_session
 from tidings.embedded import NewRecord
 from tidings.errors import InvalidRequest, UnknownTopicOrPartition

@@ -12,7 +12,8 @@ from table_world import CONFIGS, DAY_S, TOPIC, Archive, TableWorld
 from tidings.engine.write.reserve import RESERVE_BYTES
 from tidings.errors import UnknownTopicOrPartition
 from tidings.kafka.table_retention import TableRetention
-from tidings.services.iceberg import cleaning, files, writer
+from tidings.services.iceberg import cleanup as cleaning
+from tidings.services.iceberg import files, writer
 from tidings.services.iceberg.table import Table
 from tidings.testing.loop import run
 from tidings.types import TopicPartition

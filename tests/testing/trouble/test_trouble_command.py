@@ -15,8 +15,8 @@ from forcing import forced, kind_named
 from tidings.cli import main
 from tidings.testing.trouble import commands, search
 from tidings.testing.trouble.history import Content, Event, Recorder, What
+from tidings.testing.trouble.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S, Waiter
 from tidings.testing.trouble.promises import promise
-from tidings.testing.trouble.waiting import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S, Waiter
 
 pytestmark = pytest.mark.real
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from tidings.cli.settings.reading import Setting, is_given, origin, settings_of
+from tidings.cli.settings.resolution import Setting, is_given, origin, settings_of
 from tidings.cli.settings.values import ADDRESS, FilePath, Integer
 from tidings.errors import InvalidRequest
 from tidings.inputs.paths import without_quotes

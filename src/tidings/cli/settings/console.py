@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, cast
 
 import click
 
-from tidings.cli.settings.reading import Setting, is_given
+from tidings.cli.settings.resolution import Setting, is_given
 from tidings.cli.settings.values import HOST, Integer
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import write_address
@@ -17,8 +17,8 @@ from tidings.kafka.server.listeners import Listening
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.parts import WebPart
 from tidings.services.registry.web_part import BrokerRegistry
+from tidings.web.lazy_server import MakeApplication
 from tidings.web.limits import UPLOAD_BYTES_MAX
-from tidings.web.serving import MakeApplication
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp

@@ -2,7 +2,7 @@
 
 import sys
 
-from tidings.cli.settings.reading import PREFIX, Setting
+from tidings.cli.settings.resolution import PREFIX, Setting
 from tidings.cli.settings.serve import SERVE_SETTINGS
 
 _BEFORE = f"""\

@@ -7,7 +7,7 @@ import click
 
 from tidings import extras
 from tidings.cli.settings.console import names_told
-from tidings.cli.settings.reading import Setting, is_given
+from tidings.cli.settings.resolution import Setting, is_given
 from tidings.cli.settings.values import HOST, Integer
 from tidings.errors import InvalidRequest
 from tidings.kafka.web.parts import WebPart

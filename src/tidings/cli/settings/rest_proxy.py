@@ -6,13 +6,13 @@ from random import SystemRandom
 from typing import TYPE_CHECKING
 
 from tidings.cli.settings.console import names_told
-from tidings.cli.settings.reading import Setting
+from tidings.cli.settings.resolution import Setting
 from tidings.cli.settings.values import HOST, Integer
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.listeners import Listening
 from tidings.kafka.web.parts import WebPart
 from tidings.services.registry.web_part import BrokerRegistry
-from tidings.web.serving import MakeApplication
+from tidings.web.lazy_server import MakeApplication
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp

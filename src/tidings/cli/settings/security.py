@@ -3,7 +3,7 @@
 from urllib.parse import urlsplit
 
 from tidings.cli.settings.listeners import PROTOCOLS_METAVAR, protocols_of
-from tidings.cli.settings.reading import Setting
+from tidings.cli.settings.resolution import Setting
 from tidings.cli.settings.values import FilePath, Value, WholeDuration, Word
 from tidings.errors import InvalidRequest
 from tidings.inputs.paths import read_place, without_quotes

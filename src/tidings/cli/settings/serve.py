@@ -11,8 +11,8 @@ from tidings.cli.settings.listeners import (
     advertised_of,
     listeners_of,
 )
-from tidings.cli.settings.reading import Setting
 from tidings.cli.settings.registry import REGISTRY_SETTINGS
+from tidings.cli.settings.resolution import Setting
 from tidings.cli.settings.rest_proxy import REST_PROXY_SETTINGS
 from tidings.cli.settings.security import SECURITY_SETTINGS
 from tidings.cli.settings.tables import TABLES_SETTINGS

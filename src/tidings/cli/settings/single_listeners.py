@@ -15,7 +15,7 @@ from typing import Any
 
 import click
 
-from tidings.cli.settings.reading import (
+from tidings.cli.settings.resolution import (
     OF_LISTENERS,
     Given,
     Setting,

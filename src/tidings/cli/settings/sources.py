@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import click
 
 from tidings.cli.settings.listeners import EVERYWHERE
-from tidings.cli.settings.reading import (
+from tidings.cli.settings.resolution import (
     OF_LISTENERS,
     Given,
     check_kind,

@@ -4,8 +4,9 @@
   them.
 - `guids` names schemas by their content.
 - `parsed` is the interface of all formats, and `formats` finds the format of a schema.
-- `avro`: `avro_types` reads schemas, `avro_schema_writer` writes them, `avro_compatibility` compares
-  them. `avro_reader` reads values for programs, and `avro_json` for people, who may change them.
+- `avro`: `avro_types` reads schemas, `avro_schema_writer` writes them, `avro_compatibility`
+  compares them. `avro_reader` reads values for programs, and `avro_json` for people, who may change
+  them.
 - `json_text` reads and writes JSON within bounds.
 - `json_schema`: `json_loader` reads schemas into `json_parts`. Its readers are `json_classic` for
   early drafts and `json_modern` for later ones; `json_reader` and `java_patterns` have what they

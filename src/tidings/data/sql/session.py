@@ -18,7 +18,7 @@ from tidings.data.columns.converter import RAW_COLUMNS
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.sql import duck
 from tidings.data.sql.names import fields_of, identifier, names_topic, quoted, with_numbered
-from tidings.data.sql.reading import read_catalog
+from tidings.data.sql.reader import read_catalog
 from tidings.data.sql.source import Reader
 from tidings.data.sql.table import TopicTable
 from tidings.errors import (

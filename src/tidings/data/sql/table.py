@@ -11,7 +11,7 @@ from tidings.data.columns.converter import Converter
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.sql.bounds import Bounds
 from tidings.data.sql.names import distinct, numbered
-from tidings.data.sql.reading import FIRST_BYTES, read_batches, stored_in
+from tidings.data.sql.reader import FIRST_BYTES, read_batches, stored_in
 from tidings.data.sql.source import Reader
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.protocol.batches.fetched import end_of

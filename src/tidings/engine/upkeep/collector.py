@@ -20,7 +20,7 @@ from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.chore import Chore
 from tidings.engine.upkeep.dead_sections import DeadSections
-from tidings.engine.upkeep.deleting import delete_all
+from tidings.engine.upkeep.deletion import delete_all
 from tidings.engine.upkeep.orphans import Orphans
 from tidings.engine.upkeep.rewriter import Rewriter
 from tidings.engine.upkeep.rounds import Rounds

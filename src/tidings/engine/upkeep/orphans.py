@@ -14,7 +14,7 @@ from tidings.core.entry import BlobRange, DoomBlobs, ForgetBlobs, ForgetCheckpoi
 from tidings.engine.journal import CHECKPOINT_CELL, Journal, checkpoint_blob, checkpoint_slot
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.chore import Chore
-from tidings.engine.upkeep.deleting import delete_all
+from tidings.engine.upkeep.deletion import delete_all
 from tidings.ports import BlobStore, Clock
 from tidings.types import Slot
 

@@ -18,7 +18,7 @@ from tidings.engine.read.index_pages import page_blob
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.chore import Chore
-from tidings.engine.upkeep.deleting import delete_all
+from tidings.engine.upkeep.deletion import delete_all
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.sizes import ALL_IN_BLOB
 from tidings.errors import Unavailable

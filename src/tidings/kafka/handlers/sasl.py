@@ -1,8 +1,8 @@
 """SaslHandshake, v0 to v1, and SaslAuthenticate, v0 to v2, outside of authentication.
 
-`tidings.kafka.server.authentication` intercepts authentication and re-authentication. These handlers
-reject SASL requests on a listener without SASL, or in a session that never expires. The connection
-stays open.
+`tidings.kafka.server.authentication` intercepts authentication and re-authentication. These
+handlers reject SASL requests on a listener without SASL, or in a session that never expires. The
+connection stays open.
 """
 
 from typing import Any

@@ -22,8 +22,8 @@ from tidings.kafka.metrics.stores import StoreMetrics
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.web.guard import Protection, WebAddress, protection
 from tidings.ports import BlobStore
+from tidings.web.lazy_server import serving
 from tidings.web.prometheus import CONTENT_TYPE, render
-from tidings.web.serving import serving
 from tidings.web.supervision import supervised
 
 READY_PATIENCE_S = 2.0

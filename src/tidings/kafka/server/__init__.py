@@ -6,8 +6,8 @@ request, calls the handler of its API and encodes the response. Usual Produce re
 `produce_rounds` instead, which appends those of all connections together.
 
 - `entrance` receives the clients of listeners with TLS or a login. A client is a `guest` until it
-  has authenticated, and `authentication` answers it. `rejection_log` logs which clients were refused.
-  `secure_listeners` has the certificates that each listener needs.
+  has authenticated, and `authentication` answers it. `rejection_log` logs which clients were
+  refused. `secure_listeners` has the certificates that each listener needs.
 - `unsupported` words the error for an API or version that the broker does not support.
 - `user_watch` logs added and deleted users, and ends the connections of deleted ones.
 - `connections` bounds the memory of all connections together.

@@ -26,7 +26,7 @@ from tidings.kafka.server.request_handler import (
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.login.exchange import LoginRefused
 from tidings.protocol.wire.codec import API_VERSIONS_KEY, Buffers, decode
-from tidings.protocol.wire.refusing import refusing
+from tidings.protocol.wire.error_responses import refusing
 
 LOGIN_BYTES_MAX = 64 * 1024
 """The maximum number of bytes before authentication. The largest tokens need a quarter of it."""

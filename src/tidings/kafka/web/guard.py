@@ -35,7 +35,7 @@ class WebAddress(NamedTuple):
 
 
 class Protection(NamedTuple):
-    """What `tidings.web.serving.serving` needs besides the application."""
+    """What `tidings.web.lazy_server.serving` needs besides the application."""
 
     is_user: IsUser | None = None
     tls: ssl.SSLContext | None = None

@@ -11,8 +11,8 @@ from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.listeners import Listening, listen, listen_or_explain, plain_address
 from tidings.kafka.web.guard import WebAddress, protection_like
+from tidings.web.lazy_server import MakeApplication, serving
 from tidings.web.limits import BODY_BYTES_MAX
-from tidings.web.serving import MakeApplication, serving
 from tidings.web.supervision import supervised
 
 

@@ -4,7 +4,7 @@
 - `schema` reads the layout of every message from kio's classes.
 - `derived_versions` defines the versions that kio lacks.
 - `codec` decodes a request and encodes a response, with their headers.
-- `refusing` builds the response that rejects a whole request, for any API.
+- `error_responses` builds the response that rejects a whole request, for any API.
 - `decoding` and `encoding` read and write the fields of a layout. `paced_encoding` writes
   large responses in steps, using `pacing` like other long-running work.
 - `produce_response`, `fetch_request` and `fetch_response` are fast paths for Produce and Fetch that

@@ -8,7 +8,7 @@
   helpers for topic and broker configs.
 - `record_views` formats the records that a search selects, `content` their keys and values, and
   `registered` decodes those that have a schema.
-- `producing` sends one record, and `upload` the rows of a file.
+- `producer` sends one record, and `upload` the rows of a file.
 - `cache` caches slow results, and `lag_history` samples consumer lag while the console is open.
 - `safety` adds security headers, and `responses` has helpers for requests and responses.
 - `page` has the static files, and `files` serves them.

@@ -6,7 +6,7 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from tidings.client.consuming import Consumed
+from tidings.client.consumer import Consumed
 from tidings.client.record_filter import RecordFilter
 from tidings.client.record_lines import json_of
 from tidings.data.schemas.decoding import schema_header

@@ -15,14 +15,14 @@ from starlette.routing import Route
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consuming import Consumed
+from tidings.client.consumer import Consumed
 from tidings.client.record_filter import SCOPES, RecordFilter
 from tidings.client.topic_search import Browsing, Filter, Match, follow
 from tidings.clock import SystemClock
 from tidings.inputs.conditions.parser import read_condition
 from tidings.services.access import Access
 from tidings.services.console.content import WHOLE_CHARACTERS
-from tidings.services.console.producing import NewRecord, append, record_at
+from tidings.services.console.producer import NewRecord, append, record_at
 from tidings.services.console.record_views import Line, View, for_file, for_page
 from tidings.services.console.registered import Schemas
 from tidings.services.console.responses import (

@@ -14,7 +14,7 @@ from starlette.routing import Route
 
 from tidings import extras
 from tidings.client.errors import BrokerRefused
-from tidings.client.loading import (
+from tidings.client.file_loader import (
     Encoders,
     Loader,
     Outgoing,

@@ -16,7 +16,7 @@ from tidings.core.topics import Topic
 from tidings.engine.log import Log
 from tidings.errors import TidingsError, UnknownTopicOrPartition
 from tidings.ports import BlobStore, Clock
-from tidings.services.iceberg.cleaning import STAND_IN_ROUNDS, Cleaner
+from tidings.services.iceberg.cleanup import STAND_IN_ROUNDS, Cleaner
 from tidings.services.iceberg.files import Files
 from tidings.services.iceberg.format import TableFormat
 from tidings.services.iceberg.lag import behind

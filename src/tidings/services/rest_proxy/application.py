@@ -13,7 +13,8 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from tidings.client.errors import BrokerRefused
 from tidings.errors import TidingsError
 from tidings.services.access import Access, Reach
-from tidings.services.rest_proxy import instances, positions, producing, records, topics
+from tidings.services.rest_proxy import instances, positions, records, topics
+from tidings.services.rest_proxy import producer as producing
 from tidings.services.rest_proxy.consumers import Consumers
 from tidings.services.rest_proxy.messages import Failure, error_response
 from tidings.services.rest_proxy.schemas import ProxySchemas

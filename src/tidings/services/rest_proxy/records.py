@@ -12,7 +12,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consuming import fetch
+from tidings.client.consumer import fetch
 from tidings.client.errors import BrokerRefused
 from tidings.client.group_reader import Poll, Read
 from tidings.errors import TidingsError

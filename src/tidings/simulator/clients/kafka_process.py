@@ -11,7 +11,7 @@ from typing import Final
 from kio.schema.errors import ErrorCode
 
 from tidings.challenge.workbench.operations import Completion, Operation
-from tidings.client.consuming import records_of
+from tidings.client.consumer import records_of
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, encode_batch
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from kio.schema.errors import ErrorCode
 
-from tidings.client.consuming import aborted_batches, records_of
+from tidings.client.consumer import aborted_batches, records_of
 from tidings.protocol.batches.fetched import end_of
 from tidings.protocol.wire.schema import Entity
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld, SimBroker

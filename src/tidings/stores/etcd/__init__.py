@@ -5,7 +5,7 @@ chooses, and translates errors.
 
 - `keys` names slots, cells and the boundary.
 - `messages` encodes and decodes the few messages of etcd's API that are used.
-- `following` watches for new slots.
+- `watcher` watches for new slots.
 - `address` parses `etcd://` URLs.
 """
 

@@ -24,7 +24,6 @@ from tidings.ports import (
 )
 from tidings.stores.etcd.address import EtcdAddress
 from tidings.stores.etcd.client import EtcdClient, OutOfSpace
-from tidings.stores.etcd.following import Follower, Heard
 from tidings.stores.etcd.keys import SLOT_DIGITS, digits, slot_of
 from tidings.stores.etcd.messages import (
     DELETE_RANGE,
@@ -44,6 +43,7 @@ from tidings.stores.etcd.messages import (
     range_request,
     transaction,
 )
+from tidings.stores.etcd.watcher import Follower, Heard
 from tidings.stores.steps import read_in_steps
 from tidings.types import Slot
 

@@ -4,7 +4,7 @@
 files of their own, `blob_files`.
 
 - `layout` is the stored form of a blob, with its checksums.
-- `reading` and `writing` do the I/O for both kinds of files.
+- `reader` and `writer` do the I/O for both kinds of files.
 - `system_calls` hides the differences between operating systems.
 """
 

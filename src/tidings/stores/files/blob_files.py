@@ -22,9 +22,9 @@ from pathlib import Path
 from tidings.errors import Corrupt
 from tidings.stores.files.layout import encode_header
 from tidings.stores.files.packs import Packs, numbered
-from tidings.stores.files.reading import Place, check_blob, read_data, read_header
+from tidings.stores.files.reader import Place, check_blob, read_data, read_header
 from tidings.stores.files.system_calls import CREATE, READ, open_file, remove, sync_folder
-from tidings.stores.files.writing import write_blob
+from tidings.stores.files.writer import write_blob
 
 
 class BlobFiles:

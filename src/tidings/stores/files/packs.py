@@ -31,7 +31,7 @@ from typing import NamedTuple
 
 from tidings.errors import Corrupt
 from tidings.stores.files.layout import DELETED_MAGIC
-from tidings.stores.files.reading import Place, header_at
+from tidings.stores.files.reader import Place, header_at
 from tidings.stores.files.system_calls import (
     CHANGE,
     CREATE,
@@ -44,7 +44,7 @@ from tidings.stores.files.system_calls import (
     sync_folder,
     write_at,
 )
-from tidings.stores.files.writing import write_blob
+from tidings.stores.files.writer import write_blob
 
 ALIGNMENT_BYTES = 4096
 """Blobs are aligned to this size, the smallest block that file systems can free."""

@@ -9,7 +9,8 @@ of `tidings.ports`.
 - `order` is the suite for order stores: sequential calls in `order_examples`, with the assertions
   of `order_assertions`, and concurrent calls in `order_races`.
 - `blob` is the suite for blob stores, and `peers` the suite for networks.
-- `unreliable_stores` delays and drops calls, `history` records them, and `linearizability` checks them.
+- `unreliable_stores` delays and drops calls, `history` records them, and `linearizability` checks
+  them.
 """
 
 from tidings.testing.contract.blob import blob_store_checks, check_blob_store

@@ -10,8 +10,8 @@ clients react.
 
 **Runs.** `seeds` chooses seeds from a baseline run, `search` runs them and shrinks a failure, and
 `summary` reports it. `pytest_plugin` and `pytest_runner` run tests on the `active_brokers`.
-`commands` runs and restarts a `process`, and `waiting` decides when it is done. `serving` is for a
-broker that runs all day.
+`commands` runs and restarts a `process`, and `idle_detection` decides when it is done.
+`continuous_mode` is for a broker that runs all day.
 
 **Results.** `history` records what clients did, `promises` judges it, and `report` renders it.
 """

@@ -9,6 +9,7 @@ from typing import IO, TYPE_CHECKING, NamedTuple
 
 from tidings.testing.trouble.cluster import Shutdown
 from tidings.testing.trouble.history import Event, Recorder, What
+from tidings.testing.trouble.idle_detection import Waiter
 from tidings.testing.trouble.input_writer import Input
 from tidings.testing.trouble.plan import Plan
 from tidings.testing.trouble.process import STOP_TIMEOUT_S, Process
@@ -17,7 +18,6 @@ from tidings.testing.trouble.promises.progress import Progress, progress_of
 from tidings.testing.trouble.promises.verdict import Breach
 from tidings.testing.trouble.scope import UNLIMITED, Scope
 from tidings.testing.trouble.search import Run
-from tidings.testing.trouble.waiting import Waiter
 
 if TYPE_CHECKING:
     from tidings.testing.real_broker import RunningBroker

@@ -48,12 +48,13 @@ def try_out(place: int, runs_if_right: int, runs_if_wrong: int, failures: Path) 
     logging.disable(logging.WARNING)
     application = collection.ALL[place]
     runs = runs_if_wrong if application.mistake else runs_if_right
+    timeout_s = trying.PATIENCE_S if application.mistake else trying.REJOIN_TIMEOUT_S
     begun_s = time.perf_counter()
     with tidings.testing.broker() as kafka:
         seeds = [0]
         for number, seed in enumerate(seeds, 1):
             try:
-                verdict = trying.run(kafka, application, Plan(seed))
+                verdict = trying.run(kafka, application, Plan(seed), timeout_s)
             except Missing as missing:
                 return Tried(place, 0, 0.0, problem=str(missing))
             if not verdict.is_kept:

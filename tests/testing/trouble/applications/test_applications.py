@@ -2,13 +2,10 @@
 
 import pytest
 from collection import PYTHON
-from trying import run
+from trying import REJOIN_TIMEOUT_S, run
 
 import tidings.testing
 from tidings.testing.trouble.plan import Plan
-
-PATIENCE_S = 60.0
-"""How long a right one may do nothing. Clients pause for seconds before they join again."""
 
 NEED_TROUBLE = {
     "asks_for_no_acknowledgements",
@@ -39,5 +36,5 @@ def test_mistake_that_needs_no_trouble_is_found_without_any(kafka, application):
 
 @pytest.mark.parametrize("application", RIGHT, ids=_name)
 def test_right_application_keeps_its_promise_with_trouble(kafka, application):
-    verdict = run(kafka, application, Plan(11), PATIENCE_S)
+    verdict = run(kafka, application, Plan(11), REJOIN_TIMEOUT_S)
     assert verdict.is_kept, str(verdict)

@@ -29,6 +29,9 @@ FIRST_STEPS = 5
 PATIENCE_S = 10.0
 """How long an application may do nothing before its run is over."""
 
+REJOIN_TIMEOUT_S = 60.0
+"""The same for a correct one, which after a crash waits for its old session to expire."""
+
 START_PATIENCE_S = 60.0
 """How long it may take to start: a busy machine needs that for a virtual machine."""
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from tidings.cli.settings.kafka.properties import Properties
-from tidings.cli.settings.reading import read_text
+from tidings.cli.settings.resolution import read_text
 from tidings.inputs.paths import without_quotes
 
 SECRETS = Path("/etc/kafka/secrets")

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from tidings.cli.settings.kafka.properties import Properties, Property
 from tidings.cli.settings.listeners import EVERYWHERE
-from tidings.cli.settings.reading import Given
+from tidings.cli.settings.resolution import Given
 from tidings.protocol.security.protocols import SecurityProtocol
 
 _ENDPOINT = re.compile(r"([\w-]+)://(.*):([0-9]{1,5})")

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import click
 
-from tidings.cli.settings.reading import Given, key_of, read_text
+from tidings.cli.settings.resolution import Given, key_of, read_text
 from tidings.errors import InvalidRequest
 from tidings.inputs.properties import read_properties
 

@@ -12,7 +12,7 @@ import click
 from tidings.cli.settings.kafka.environment import JAAS_FILE
 from tidings.cli.settings.kafka.listeners import Listeners
 from tidings.cli.settings.kafka.properties import Properties, Property
-from tidings.cli.settings.reading import OF_LISTENERS, Given, key_of, read_text
+from tidings.cli.settings.resolution import OF_LISTENERS, Given, key_of, read_text
 from tidings.cli.settings.security import PER_LISTENER
 from tidings.errors import InvalidRequest
 from tidings.protocol.security.jaas import LoginModule, read_login_modules

@@ -10,7 +10,7 @@ from tidings.cli.settings.kafka.security import (
     translate_tls_and_sasl,
     translate_users,
 )
-from tidings.cli.settings.reading import Given
+from tidings.cli.settings.resolution import Given
 from tidings.cli.settings.serve import FIELDS
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, TOPIC_CONFIG_OF, Unit
 from tidings.topics.config_type import InvalidConfig

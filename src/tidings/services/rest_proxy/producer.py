@@ -11,7 +11,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from tidings.client.errors import BrokerRefused
-from tidings.client.producing import Outcome, Producer, first_failure
+from tidings.client.producer import Outcome, Producer, first_failure
 from tidings.clock import SystemClock
 from tidings.errors import Indeterminate, Unavailable
 from tidings.protocol.batches.record_batch import Compression

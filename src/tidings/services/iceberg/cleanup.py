@@ -25,7 +25,7 @@ from tidings.core.table_documents import (
     newest_table,
 )
 from tidings.engine.log import Log
-from tidings.engine.upkeep.deleting import delete_all
+from tidings.engine.upkeep.deletion import delete_all
 from tidings.errors import Conflict, TidingsError
 from tidings.ports import BlobStore, Clock
 from tidings.services.iceberg.format import TableFormat

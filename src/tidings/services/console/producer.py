@@ -10,8 +10,8 @@ from starlette.exceptions import HTTPException
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consuming import Consumed, consume
-from tidings.client.producing import Producer, first_failure
+from tidings.client.consumer import Consumed, consume
+from tidings.client.producer import Producer, first_failure
 from tidings.clock import SystemClock
 from tidings.data.schemas.decoding import header_name
 from tidings.protocol.batches.record_batch import Compression

@@ -8,7 +8,7 @@ import msgspec
 from tidings import extras
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
-from tidings.client.producing import Producer, first_failure, record_bytes
+from tidings.client.producer import Producer, first_failure, record_bytes
 from tidings.client.record_lines import NULL, bytes_of
 from tidings.client.topics import all_configs
 from tidings.errors import Indeterminate, InvalidRequest

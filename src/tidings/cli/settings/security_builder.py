@@ -8,7 +8,7 @@ from typing import cast
 
 import click
 
-from tidings.cli.settings.reading import is_given, origin, read_text
+from tidings.cli.settings.resolution import is_given, origin, read_text
 from tidings.cli.settings.security import SECURITY_SETTINGS, USERS_VARIABLE
 from tidings.cli.settings.single_listeners import Values
 from tidings.cli.settings.sources import kafka_translation
