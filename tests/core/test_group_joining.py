@@ -1,5 +1,7 @@
 """Joining a group: who is taken in, which protocol is chosen, who is waited for."""
 
+import dataclasses
+
 import pytest
 
 from tidings.core.membership.classic_group import PENDING_PATIENCE_MS, GroupLimits, GroupState
@@ -157,6 +159,17 @@ def test_first_generation_with_a_delay_waits_for_more() -> None:
     driver.wait(2_000)
     second = driver.join(join_request(new="b"))
     driver.wait(2_999)
+    assert {first, second} == set(driver.asked)
+    driver.wait(1)
+    assert driver.joined(first).generation == driver.joined(second).generation == 1
+
+
+def test_first_generation_waits_as_long_as_any_member_needs() -> None:
+    driver = Driver()
+    first = driver.join(dataclasses.replace(join_request(new="a"), initial_delay_ms_min=300))
+    driver.wait(100)
+    second = driver.join(join_request(new="b"))
+    driver.wait(199)
     assert {first, second} == set(driver.asked)
     driver.wait(1)
     assert driver.joined(first).generation == driver.joined(second).generation == 1

@@ -33,7 +33,10 @@ _NODE_ID_MAX = 2**31 - 1
 
 
 INITIAL_REBALANCE_DELAY_MS = 50
-"""Apache Kafka waits for 3000 ms. Within 10 ms kafka-python often has no metadata yet."""
+"""Apache Kafka waits for 3000 ms. Within 10 ms kafka-python often has no metadata yet.
+
+The broker waits longer for a kafka-python client that it recognizes by its client id.
+"""
 
 
 @contextmanager

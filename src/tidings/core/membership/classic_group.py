@@ -108,6 +108,7 @@ class Group:
         self._join_opens_ms = 0
         self._join_deadline_ms: int | None = None
         self._join_opens_max_ms = 0
+        self._initial_delay_ms_min = 0
         # Whether a member of this generation has left.
         self._must_rebalance = False
         self._effects: list[Effect] = []
@@ -297,6 +298,7 @@ class Group:
                 deadline_ms=now_ms + NEW_MEMBER_JOIN_MS,
             )
         )
+        self._initial_delay_ms_min = request.initial_delay_ms_min
         if self._is_joining and now_ms < self._join_opens_ms:
             self._delay_first_generation(now_ms)
         self._rebalance(now_ms)
@@ -414,7 +416,8 @@ class Group:
 
     def _delay_first_generation(self, now_ms: int) -> None:
         """Restart the initial rebalance delay; each new member does."""
-        opens_ms = now_ms + self._limits.initial_rebalance_delay_ms
+        delay_ms = max(self._limits.initial_rebalance_delay_ms, self._initial_delay_ms_min)
+        opens_ms = max(now_ms + delay_ms, self._join_opens_ms)
         self._join_opens_ms = min(opens_ms, self._join_opens_max_ms)
         self._join_deadline_ms = self._join_opens_ms + PENDING_PATIENCE_MS
 

@@ -71,6 +71,8 @@ class JoinRequest:
     """Whether a new member must first learn its member id and join with that (KIP-394)."""
     can_skip_assignment: bool = True
     """Whether the client supports being the leader without assigning (KIP-814)."""
+    initial_delay_ms_min: int = 0
+    """The shortest initial rebalance delay that the client works with."""
 
     @property
     def claim(self) -> Claim:

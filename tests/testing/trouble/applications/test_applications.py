@@ -31,7 +31,9 @@ def _name(application):
 
 @pytest.mark.parametrize("application", PLAIN, ids=_name)
 def test_mistake_that_needs_no_trouble_is_found_without_any(kafka, application):
-    assert not run(kafka, application, Plan(0), patience_s=1, start_timeout_s=10).is_kept
+    verdict = run(kafka, application, Plan(0), patience_s=1)
+    assert verdict.outputs, "the application never began"
+    assert not verdict.is_kept
 
 
 @pytest.mark.parametrize("application", RIGHT, ids=_name)

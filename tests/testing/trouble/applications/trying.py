@@ -176,7 +176,6 @@ def run(
     application: Application,
     plan: Plan,
     patience_s: float = PATIENCE_S,
-    start_timeout_s: float = START_PATIENCE_S,
 ) -> Verdict:
     """Run an application once, with the trouble of a plan."""
     kafka.begin_trouble(plan, scope=Scope(exempt_clients=("shop",)))
@@ -190,7 +189,7 @@ def run(
     steps = recorder.steps
     running = application.start(kafka.bootstrap_servers)
     try:
-        recorder.wait(steps + FIRST_STEPS, start_timeout_s)
+        recorder.wait(steps + FIRST_STEPS, START_PATIENCE_S)
         shop.order(ORDERS // 2, ORDERS)
         wait_until_done([promised], recorder, patience_s, is_rebalancing=kafka.is_rebalancing)
     finally:
