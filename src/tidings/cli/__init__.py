@@ -31,7 +31,7 @@ import tidings
 from tidings.cli.startup import prepare_process
 from tidings.inputs.visible import visible
 
-# kio imports hypothesis if that is installed, which takes longer than the rest of a command.
+# kio imports hypothesis if it is installed, and that import takes longer than the command itself.
 sys.modules.setdefault("hypothesis", None)  # type: ignore[arg-type] # as import documents it
 
 _COMMANDS = {
@@ -60,7 +60,7 @@ _COMMANDS = {
     "users": "users",
     "verify": "verify",
 }
-"""The module of each command."""
+"""Maps each command name to its module."""
 
 
 _NOT_WRITTEN = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
@@ -75,11 +75,11 @@ class _Commands(click.Group):
         try:
             return super().invoke(ctx)
         except click.ClickException as error:
-            # It may quote a name that a client chose.
+            # The message may quote a name that a client chose.
             error.message = visible(error.message)  # type: ignore[misc] # click never does
             raise
         except OSError as error:
-            # Click handles a closed output itself.
+            # Click handles a broken pipe itself.
             if error.errno not in _NOT_WRITTEN:
                 raise
             raise click.ClickException(f"The output cannot be written: {error.strerror}") from error

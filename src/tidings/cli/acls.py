@@ -56,7 +56,7 @@ _HOST = Value("address", _host)
 
 
 def _resource_options(command: _Command) -> _Command:
-    """Give a command the options that name resources."""
+    """Add the resource selection options to a command."""
     for option in reversed(
         (
             click.option("--topic", multiple=True, metavar="NAME", help="A topic, or * for all."),

@@ -54,7 +54,7 @@ def _own_node(design: str) -> tuple[str, ...]:
 def _compared(
     context: click.Context, parameter: click.Parameter, text: str | None
 ) -> dict[str, tuple[str, ...]]:
-    """Return the commands to run, by their names in the comparison."""
+    """Parse `--compare` into the node commands to run, keyed by display name."""
     commands: dict[str, tuple[str, ...]] = {}
     for name in (text or "").split(",") if text else ():
         path = read_path(name.strip())

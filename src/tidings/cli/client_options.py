@@ -21,13 +21,13 @@ INTERRUPTED = 130
 """The exit status after Ctrl-C, as in shells."""
 
 Brokers = Sequence[Address]
-"""Bootstrap addresses, of which one must respond."""
+"""Bootstrap addresses. At least one must respond."""
 
 
 def or_of_group(context: click.Context, parameter: click.Parameter, value: object) -> object:
-    """Return the value of an option: the command's own, or else that of its group.
+    """Return an option's value, falling back to the value given to the parent command group.
 
-    So `tidings topics -b HOST:PORT list` is the same as `tidings topics list -b HOST:PORT`.
+    This makes `tidings topics -b HOST:PORT list` equivalent to `tidings topics list -b HOST:PORT`.
     """
     name = str(parameter.name)
     group = context.parent

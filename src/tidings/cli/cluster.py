@@ -1,4 +1,4 @@
-"""The state of the brokers of a cluster."""
+"""`tidings cluster`: shows the state of a cluster's brokers."""
 
 import click
 

@@ -24,12 +24,12 @@ _Names = Callable[[Cluster], Awaitable[Iterable[str]]]
 
 
 def topic_argument(command: _Command) -> _Command:
-    """Give a command the argument TOPIC."""
+    """Add a TOPIC argument with shell completion."""
     return click.argument("topic", shell_complete=_complete_with(admin.topics))(command)
 
 
 def topics_argument(command: _Command) -> _Command:
-    """Give a command the argument TOPIC, which can be repeated."""
+    """Add a variadic TOPIC argument with shell completion."""
     complete = _complete_with(admin.topics)
     argument = click.argument(
         "topics", metavar="TOPIC...", nargs=-1, required=True, shell_complete=complete
@@ -38,7 +38,7 @@ def topics_argument(command: _Command) -> _Command:
 
 
 def group_argument(command: _Command) -> _Command:
-    """Give a command the argument GROUP."""
+    """Add a GROUP argument with shell completion."""
     return click.argument("group", shell_complete=_complete_with(admin.groups))(command)
 
 
@@ -53,7 +53,7 @@ def _complete_with(
             try:
                 found = asyncio.run(_ask(context, names))
             except (TidingsError, BrokerRefused, click.ClickException, TimeoutError, OSError):
-                return []  # a shell has no place for errors
+                return []  # completion cannot display errors
         return [name for name in found if name.startswith(begun)]
 
     return complete

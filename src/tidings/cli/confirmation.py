@@ -9,7 +9,7 @@ from tidings.inputs.visible import visible
 
 
 def confirm(question: str) -> None:
-    """Return if the user confirms.
+    """Prompt for confirmation, and return only if the user agrees.
 
     Raises:
         ClickException: The answer is no, or there is no terminal.

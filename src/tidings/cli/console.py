@@ -1,4 +1,4 @@
-"""`tidings console`: the web page, for any Kafka cluster."""
+"""`tidings console`: serves the web console for any Kafka cluster."""
 
 import asyncio
 import socket

@@ -30,10 +30,10 @@ from tidings.protocol.batches.fetched import end_of
 from tidings.types import Json
 
 COMMIT_EVERY = 1000
-"""The number of records that are read between two commits."""
+"""The number of records read between offset commits."""
 
 LAST_MAX = 1_000_000
-"""The limit of `--last`, whose records are held in memory."""
+"""The maximum value of `--last`. The selected records are held in memory."""
 
 
 @click.command()
@@ -156,7 +156,7 @@ def consume(
 
 @dataclass(frozen=True, slots=True)
 class _Printer:
-    """Prints records in the form that the options select."""
+    """Prints records in the selected output format."""
 
     schemas: RegisteredSchemas | None
     formatter: Formatter | None
@@ -195,7 +195,7 @@ def _plain(content: Json) -> bytes:
 
 @dataclass(slots=True)
 class _Cursor:
-    """The progress in one topic. All mappings are by partition."""
+    """The read progress in one topic. All mappings are keyed by partition."""
 
     topic: str
     leaders: Mapping[int, int]
@@ -204,7 +204,7 @@ class _Cursor:
     """The positions at the start, or at the last commit."""
     ends: Mapping[int, int]
     stops: Mapping[int, int]
-    """The ends, or the first offsets of open transactions."""
+    """Where reading stops: the end offset, or the first offset of an open transaction."""
 
 
 class _Reader:
@@ -243,7 +243,7 @@ class _Reader:
         return _Cursor(topic, leaders, positions, dict(positions), ends, stops)
 
     async def resume(self, cursor: _Cursor, group: str, *, warns: bool) -> None:
-        """Move to the committed offsets of a group, where it has any."""
+        """Seek to the group's committed offset in each partition that has one."""
         offsets = await admin.committed(self._cluster, group, {cursor.topic: list(cursor.leaders)})
         cursor.positions |= {number: offset for (_, number), offset in offsets.items()}
         cursor.committed = dict(cursor.positions)
@@ -270,7 +270,7 @@ class _Reader:
         cursor.positions = dict(cursor.stops)
 
     async def read_to_end(self, cursors: Sequence[_Cursor]) -> None:
-        """Read one topic after another, up to the records that existed at the start."""
+        """Read each topic in turn, up to the stop offsets recorded at startup."""
         for cursor in cursors:
             while self._remaining != 0 and (
                 wanted := {n: at for n, at in cursor.positions.items() if at < cursor.stops[n]}
@@ -280,7 +280,7 @@ class _Reader:
                 _report_open_transactions(cursor)
 
     async def follow(self, cursors: Sequence[_Cursor]) -> None:
-        """Poll the topics in turn. Only a round without any records waits."""
+        """Poll the topics in turn, with long polling only after a round without records."""
         wait_ms = 0
         while self._remaining != 0:
             count_before = self._read_count
@@ -291,7 +291,7 @@ class _Reader:
             wait_ms = max(MAX_WAIT_MS // len(cursors), 1) if is_idle else 0
 
     async def commit(self, cursor: _Cursor) -> None:
-        """Commit the progress in a topic, if there is a group."""
+        """Commit the current offsets for a topic if `--group` was given."""
         if self._group is not None and cursor.positions != cursor.committed:
             await admin.commit(self._cluster, self._group, cursor.topic, cursor.positions)
             cursor.committed = dict(cursor.positions)
@@ -328,7 +328,7 @@ class _Reader:
             await self._load_schemas(record)
         if self._filter.keep(record) is not None:
             self._print(cursor, record)
-        # Only after printing: if the output was closed, the group must get the record again.
+        # Advance only after printing: if stdout was closed, the group must get the record again.
         cursor.positions[record.partition] = record.offset + 1
         self._read_count += 1
         if self._read_count % COMMIT_EVERY == 0:

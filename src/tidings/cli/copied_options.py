@@ -1,7 +1,7 @@
 """Options that `tidings challenge` accepts because people copy them from Maelstrom's docs.
 
 Maelstrom shares its command line with Jepsen and with other workloads. Most of these options have
-no effect on the kafka workload there either.
+no effect on the kafka workload in Maelstrom either.
 """
 
 import re

@@ -29,7 +29,7 @@ from tidings.storage.shared import ETCD, check_urls
 Place = Path | ClusterPlace
 
 LOG_INTERVAL_S = 10.0
-"""How often progress is printed without a terminal."""
+"""How often progress is printed when stderr is not a terminal."""
 
 REFRESH_INTERVAL_S = 0.2
 """How often the progress line on a terminal is updated."""
@@ -125,7 +125,7 @@ def copy(
 
 
 def _is_interactive() -> bool:
-    """Whether a user can both see a question and answer it. Scripts move without being asked."""
+    """Whether a user can see and answer a prompt. Scripts are not asked to confirm a move."""
     return sys.stdin.isatty() and sys.stderr.isatty()
 
 
@@ -137,10 +137,10 @@ def _confirm_move(source: Place, destination: Place) -> None:
 
 
 def _place(option: str, text: str, blobs: str | None) -> Place:
-    """Parse the value of an option, and that of its companion for blobs.
+    """Parse `--from` or `--to` together with the matching `--from-blobs` or `--to-blobs`.
 
     Raises:
-        InvalidRequest: They are invalid. The message contains no password.
+        InvalidRequest: A value is invalid. The message never contains a password.
     """
     url, blobs_url = without_quotes(text), without_quotes(blobs or "")
     check_password(url, option)
@@ -169,7 +169,7 @@ def _check_not_nested(source: Place, destination: Place) -> None:
     """Reject a destination that would be deleted together with its source.
 
     Raises:
-        InvalidRequest: The new folder would be inside the old one.
+        InvalidRequest: The destination folder is inside the source folder.
     """
     if not isinstance(source, Path) or not isinstance(destination, Path):
         return

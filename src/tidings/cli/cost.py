@@ -65,7 +65,7 @@ def _single_prices(
 
 
 def _price_list(context: click.Context, parameter: click.Parameter, file: Path | None) -> PriceList:
-    """Return the prices in a file, with defaults for the ones that it omits."""
+    """Load a price file, using the defaults for missing prices."""
     del context, parameter
     defaults = _read_prices(_DEFAULT_PRICES)
     if file is None:

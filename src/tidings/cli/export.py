@@ -90,12 +90,12 @@ def export(
 
 
 async def _export(cluster: Cluster, topic: str, spans: Mapping[int, range], file: Path) -> int:
-    """Write records to a file, which appears when it is complete. Return their number."""
+    """Write records to a file atomically, and return the record count."""
     from tidings.data.columns.export import to_parquet  # noqa: PLC0415 -- slow to import
     from tidings.data.sql.reader import export_topic  # noqa: PLC0415
 
     source = ClusterSource(cluster)
-    await source.spans(topic)  # It looks up the leaders.
+    await source.spans(topic)  # Called to look up the partition leaders.
     write = partial(to_parquet, scratch=file.with_name(f".{file.name}.{os.getpid()}"), file=file)
     count, warnings = await export_topic(source, topic, spans, write)
     for warning in warnings:

@@ -36,7 +36,7 @@ _SHIFT = re.compile(r"[+-][0-9]{1,18}")
 
 
 class Shift(NamedTuple):
-    """A distance from the committed offset."""
+    """An offset change relative to the committed offset."""
 
     records: int
 
@@ -174,7 +174,7 @@ async def _unknown_group(cluster: Cluster, group: str) -> click.ClickException:
 async def _offsets(
     cluster: Cluster, group: str, kind: str, topics: Sequence[str] | None
 ) -> list[GroupOffset]:
-    """Return a group's position in every partition of `topics`, or wherever it has committed."""
+    """Return a group's offsets in all partitions of `topics`; if None, its committed offsets."""
     places: list[Place] = []
     if topics is not None:
         existing = await summaries(cluster, topics)
@@ -191,7 +191,7 @@ async def _offsets(
 def _choose(
     offsets: Sequence[GroupOffset], numbers: Sequence[int], topics: Sequence[str]
 ) -> list[GroupOffset]:
-    """Return the partitions that `--partition` selects, by default all."""
+    """Return the partitions selected by `--partition`, or all of them by default."""
     known = {position.partition for position in offsets}
     for number in numbers:
         if number not in known:
@@ -264,7 +264,8 @@ def _say_csv(moves: Sequence[Move]) -> None:
 def read_offsets(data: bytes, group: str) -> dict[Place, int]:
     """Parse a CSV file with the columns topic, partition and offset, and an optional header.
 
-    When Kafka's tool exports several groups, the group comes first. Other groups are skipped.
+    When Kafka's tool exports several groups, it adds the group as the first column. Rows for other
+    groups are skipped.
 
     Raises:
         ClickException: A line is invalid, or the file has no offsets for the group.

@@ -1,4 +1,4 @@
-"""Consumer, streams and share groups of any Kafka cluster."""
+"""`tidings groups`: manages the consumer, streams and share groups of any Kafka cluster."""
 
 import click
 

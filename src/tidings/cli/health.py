@@ -1,4 +1,4 @@
-"""`tidings health`: a check for containers and scripts."""
+"""`tidings health`: a health check for containers and scripts."""
 
 import asyncio
 

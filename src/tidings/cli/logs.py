@@ -37,10 +37,10 @@ class TextFormatter(logging.Formatter):
 
 
 class JsonFormatter(TextFormatter):
-    """Formats the same data as a JSON object, with the fields of `extra={"fields": {…}}`."""
+    """Formats a log record as a JSON object, including any `extra={"fields": {…}}`."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """Return one line."""
+        """Return the record as one line of JSON."""
         line: dict[str, object] = {
             "time": self.formatTime(record),
             "level": record.levelname.lower(),
@@ -60,7 +60,7 @@ OTHER_LEVELS = {"trace": "debug", "warn": "warning", "critical": "error", "fatal
 
 
 def say_line(message: str, fields: Mapping[str, Json]) -> None:
-    """Write one line of JSON to stdout, in the form of the logs."""
+    """Write one line to stdout in the JSON log format."""
     record = logging.LogRecord("tidings", logging.INFO, "", 0, message, None, None)
     record.fields = fields
     say(JsonFormatter().format(record))
@@ -68,7 +68,7 @@ def say_line(message: str, fields: Mapping[str, Json]) -> None:
 
 @contextmanager
 def logs(form: str, level: str) -> Iterator[None]:
-    """Within the block, log Tidings at `level` and above, and other packages' warnings."""
+    """Log to stderr within the block: from `level` for Tidings, from WARNING for other packages."""
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(FORMATS[form]())
     root, ours = logging.getLogger(), logging.getLogger("tidings")

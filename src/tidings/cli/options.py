@@ -17,7 +17,7 @@ SECONDS_ABOVE_ZERO = Duration(min_open=True)
 
 
 def design_option(command: _Command) -> _Command:
-    """Add `--design`, the name of a design of this project."""
+    """Add `--design`, which selects a built-in node design."""
     option = click.option(
         "--design",
         default="journal",

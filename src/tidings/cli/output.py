@@ -43,7 +43,7 @@ def say_bytes(data: bytes, *, ends_line: bool = True) -> None:
 
 
 def counted(count: int, noun: str) -> str:
-    """Return `1 record`, `2 records`, `1,000 records`."""
+    """Format a count with a pluralized noun: `1 record`, `2 records`, `1,000 records`."""
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
@@ -54,7 +54,7 @@ def progress_bar(done: int, total: int) -> str:
 
 
 def show_progress(text: str) -> None:
-    """Replace the line that shows the progress, if there is a terminal."""
+    """Redraw the progress line if stderr is a terminal."""
     if sys.stderr.isatty():
         _echo(f"\r\x1b[K{visible(text)}", err=True, nl=False)
 
@@ -65,7 +65,7 @@ def say_json(value: Json) -> None:
 
 
 def say_table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    """Print a table with right-aligned numbers; only the titles if there are no rows."""
+    """Print a table with right-aligned numbers. The header is printed even without rows."""
     found = list(rows)
     lines = [
         [visible(title) for title in titles],

@@ -1,4 +1,4 @@
-"""Parses positions in a topic: earliest, latest, an offset, a time, or a time before now."""
+"""Parses positions in a topic: earliest, latest, an offset, a time, or a relative time."""
 
 import re
 from datetime import UTC, datetime
@@ -20,12 +20,15 @@ _NAMES = {"beginning": "beginning", "earliest": "beginning", "end": "end", "late
 _NUMBER = re.compile(r"-?[0-9]{1,18}")
 
 _AMBIGUOUS_MS = 1000
-"""-1 and -2 stand for the end and the beginning in some tools, -10 for the last ten records in
-others. Nobody means a time in the last second of 1969."""
+"""Negative numbers of smaller magnitude are rejected as ambiguous.
+
+Some tools use -1 and -2 for the end and the beginning, and others -10 for the last ten records.
+Nobody means a timestamp in the last second of 1969.
+"""
 
 
 def position(context: click.Context, parameter: click.Parameter, text: str) -> Position:
-    """Return a name, a number or a time; a callback for click."""
+    """Parse a position as a keyword, a number or a time; a click callback."""
     del context, parameter
     text = text.strip()
     if (time := _before_now(text)) is not None:
@@ -49,7 +52,7 @@ def position(context: click.Context, parameter: click.Parameter, text: str) -> P
 
 
 def _before_now(text: str) -> Position | None:
-    """Return the time that is a duration ago, such as `-2h`; None if the text is something else."""
+    """Parse a relative time such as `-2h`, or return None if the string is not one."""
     if not text.startswith("-"):
         return None
     try:
@@ -71,10 +74,10 @@ async def offsets_of_position(
     start: Position,
     ends: dict[int, int],
 ) -> dict[int, int]:
-    """Return the first offset of each partition that is not before a position.
+    """Return each partition's first offset at or after a position.
 
     Raises:
-        ClickException: It is an offset, and there are several partitions, or it is out of range.
+        ClickException: An explicit offset is out of range, or is given for several partitions.
     """
     match start:
         case "end":
@@ -92,9 +95,9 @@ async def offsets_of_position(
 async def _at_time(
     cluster: Cluster, topic: str, leaders: dict[int, int], time_ms: int, ends: dict[int, int]
 ) -> dict[int, int]:
-    """Return the first offset of each partition whose record is not older."""
+    """Return each partition's first offset at or after `time_ms`, or else its end offset."""
     if time_ms < 0:
-        # Kafka finds no times before 1970, because negative values have other meanings.
+        # Kafka cannot look up times before 1970: negative timestamps have special meanings.
         return await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
     found = await admin.offsets(cluster, topic, leaders, time_ms)
     return {n: ends[n] if offset < 0 else offset for n, offset in found.items()}
@@ -103,7 +106,7 @@ async def _at_time(
 async def _at(
     cluster: Cluster, topic: str, leaders: dict[int, int], offset: int, ends: dict[int, int]
 ) -> dict[int, int]:
-    """Return an offset of the single partition to read."""
+    """Validate an explicit offset, and return it keyed by the only selected partition."""
     if offset > max(ends.values()) and (hint := epoch_seconds_hint(offset)):
         raise click.ClickException(hint)
     if len(leaders) > 1:

@@ -82,7 +82,7 @@ def _csv_options(command: _Command) -> _Command:
 
 
 class _SchemaChoice(NamedTuple):
-    """The value of `--schema` or `--key-schema`, with the Protobuf message."""
+    """The value of `--schema` or `--key-schema`, with its Protobuf message name."""
 
     reference: str | None
     message: str | None
@@ -261,7 +261,7 @@ def _survey(records: Input) -> Survey | None:
 
 
 class _Destination:
-    """Decides the partition of each record, and adds the constant headers."""
+    """Chooses the partition of each record, and adds the `--header` values."""
 
     def __init__(
         self,
@@ -311,7 +311,7 @@ class _Destination:
         partition = record.partition if self._keeps_partitions else self._partition
         if partition is not None and partition >= self._count:
             # A pipe cannot be checked in advance, and stopping would leave half a copy. The
-            # remainder keeps the records of each source partition together and in order.
+            # modulo keeps the records of each source partition together and in order.
             self._warn_once(
                 "partition",
                 f"{self._topic} has only {counted(self._count, 'partition')}, so records of "

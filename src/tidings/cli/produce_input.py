@@ -24,7 +24,7 @@ RECORDS = "records"
 """The format that `--json` selects."""
 
 WHOLE_BYTES_MAX = 100 * 1024 * 1024
-"""The largest file that is sent as one record: Kafka's default limit for a request."""
+"""The maximum size of a file sent as one record: Kafka's default request size limit."""
 
 _ParseLine = Callable[[int, bytes], Outgoing | None]
 """Turns a numbered line into a record. Returns None for a blank line."""
@@ -42,7 +42,7 @@ class InputSettings(NamedTuple):
 
 
 def format_of(source: BinaryIO) -> str:
-    """Return the format that the name and the first bytes of a file suggest.
+    """Detect the input format from the file name and magic bytes.
 
     Raises:
         InvalidRequest: The file is in a binary format that cannot be read.
@@ -90,12 +90,12 @@ class Input:
 
     @property
     def notes(self) -> Sequence[str]:
-        """How the input was interpreted."""
+        """Messages that tell the user how the input was interpreted."""
         return self._rows.notes if self._rows else ()
 
     @property
     def unit(self) -> str:
-        """What the number of a record counts."""
+        """The unit of the record numbers in messages: `line` or `row`."""
         return self._rows.unit if self._rows else "line"
 
     def chunks(self) -> Iterator[list[Outgoing]]:

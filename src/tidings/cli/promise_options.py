@@ -1,4 +1,4 @@
-"""The options that state an application's promise, and `tidings check` for its histories."""
+"""Options that define an application's promise, and `tidings check` for application histories."""
 
 from collections.abc import Callable, Sequence
 from functools import wraps
@@ -95,7 +95,7 @@ def check_application(path: Path, promised: Promise | None, report: Path | None)
     """Judge the history of an application, and return the exit status.
 
     Raises:
-        InvalidRequest: There is nothing to judge.
+        InvalidRequest: There is no promise, or the source topic has no records.
     """
     events = load_events(path)
     promises = [promised] if promised else []

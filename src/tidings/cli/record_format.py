@@ -1,4 +1,4 @@
-"""The format strings of `tidings consume --format`, which follow those of kcat."""
+"""The format strings of `tidings consume --format`, modeled on kcat's."""
 
 import os
 import re
@@ -14,7 +14,7 @@ FORMAT_HELP = (
 )
 
 Formatter = Callable[[str, Consumed, bytes, bytes], bytes]
-"""Formats a record, given its topic, and its key and value as they are to be printed."""
+"""Formats a record. The arguments are the topic, the record, and the printable key and value."""
 
 _TOKEN = re.compile(rb"%(.?)|\\(x[0-9a-fA-F]{2}|.?)", re.DOTALL)
 _ESCAPES = {b"n": b"\n", b"t": b"\t", b"r": b"\r", b"0": b"\0", b"\\": b"\\"}
@@ -38,7 +38,7 @@ def read_format(text: str) -> Formatter:
     """Parse a format string.
 
     Raises:
-        InvalidRequest: It has an unknown field, or is the name of a format such as `json`.
+        InvalidRequest: The string has an unknown field, or is a format name such as `json`.
     """
     if text.lower() in ("json", "jsonl", "csv", "table", "text", "raw"):
         raise InvalidRequest(

@@ -183,7 +183,7 @@ def delete(
     if permanent:
         if not yes:
             confirm(f"Permanently delete {name}?")
-        # A registry deletes permanently only what was soft-deleted before.
+        # A registry requires a soft delete before a permanent delete.
         registry.call("DELETE", *path, ignores_status=404)
     deleted = registry.call("DELETE", *path, flag="permanent" if permanent else None)
     versions = deleted if isinstance(deleted, list) else [deleted]
@@ -239,7 +239,7 @@ def _body(file: BinaryIO, schema_type: str | None, references: Sequence[str]) ->
 
 
 def _type_of(text: str) -> str:
-    """Return the format of a schema, unless it could be both Avro and JSON Schema."""
+    """Detect whether a schema is Avro or JSON Schema. Raises UsageError if that is unclear."""
     try:
         document = msgspec.json.decode(text)
     except (ValueError, RecursionError):

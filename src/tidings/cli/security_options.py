@@ -1,7 +1,7 @@
 """Options for connecting to a broker: TLS, a user, a certificate or a properties file.
 
-All commands that talk to a broker have them. Their values are kept in click's context, so commands
-need not pass them on.
+Every command that connects to a broker has these options. The values are stored in click's context,
+so commands need not pass them on.
 """
 
 import os
@@ -115,7 +115,7 @@ def security_settings() -> ClientSecurity:
     """Return the TLS and login settings of the running command.
 
     Raises:
-        UsageError: They contradict each other, or a file cannot be used.
+        UsageError: The options conflict, or a file cannot be used.
     """
     options: dict[str, object] = click.get_current_context().meta.get(_KEPT, {})
     try:
@@ -133,7 +133,7 @@ def is_password_missing() -> bool:
 
 
 def bootstrap_addresses(given: Sequence[Address]) -> Sequence[Address]:
-    """Return the value of `--broker`, or else the brokers that a properties file names.
+    """Return the value of `--broker`, or else `bootstrap.servers` from the properties file.
 
     Raises:
         UsageError: The file cannot be used.

@@ -121,9 +121,9 @@ def _check_passwords(values: dict[str, object]) -> None:
 
 
 def _check_single_broker(context: click.Context, place: object) -> None:
-    """Reject the configuration of a Kafka cluster if the broker has no shared stores.
+    """Reject a multi-broker Kafka configuration if the broker has no shared stores.
 
-    Its brokers would otherwise start as unrelated logs under one list of bootstrap servers.
+    Otherwise the brokers would start as independent logs behind one bootstrap server list.
     """
     translation = kafka_translation(context)
     if translation and translation.cluster_hint and (place is None or isinstance(place, Path)):
@@ -135,7 +135,7 @@ def _check_single_broker(context: click.Context, place: object) -> None:
 
 
 def _reasons(group: BaseExceptionGroup[TidingsError], place: object) -> str:
-    """Return why the broker stopped, and a command that shows more."""
+    """Describe why the broker stopped, and suggest `tidings verify` for a corrupt data folder."""
     reasons = list(_leaves(group))
     text = "; ".join(dict.fromkeys(str(reason) for reason in reasons))
     if not isinstance(place, Path) or not any(isinstance(reason, Corrupt) for reason in reasons):
@@ -159,10 +159,10 @@ serve.params[:] = [*SOURCE_OPTIONS, *SERVE_SETTINGS]
 def _main_listener(context: click.Context, values: dict[str, object]) -> dict[str, object]:
     """Return the host and port of the unnamed listener, if --listen sets them.
 
-    --host and --port win if their source has a higher precedence than that of --listen.
+    --host and --port override --listen if they come from a higher-precedence source.
 
     Raises:
-        UsageError: They come from the same source and differ.
+        UsageError: --listen conflicts with a --host or --port from the same source.
     """
     place = cast("Places", values["listen"]).get(UNNAMED)
     if place is None:
@@ -184,9 +184,9 @@ def _main_listener(context: click.Context, values: dict[str, object]) -> dict[st
 def _is_replaced(
     context: click.Context, values: dict[str, object], settings: BrokerSettings
 ) -> bool:
-    """Whether the named listeners replace the unnamed one, as they do if one of them is secure.
+    """Whether the named listeners replace the unnamed one, as when one of them is secure.
 
-    A user who configures encryption or logins does not expect an open listener beside them.
+    A user who configures encryption or logins does not expect an unsecured listener as well.
     """
     is_wanted = UNNAMED in cast("Places", values["listen"])
     is_wanted |= is_given(context, "port")

@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 
 
 def report_ready(log_format: str, ready_file: Path | None, ready: broker.Ready) -> None:
-    """Make the data folder private, now that it is known to be one, and report the addresses."""
+    """Restrict the data folder to its owner now that it is validated, and report the addresses."""
     if isinstance(ready.place, Path):
         make_private(ready.place)
     if ready_file is not None:
@@ -27,7 +27,7 @@ def report_ready(log_format: str, ready_file: Path | None, ready: broker.Ready) 
 
 
 def _write_ready_file(file: Path, ready: broker.Ready) -> None:
-    """Write the file under another name first, so that a reader never sees a part of it."""
+    """Write the ready file atomically, so that readers never see partial content."""
     document = {"listeners": [_describe(listening) for listening in ready.listening]}
     try:
         partial_file = file.with_name(f"{file.name}.partial")

@@ -1,4 +1,4 @@
-"""Simulated clusters under faults."""
+"""`tidings sim`: simulates clusters under faults."""
 
 import sys
 

@@ -23,10 +23,10 @@ from tidings.errors import InvalidRequest
 TABLE = "table"
 
 ROWS_MAX = 100
-"""The most rows of a table on a terminal. The query ends after them."""
+"""The maximum number of table rows shown on a terminal. The query stops at this limit."""
 
 CELL_CHARACTERS_MAX = 100
-"""The most characters of a cell on a terminal."""
+"""The maximum cell length on a terminal."""
 
 PROGRESS_PAUSE_S = 0.5
 
@@ -34,10 +34,10 @@ PROGRESS_PAUSE_S = 0.5
 async def run_query(
     session: Session, query: str, form: str, file: Path | None, *, exact_csv: bool = False
 ) -> None:
-    """Run a query, and write its result in a format: `TABLE`, or one of `WRITERS`.
+    """Run a query, and write its result in the format `form`: `TABLE` or a key of `WRITERS`.
 
-    The latter are spooled to a file until they are complete, because a late record may change the
-    columns.
+    Output in a `WRITERS` format is spooled to a temporary file until it is complete, because a
+    later record may change the columns.
 
     Raises:
         TidingsError, BrokerRefused: See `Session.ask`.
@@ -85,7 +85,7 @@ def _first_rows(rows: pa.RecordBatchReader) -> _Table:
 def _cell(value: object) -> object:
     """Keep an integer, so that it is right-aligned, and format anything else as a string."""
     if isinstance(value, Decimal) and value.as_tuple().exponent == 0:
-        value = int(value)  # such as a sum of whole numbers
+        value = int(value)  # such as a sum of integers
     return value if type(value) is int else as_text(value)
 
 
@@ -97,7 +97,7 @@ def _short(cell: object) -> object:
 
 def _write(write: Write, spool: IO[bytes], rows: pa.RecordBatchReader) -> None:
     spool.seek(0)
-    spool.truncate()  # of an earlier attempt
+    spool.truncate()  # discard the output of an earlier attempt
     write(rows, spool)
 
 
@@ -124,7 +124,7 @@ def _deliver(spool: IO[bytes], file: Path | None) -> None:
 
 @contextmanager
 def _progress(session: Session) -> Iterator[None]:
-    """Show on a terminal how much was read, until the block ends."""
+    """Show read progress on a terminal while the block runs."""
     loop = asyncio.get_running_loop()
     next_time: asyncio.TimerHandle
 

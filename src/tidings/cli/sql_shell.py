@@ -21,7 +21,7 @@ from tidings.data.sql.session import Session
 from tidings.errors import TidingsError
 
 HISTORY = ".tidings_sql_history"
-"""A file in the home folder."""
+"""The name of the history file in the home directory."""
 
 _WORD = re.compile(r'[\w."-]*$')
 _BEFORE_TOPIC = re.compile(r"\b(from|join|describe|summarize)\s+\S*$", re.IGNORECASE)
@@ -103,7 +103,7 @@ async def until_interrupted(work: Coroutine[None, None, None]) -> None:
 
 
 class _Names(Completer):
-    """Completes topics after `from`, and elsewhere the fields of the topics that are named."""
+    """Completes topic names after `from`, and otherwise the fields of the query's topics."""
 
     def __init__(self, session: Session) -> None:
         self._session = session

@@ -10,22 +10,22 @@ _STANDARD_STREAMS = (("stdin", "r"), ("stdout", "w"), ("stderr", "w"))
 """In the order of their file descriptors."""
 
 _TERMINATED = 128 + signal.SIGTERM
-"""The exit status that a shell reports for a process that SIGTERM ended."""
+"""The exit status that a shell reports for a process terminated by SIGTERM."""
 
 
 def prepare_process() -> None:
-    """Open standard streams that are closed, and let SIGTERM end the process in a container."""
+    """Reopen closed standard streams, and make SIGTERM terminate the process in a container."""
     _open_closed_streams()
-    # The kernel drops signals to process 1 for which it has no handler.
+    # The kernel drops a signal sent to PID 1 unless the process has a handler for it.
     if os.getpid() == 1 and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
         signal.signal(signal.SIGTERM, _exit)
 
 
 def _open_closed_streams() -> None:
-    """Put the null device where a stream is closed.
+    """Open the null device in place of each closed standard stream.
 
     Otherwise the next file or socket gets the stream's descriptor and receives the output, and
-    libuv aborts the process when it closes it.
+    libuv aborts the process on closing that descriptor.
     """
     while (file := os.open(os.devnull, os.O_RDWR)) < len(_STANDARD_STREAMS):
         os.set_inheritable(file, True)  # noqa: FBT003 -- it takes no name

@@ -1,4 +1,4 @@
-"""One screen with the current activity of a broker."""
+"""`tidings top`: shows the live activity of a broker."""
 
 import itertools
 import sys
@@ -69,7 +69,7 @@ def _looks(url: str, interval_s: float, security: ClientSecurity) -> Iterator[Ov
 
 
 def screen(url: str, seen: Overview) -> list[str]:
-    """Return the lines of a screen."""
+    """Render an overview as lines of text."""
     batches = "-" if seen.batches_per_publish is None else f"{seen.batches_per_publish:.1f}"
     appended = f"{seen.records_per_s:,.0f} records/s   {_size(seen.appended_bytes_per_s)}/s"
     received, sent = _size(seen.request_bytes_per_s), _size(seen.response_bytes_per_s)
@@ -97,7 +97,7 @@ def screen(url: str, seen: Overview) -> list[str]:
 
 
 def _table(title: str, calls: list[Calls]) -> list[str]:
-    """Return a table of the calls that happened."""
+    """Return a table of call rates and latencies, omitting calls with a rate of zero."""
     return [
         f"{title:<24} {'PER SECOND':>12} {'P50':>10} {'P99':>10}",
         *(

@@ -63,7 +63,7 @@ def alter(
         raise click.UsageError("Each config may appear only once in --config and --default.")
 
     async def act(cluster: Cluster) -> None:
-        # Brokers refuse this more often, so it goes first: then nothing has changed yet.
+        # Adding partitions is more likely to be rejected, so try it before changing anything else.
         if partitions is not None:
             await add_partitions(cluster, topic, partitions)
             say(f"{topic} has {counted(partitions, 'partition')}")

@@ -1,4 +1,4 @@
-"""Topics of any Kafka cluster."""
+"""`tidings topics`: manages the topics of any Kafka cluster."""
 
 from collections.abc import Mapping, Sequence
 

@@ -1,4 +1,4 @@
-"""Transactions of any cluster."""
+"""`tidings transactions`: manages the transactions of any Kafka cluster."""
 
 import click
 

@@ -37,7 +37,7 @@ _ARGUMENTS = "tidings.trouble.arguments"
 
 
 class _Replayable(click.Command):
-    """Keeps its raw arguments, to print the command line that repeats a run."""
+    """A command that saves its raw arguments, so that it can print a replay command line."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[_ARGUMENTS] = list(args)
@@ -197,7 +197,7 @@ def trouble(
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     except BrokenPipeError:
-        raise  # Click exits quietly when the reader of the output has gone.
+        raise  # Click exits quietly on a broken pipe.
     except (TidingsError, OSError) as error:
         raise click.ClickException(str(error)) from error
 

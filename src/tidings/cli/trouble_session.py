@@ -37,7 +37,7 @@ class Session:
     def __init__(
         self, task: Task, run: Callable[[Plan], Run[Result]], options: Sequence[str]
     ) -> None:
-        """`options` are those that a replay needs besides the seed."""
+        """`options` are the command-line options that a replay needs besides the seed."""
         self._task = task
         self._run_quietly = run
         self._options = options
@@ -46,7 +46,7 @@ class Session:
         self._logs_with_exits: list[str] = []
 
     def explore(self, run_count: int) -> int:
-        """Run a baseline, and then seeds that suit it, until one fails."""
+        """Run a baseline, then seeds chosen from its results, stopping at the first failure."""
         baseline = self._run(BASELINE)
         if baseline.has_failed or self._is_untested(baseline):
             return self._report_failure(baseline)
@@ -132,7 +132,7 @@ class Session:
         return FAILED
 
     def _hint(self, result: Result) -> str:
-        """Return what to change about a command line that cannot test anything."""
+        """Return advice for fixing a command line that tests nothing, or an empty string."""
         if not result.had_clients:
             return _NO_CLIENT
         if result.verdict is not None and not result.verdict.inputs:

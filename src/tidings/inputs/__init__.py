@@ -1,8 +1,8 @@
-"""Reads values and text files that people write.
+"""Parses user-written values and text files.
 
-The command line, the environment, TOML files and the library share these readers, so that all
-accept the same forms. Each reader raises `InvalidRequest` with a text that names the value and a
-correct form.
+The command line, the environment, TOML files and the library share these parsers, so they all
+accept the same syntax. Each parser raises `InvalidRequest` with a message that quotes the value and
+shows a valid form.
 
 - `addresses`: HOST:PORT, and lists of them.
 - `conditions`: `value.total > 100`.
@@ -15,7 +15,7 @@ correct form.
 - `text`: files with a byte-order mark, or in UTF-16.
 - `times`: `2026-01-31T12:00`.
 - `type_hints`: `value.total:double`.
-- `urls`: names and passwords in URLs.
+- `urls`: credentials in URLs.
 
-`visible` is for the way back: it makes text of clients safe for terminals and log lines.
+`visible` handles output: it escapes client-supplied text for terminals and log lines.
 """

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from tidings.errors import InvalidRequest
 
 _PLAIN_SCHEMES = ("plaintext", "kafka", "tcp")
-"""Schemes of an unencrypted broker's address."""
+"""URL schemes accepted for an unencrypted broker."""
 
 _SECURE_SCHEMES = ("ssl", "sasl_plaintext", "sasl_ssl")
 
@@ -26,7 +26,7 @@ def read_address(text: str, *, port_min: int = 1) -> Address:
     """Return the address in `text`, without its scheme.
 
     Raises:
-        InvalidRequest: It is malformed, or needs encryption or another protocol.
+        InvalidRequest: The address is malformed, or its scheme is not a plaintext one.
     """
     scheme, where = split_scheme(text)
     if scheme is not None and scheme.lower() in _SECURE_SCHEMES:
@@ -45,7 +45,7 @@ def read_address(text: str, *, port_min: int = 1) -> Address:
 
 
 def read_addresses(text: str) -> list[Address]:
-    """Parse a list of addresses that are separated by commas or spaces.
+    """Parse a comma- or space-separated list of addresses.
 
     Raises:
         InvalidRequest: An address is invalid, or the list is empty.
@@ -62,7 +62,7 @@ def write_address(host: str, port: int) -> str:
 
 
 def split_scheme(text: str) -> tuple[str | None, str]:
-    """Return the scheme before `://`, None if there is none, and the rest."""
+    """Split a string at `://` into the scheme (None if absent) and the rest."""
     text = text.strip()
     match = _SCHEME.fullmatch(text)
     return (None, text) if match is None else (match[1], match[2])
@@ -72,7 +72,7 @@ def read_host(text: str) -> str:
     """Return a host name or IP address, without the brackets that a URL needs.
 
     Raises:
-        InvalidRequest: It is neither.
+        InvalidRequest: The string is not a valid host name or IP address.
     """
     host = _bare_host(text.strip())
     if host is None:
@@ -81,7 +81,7 @@ def read_host(text: str) -> str:
 
 
 def _bare_host(host: str) -> str | None:
-    """Return a host without brackets; None if it cannot be one."""
+    """Return a host without IPv6 brackets, or None if it is invalid."""
     bare = host[1:-1] if host.startswith("[") and host.endswith("]") else host
     if ":" not in bare:
         return bare if bare == host and _NAME.fullmatch(bare) else None

@@ -8,14 +8,14 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.text import CHUNK_BYTES, as_utf8
 
 LINE_BYTES_MAX = 16 * 1024 * 1024
-"""The longest line. Brokers usually have a lower limit."""
+"""The maximum line length. Brokers usually have a lower limit."""
 
 _SHOWN_BYTES = 80
 _UTF16 = re.compile(rb"(?:[\t-~]\0){4}|(?:\0[\t-~]){4}")
 
 
 def read_lines(source: BinaryIO, encoding: str | None = None) -> Iterator[list[tuple[int, bytes]]]:
-    """Yield the lines that are available, with their numbers, and wait only if there are none.
+    """Yield batches of numbered lines as they arrive, blocking only when none is available.
 
     A line ends with LF, CRLF or CR, as in Kafka's console producer. Text is converted to UTF-8 if
     `encoding` or a byte-order mark names another encoding. Other bytes pass unchanged.

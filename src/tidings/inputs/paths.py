@@ -10,13 +10,13 @@ from tidings.errors import InvalidRequest
 MEMORY_URL = "memory:"
 
 _MEMORY = (MEMORY_URL, ":memory:", "memory://")
-"""The second is SQLite's form."""
+"""Names for in-memory storage. `:memory:` is SQLite's spelling."""
 
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+)://|(file):/", re.IGNORECASE)
 
 
 def without_quotes(text: str) -> str:
-    """Return `text` without spaces around it, and without one pair of quotes.
+    """Strip surrounding whitespace and one pair of quotes.
 
     `docker --env-file` and some service managers pass on the quotes that a shell would remove.
     """
@@ -27,17 +27,17 @@ def without_quotes(text: str) -> str:
 
 
 def read_path(text: str | os.PathLike[str]) -> Path:
-    """Return a path without quotes, with `~` expanded; one that exists as written stays as it is.
+    """Unquote a path and expand `~`, unless the path exists exactly as written.
 
     Raises:
-        InvalidRequest: It is empty, or begins with a home folder that cannot be found.
+        InvalidRequest: The path is empty, or its home directory cannot be determined.
     """
     written = os.fspath(text)
     if os.path.lexists(written):
         return Path(written)
     bare = without_quotes(written)
     if not bare:
-        # It may come from an unset variable. Python would take it for the current folder.
+        # An empty path may come from an unset variable. Python would treat it as ".".
         raise InvalidRequest("the path is empty")
     try:
         return Path(bare).expanduser()
@@ -51,7 +51,7 @@ def read_place(text: str | os.PathLike[str]) -> Path | None:
     """Return the data folder that a path or `file:` URL names; None for memory.
 
     Raises:
-        InvalidRequest: It is another URL, or names another machine.
+        InvalidRequest: The URL has a scheme other than `file`, or names a remote host.
     """
     place = without_quotes(os.fspath(text))
     if place.lower() in _MEMORY:
@@ -61,7 +61,7 @@ def read_place(text: str | os.PathLike[str]) -> Path | None:
         return read_path(text)
     parts = urlsplit(place)
     if parts.scheme != "file" or parts.netloc not in {"", "localhost"}:
-        # Without the URL, which may contain a password.
+        # The message omits the URL, which may contain a password.
         raise InvalidRequest(
             f"a URL with {parts.scheme}://{'…' if parts.netloc else ''} cannot be opened: "
             f"write {MEMORY_URL!r}, the path of a folder, or file:///PATH"

@@ -1,4 +1,4 @@
-"""Keeps files with secrets from other users of the machine."""
+"""Protects files that contain secrets from other local users."""
 
 import logging
 import os
@@ -14,7 +14,7 @@ _OF_OTHERS = stat.S_IRWXO
 def make_private(folder: Path) -> None:
     """Restrict a data folder to its owner, if other users have access.
 
-    It holds all records and the password keys. Earlier releases left it open to all users.
+    The folder holds all records and password-derived keys. Earlier releases left it world-readable.
     """
     if os.name == "nt" or not folder.stat().st_mode & _OF_OTHERS:
         return
@@ -27,7 +27,7 @@ def make_private(folder: Path) -> None:
 
 
 def warn_of_readable(files: Iterable[Path]) -> None:
-    """Log which files with passwords or keys every user of the machine can read."""
+    """Log a warning for each password or key file that is world-readable."""
     for file in files:
         if os.name != "nt" and file.stat().st_mode & stat.S_IROTH:
             logger.warning("every user of this machine can read the secrets in %s: chmod 600", file)

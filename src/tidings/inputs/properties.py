@@ -1,4 +1,4 @@
-"""Properties files of Java: `name=value` lines, as Kafka's tools read them."""
+"""Java properties files: `name=value` lines, as Kafka's tools read them."""
 
 import re
 
@@ -10,7 +10,7 @@ _CONTROL = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
 def read_properties(text: str) -> dict[str, str]:
-    """Return the properties in a file; of several with one name the last.
+    """Parse a properties file. If a name is repeated, the last value wins.
 
     Raises:
         InvalidRequest: A line has no name, or an invalid escape.

@@ -11,7 +11,7 @@ _BYTES = {
     **{f"{prefix}ib": 1024**power for power, prefix in enumerate("kmgt", 1)},
     **{f"{prefix}i": 1024**power for power, prefix in enumerate("kmgt", 1)},
 }
-"""The bytes of each unit, in lower case. `64Mi` is how Kubernetes writes 64 MiB."""
+"""Bytes per unit, keyed by lowercase unit name. `64Mi` is how Kubernetes writes 64 MiB."""
 
 MILLISECOND = Fraction(1, 1000)
 SECOND = Fraction(1)
@@ -39,7 +39,7 @@ _PART = re.compile(rf"({_NUMBER})\s*([a-z]+)")
 
 
 def read_size(text: str) -> int | None:
-    """Return the bytes of a number with a unit; None if it has no unit.
+    """Parse a size such as `64MiB` into bytes, or return None if it has no unit.
 
     Raises:
         InvalidRequest: The unit is unknown or ambiguous, or the size has a fraction of a byte.
@@ -63,7 +63,7 @@ def read_size(text: str) -> int | None:
 
 
 def read_duration(text: str) -> Fraction | None:
-    """Return the seconds of numbers with units; None if there is no unit.
+    """Parse a duration such as `1h30m` into seconds, or return None if it has no unit.
 
     Raises:
         InvalidRequest: A unit is unknown.
@@ -82,7 +82,7 @@ def read_duration(text: str) -> Fraction | None:
 
 
 def plain_config(name: str, value: str) -> str:
-    """Return the value of a Kafka config without a unit: `7d` as milliseconds, `1GiB` as bytes.
+    """Convert a Kafka config value to a plain number: `7d` to milliseconds, `1GiB` to bytes.
 
     Raises:
         InvalidRequest: The unit is unknown or ambiguous.

@@ -12,7 +12,7 @@ CHUNK_BYTES = 256 * 1024
 
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16, whose mark it begins with
+    (codecs.BOM_UTF32_LE, "utf-32-le"),  # must precede UTF-16, whose mark is a prefix of this one
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
@@ -28,7 +28,7 @@ def read_separator(text: str) -> bytes:
     r"""Parse a separator in which `\t`, `\0`, `\x1f` and `\\` are escapes.
 
     Raises:
-        InvalidRequest: It is empty.
+        InvalidRequest: The separator is empty.
     """
     if not text:
         raise InvalidRequest("The separator is empty.")
@@ -66,10 +66,10 @@ def not_utf8(line: int, error: UnicodeDecodeError) -> InvalidRequest:
 
 
 def decode_text(data: bytes) -> str:
-    """Return the text of a file, in UTF-8 unless a byte-order mark names another encoding.
+    """Decode file contents as UTF-8, unless a byte-order mark indicates another encoding.
 
     Raises:
-        UnicodeDecodeError: It is in another encoding.
+        UnicodeDecodeError: The data is not valid in the detected encoding.
     """
     for mark, encoding in _MARKS:
         if data.startswith(mark):
@@ -80,17 +80,17 @@ def decode_text(data: bytes) -> str:
 def as_utf8(file: BinaryIO, encoding: str | None = None) -> BinaryIO:
     """Return a stream that converts `file` to UTF-8, and removes a byte-order mark.
 
-    The mark takes precedence over `encoding`. Without either, bytes pass unchanged. Reading waits
-    for no more input than the first characters need.
+    The mark takes precedence over `encoding`. Without either, bytes pass unchanged. A read blocks
+    only until enough input has arrived to decode the first characters.
 
     Raises:
-        InvalidRequest: While reading: the bytes are not in that encoding.
+        InvalidRequest: Raised by the stream if the bytes are invalid in the chosen encoding.
     """
     return cast("BinaryIO", io.BufferedReader(_Utf8(file, encoding), CHUNK_BYTES))
 
 
 class _Utf8(io.RawIOBase):
-    """Reads a file and recodes it."""
+    """A raw stream that transcodes a file to UTF-8."""
 
     def __init__(self, file: BinaryIO, encoding: str | None) -> None:
         super().__init__()
@@ -124,7 +124,7 @@ class _Utf8(io.RawIOBase):
         return cast("bytes", read(CHUNK_BYTES))
 
     def _begin(self) -> bytes:
-        """Return the first bytes that follow the mark, if there is one."""
+        """Read the first chunk, detecting and removing any byte-order mark."""
         self._has_begun = True
         data = self._read()
         while any(mark.startswith(data) and mark != data for mark, _ in _MARKS):

@@ -1,4 +1,4 @@
-"""Parses the topic config `table.types`, with which users choose the types of fields.
+"""Parses the topic config `table.types`, which lets users choose field types.
 
 For example: `value.total:double, value.items[].price:decimal(10,2), value.stock:map<long>`.
 """
@@ -14,14 +14,14 @@ TYPES_CONFIG = "table.types"
 SCALARS = ("boolean", "long", "double", "string", "binary", "date", "timestamp", "timestamptz")
 
 PRECISION_MAX = 38
-"""The most digits of a decimal in Iceberg and in DuckDB."""
+"""The maximum decimal precision in Iceberg and DuckDB."""
 
 DEPTH_MAX = 32
-"""The deepest nesting of a type."""
+"""The maximum nesting depth of a type."""
 
 
 class Inside(Enum):
-    """A step of a path that leads into a container instead of a field."""
+    """A path step that selects the items of a list or map instead of a named field."""
 
     LIST = "list"
     MAP = "map"
@@ -31,9 +31,9 @@ class Hint(NamedTuple):
     """The type of one field."""
 
     path: tuple[str | Inside, ...]
-    """It begins with `key` or `value`."""
+    """The field path, starting with `key` or `value`."""
     type: str
-    """One of `SCALARS`, `decimal`, or empty for the items of a container that are inferred."""
+    """One of `SCALARS`, `decimal`, or empty if a container's item type is inferred."""
     precision: int = 0
     scale: int = 0
 

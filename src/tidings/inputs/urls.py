@@ -1,4 +1,4 @@
-"""URLs that may contain credentials, which no message may show."""
+"""Handles URLs with credentials, which must never appear in messages."""
 
 import re
 from urllib.parse import urlsplit
@@ -8,7 +8,7 @@ from tidings.errors import InvalidRequest
 _CREDENTIALS = re.compile(r"(?<=://)[^\s'\"]*@")
 
 _HOSTS = re.compile(r"[^:]*(:\d*)?|\[.*")
-"""What stands before the first slash if there is no password."""
+"""Matches a host with an optional port, as found in a URL authority without a password."""
 
 _ANOTHER_HOST = re.compile(r"@[^/?#@]+(:\d+|/)")
 
@@ -22,7 +22,7 @@ def read_http_url(text: str) -> str:
     """Return an HTTP or HTTPS URL. `HOST:PORT` stands for `http://HOST:PORT`.
 
     Raises:
-        InvalidRequest: It is not such a URL.
+        InvalidRequest: The string is not a valid HTTP or HTTPS URL.
     """
     url = text.strip() if "://" in text else f"http://{text.strip()}"
     check_password(url, "The URL")
@@ -37,10 +37,10 @@ def read_http_url(text: str) -> str:
 
 
 def check_password(url: str, name: str) -> None:
-    """Check that the password in a URL cannot be taken for something else; `name` is the setting.
+    """Check that a URL's password is properly escaped. `name` identifies the setting in errors.
 
     Raises:
-        InvalidRequest: It has a character that ends it. The text has nothing of the URL.
+        InvalidRequest: The password has an unescaped `/`, `?` or `#`. The message omits the URL.
     """
     authority, end, rest = re.split(r"([/?#]|$)", url.partition("://")[2], maxsplit=1)
     if "@" in authority or "@" not in rest:

@@ -26,7 +26,7 @@ _TOOL_FOLDERS = ("usr/bin", "opt/kafka/bin", "opt/bitnami/kafka/bin")
 SCRIPTS = {
     "usr/bin/tidings-entrypoint": "entrypoint",
     "usr/bin/tidings-healthcheck": "healthcheck",
-    # Compose files that do some work first end by calling the scripts of Kafka's image.
+    # Compose files with a custom setup command end it by calling a script of Kafka's image.
     "entrypoint.sh": "entrypoint",
     "run.sh": "entrypoint",
     "etc/kafka/docker/run": "entrypoint",
@@ -36,7 +36,7 @@ SCRIPTS = {
     **{f"usr/bin/{tool}": tool for tool in _TOOLS},
     **{f"{folder}/{tool}.sh": tool for folder in _TOOL_FOLDERS for tool in _TOOLS},
 }
-"""The program that each wrapper script runs, by the script's path."""
+"""Maps each wrapper script's path to the program that it runs."""
 
 _API_VERSIONS_REQUEST = bytes.fromhex("0000000a 0012 0000 00000001 ffff")
 """ApiVersions v0 with correlation id 1. Brokers answer it before a client has logged in."""
@@ -74,7 +74,7 @@ def install_scripts(root: Path) -> None:
 
 
 def _start(arguments: list[str]) -> NoReturn:
-    """Run a command of `tidings`, or else any program, such as an init container's shell."""
+    """Run a `tidings` subcommand or an external program, such as an init container's shell."""
     commands = tidings_command.list_commands(click.Context(tidings_command))
     if arguments[0] in commands or arguments[0].startswith("-"):
         tidings_command.main(arguments, prog_name="tidings")

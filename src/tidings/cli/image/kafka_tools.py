@@ -22,7 +22,7 @@ CONNECT_TIMEOUT_S = 60.0
 
 
 def _wait_for(brokers: Brokers, count: int = 1, timeout_s: float = CONNECT_TIMEOUT_S) -> None:
-    """Return when the cluster has `count` brokers; raise ClickException after the timeout."""
+    """Wait until the cluster has at least `count` brokers. Raises ClickException on timeout."""
 
     async def check(cluster: Cluster) -> None:
         if (alive := len((await cluster.metadata([])).brokers)) < count:

@@ -1,11 +1,11 @@
-"""The settings of `tidings serve`, and the values of all options.
+"""The settings of `tidings serve`, and the value types for all options.
 
-- `resolution` finds a setting in its option, the environment or one of the other `sources`: a file,
-  or the configuration of Apache Kafka, which `kafka` translates.
-- `serve` lists the settings, with those of `cluster`, `console`, `registry`,
+- `resolution` resolves a setting from the command line, the environment or the other `sources`:
+  a config file, or an Apache Kafka configuration, which `kafka` translates.
+- `serve` lists all settings, including those defined in `cluster`, `console`, `registry`,
   `rest_proxy`, `security` and `tables`.
-- `listeners` parses lists of listeners. `single_listeners` reads settings for one of them, and
-  `security_builder` combines those of security.
-- `values` has click's types of values, on top of `tidings.inputs`.
+- `listeners` parses listener lists. `single_listeners` reads per-listener overrides, and
+  `security_builder` builds the TLS and SASL settings.
+- `values` has the click parameter types, built on `tidings.inputs`.
 - `page` writes docs/settings.md.
 """

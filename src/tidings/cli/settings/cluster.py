@@ -17,14 +17,14 @@ if TYPE_CHECKING:
     from tidings.storage.location import ClusterPlace
 
 SECRET_VARIABLE = "TIDINGS_CLUSTER_SECRET"  # noqa: S105 -- its name
-"""Not a setting, because options are visible in the process list.
+"""The environment variable for the secret. An option would be visible in the process list.
 
-Quotes around the value are part of the secret, so that it stays the same across versions.
+Quotes around the value are part of the secret, for compatibility across versions.
 """
 
 _POSTGRES = ("postgres://", "postgresql://")
 _POSTGRES_ELSEWHERE = re.compile(r"jdbc:\w+:|postgres(?:ql)?\+\w+:", re.IGNORECASE)
-"""Prefixes of PostgreSQL URLs for Java and for SQLAlchemy."""
+"""Matches JDBC and SQLAlchemy-style PostgreSQL URL prefixes."""
 
 CLUSTER_SETTINGS = [
     Setting(

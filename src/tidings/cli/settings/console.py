@@ -1,4 +1,4 @@
-"""The settings of the console in `tidings serve`, and its web part."""
+"""Console settings for `tidings serve`, and the console's `WebPart`."""
 
 import logging
 import re
@@ -95,7 +95,7 @@ def console_part(
     """Return the console's web part, unless it is disabled.
 
     Raises:
-        InvalidRequest: It was requested, but every listener requires a client certificate.
+        InvalidRequest: The console was requested, but every listener requires a client certificate.
     """
     if not values["console"]:
         return []
@@ -148,7 +148,7 @@ def console_part(
 
 
 def _metrics_of(settings: BrokerSettings) -> str | None:
-    """Return the address of the broker's metrics, if it has any."""
+    """Return the broker's metrics URL, or None if metrics are disabled."""
     if settings.metrics_port is None:
         return None
     host = settings.metrics_host or ("127.0.0.1" if settings.is_secure else settings.host)

@@ -1,10 +1,10 @@
-"""Parses lists of listeners and of advertised addresses, separated by commas.
+"""Parses comma-separated lists of listeners and advertised addresses.
 
-0.0.0.0:9092                             the listener that needs no name
-outside=log.example:19092                one with a name
+0.0.0.0:9092                             the unnamed listener
+outside=log.example:19092                a named listener
 outside=SASL_SSL://log.example:19092     the same, with encryption and a login
-EXTERNAL://log.example:19092             a name, as Kafka's own files have it
-SASL_SSL://log.example:19092             a listener that is called by its protocol
+EXTERNAL://log.example:19092             a named listener in Kafka's syntax
+SASL_SSL://log.example:19092             a listener named after its protocol
 """
 
 import re
@@ -20,7 +20,7 @@ from tidings.protocol.security.protocols import SecurityProtocol
 
 NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]*")
 UNNAMED = ""
-"""The name of the listener of --host and --port, which Kafka calls PLAINTEXT."""
+"""The name of the listener that --host and --port configure. Kafka calls it PLAINTEXT."""
 
 LISTEN_METAVAR = "HOST:PORT,NAME=HOST:PORT,…"
 ADVERTISE_METAVAR = LISTEN_METAVAR
@@ -139,11 +139,11 @@ def _protocol(word: str | None) -> SecurityProtocol | None:
 def named_listeners(
     listening: Places, advertised: Places, protocols: Protocols
 ) -> tuple[ListenerSettings, ...]:
-    """Return the listeners that have names.
+    """Return the settings of the named listeners.
 
     Raises:
-        UsageError: An address is advertised for a listener that does not exist, or two places give
-            a listener different protocols.
+        UsageError: An address is advertised for a listener that does not exist, or a listener has
+            conflicting protocols.
     """
     for name in advertised:
         if name not in (UNNAMED, *listening):

@@ -1,4 +1,4 @@
-"""docs/settings.md, written from the settings of `tidings serve`: `make docs`."""
+"""Generates docs/settings.md from the settings of `tidings serve`. Run by `make docs`."""
 
 import sys
 
@@ -52,7 +52,7 @@ for a Service named `tidings-serve` are ignored.
 
 
 def page() -> str:
-    """Return the page."""
+    """Return the settings page as Markdown."""
     return _BEFORE + "".join(_row(setting) for setting in SERVE_SETTINGS)
 
 

@@ -1,4 +1,4 @@
-"""The settings of the schema registry in `tidings serve`, and its web part."""
+"""Schema registry settings for `tidings serve`, and the registry's `WebPart`."""
 
 import logging
 from collections.abc import Mapping
@@ -41,7 +41,7 @@ def chosen_registry(context: click.Context, values: Mapping[str, object]) -> Bro
     """Return the broker's schema registry; None if it has none.
 
     Raises:
-        InvalidRequest: It was requested, but its packages are missing.
+        InvalidRequest: The registry was requested, but its extra is not installed.
     """
     if not values["schema_registry"]:
         return None

@@ -1,7 +1,7 @@
 """Reads a setting from its option, the environment, a file, or its default.
 
-Click looks them up in that order. This module adds what click lacks: errors that name the source of
-a bad value, and errors for unknown names and for values of wrong types in the file.
+Click tries them in that order. This module adds what click lacks: errors that name the source of
+a bad value, and errors for unknown names and wrongly typed values in the file.
 """
 
 import difflib
@@ -18,19 +18,22 @@ from tidings.cli.settings.values import EnvironmentOption
 from tidings.inputs.text import decode_text
 
 PREFIX = "TIDINGS_SERVE"
-"""The prefix of variables."""
+"""The prefix of the environment variables."""
 
 _OF_KUBERNETES = re.compile(
     rf"{PREFIX}_(?:\w+_)?(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT_\d+_(?:TCP|UDP|SCTP)(?:_\w+)?)"
 )
-"""Variables that Kubernetes sets in every container of a namespace with a Service `tidings-serve`,
-or `tidings-serve-…`. It also sets …_PORT, which is a setting, to a URL: see `_SERVICE_URL`."""
+"""Variables that Kubernetes injects for a Service named `tidings-serve` or `tidings-serve-…`.
+
+Every container in the namespace gets them. Kubernetes also sets …_PORT, which collides with a
+setting, to a URL: see `_SERVICE_URL`.
+"""
 
 _SERVICE_URL = re.compile(r"(?:tcp|udp|sctp)://\S+")
 
 
 OF_LISTENERS = "listener_name_"
-"""The prefix of keys for a single listener; see `tidings.cli.settings.single_listeners`."""
+"""The key prefix of per-listener settings; see `tidings.cli.settings.single_listeners`."""
 
 
 _DEFAULTS = f"{__name__}.defaults"
@@ -40,17 +43,17 @@ class Given(NamedTuple):
     """The value of a setting as the user wrote it."""
 
     place: str
-    """Where it was written, for error messages."""
+    """The source of the value, for error messages."""
     value: object
 
 
 def key_of(name: str) -> str:
-    """Return the key of a setting whose name has dots, like Kafka's, or dashes, like options."""
+    """Normalize a dotted Kafka name or a dashed option name to a setting key."""
     return re.sub("[-.]", "_", name).lower()
 
 
 def variable_of(key: str) -> str:
-    """Return the name of a setting in the environment."""
+    """Return the environment variable name for a setting key."""
     return f"{PREFIX}_{key.upper()}"
 
 
@@ -59,17 +62,17 @@ class Setting(EnvironmentOption):
 
     @property
     def key(self) -> str:
-        """Its name in a file."""
+        """The setting's name in a config file."""
         assert self.name is not None, "click names every option"
         return self.name
 
     @property
     def variable(self) -> str:
-        """Its name in the environment."""
+        """The setting's environment variable name."""
         return variable_of(self.key)
 
     def value_from_envvar(self, ctx: click.Context) -> Any:  # noqa: ANN401 -- click's signature
-        """Return the value of the variable; None if it is not set, or Kubernetes has set it."""
+        """Return the variable's value, or None if it is unset or was injected by Kubernetes."""
         value = super().value_from_envvar(ctx)
         is_made = self.key.endswith("port") and _SERVICE_URL.fullmatch(str(value))
         return None if is_made else value
@@ -91,7 +94,7 @@ def is_given(context: click.Context, key: str) -> bool:
 
 
 def origin(context: click.Context, setting: Setting) -> str:
-    """Return where the value of a setting comes from, for a message."""
+    """Describe the source of a setting's value, for error messages."""
     match context.get_parameter_source(setting.key):
         case ParameterSource.ENVIRONMENT:
             return f"{setting.variable} in the environment"
@@ -107,13 +110,13 @@ def settings_of(command: click.Command) -> list[Setting]:
 
 
 def set_defaults(context: click.Context, defaults: Mapping[str, Given]) -> None:
-    """Use these values, by key, for the settings that have neither an option nor a variable."""
+    """Set fallback values, by key, for settings not given as an option or a variable."""
     context.meta[_DEFAULTS] = defaults
     context.default_map = {key: given.value for key, given in defaults.items()}
 
 
 def defaults_of(context: click.Context) -> Mapping[str, Given]:
-    """Return the values of `set_defaults`."""
+    """Return the values stored by `set_defaults`."""
     defaults: Mapping[str, Given] = context.meta.get(_DEFAULTS, {})
     return defaults
 
@@ -153,9 +156,9 @@ def unknown(what: str, name: str, known: Mapping[str, str]) -> str:
 
 
 def check_kind(what: str, setting: Setting, value: object) -> None:
-    """Refuse values that click would convert silently.
+    """Reject a value of the wrong type, which click would otherwise convert silently.
 
-    Any value may be a string, as in a variable.
+    Strings are always accepted, as they are in environment variables.
     """
     kinds: tuple[type, ...]
     match setting.type:

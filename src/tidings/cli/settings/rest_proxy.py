@@ -1,4 +1,4 @@
-"""The settings of the REST proxy in `tidings serve`, and its web part."""
+"""REST proxy settings for `tidings serve`, and the proxy's `WebPart`."""
 
 from collections.abc import Mapping, Sequence
 from functools import partial

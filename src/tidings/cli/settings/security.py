@@ -19,7 +19,7 @@ from tidings.protocol.security.settings import (
 )
 
 USERS_VARIABLE = "TIDINGS_USERS"
-"""Not a setting, because options are visible in the process list."""
+"""The environment variable for initial users. An option would be visible in the process list."""
 
 _FILE = FilePath(exists=True, dir_okay=False)
 

@@ -33,12 +33,12 @@ def secured(
     """Return the listener with its overrides applied.
 
     Raises:
-        UsageError: They contradict each other, or a file cannot be read.
+        UsageError: The overrides conflict, or a file cannot be read.
     """
     tls = login = None
     if any(key.startswith("ssl_") for key in own):
         if any(key in own for key in _KEYSTORE):
-            # The key of the broker's certificate does not match another certificate.
+            # A listener with its own certificate must not inherit the broker's private key.
             values = values | dict.fromkeys((*_KEYSTORE, *_OF_KEY))
         if listener.protocol.has_login:
             values = values | {"ssl_client_auth": ClientAuth.NONE.value}
@@ -52,7 +52,7 @@ def tls_settings(context: click.Context, values: Values, own: Values) -> TlsSett
     """Return the TLS settings with a listener's `own` overrides; None without a certificate.
 
     Raises:
-        UsageError: Two of them contradict each other, or the file with the password cannot be read.
+        UsageError: Two settings conflict, or the password file cannot be read.
     """
     values = values | own
     if values["ssl_truststore_password"] and values["ssl_truststore_location"] is None:
@@ -112,7 +112,7 @@ def login_settings(context: click.Context, values: Values, own: Values) -> Login
     """Return the SASL settings with a listener's `own` overrides.
 
     Raises:
-        UsageError: The file with the first users cannot be read or is malformed.
+        UsageError: The initial users file is unreadable or malformed.
     """
     merged = values | own
     mechanisms, tokens = merged["sasl_enabled_mechanisms"], _token_settings(context, merged, own)
@@ -122,7 +122,7 @@ def login_settings(context: click.Context, values: Values, own: Values) -> Login
             "is configured. Add --sasl-oauthbearer-jwks-endpoint-url."
         )
     if "sasl_enabled_mechanisms" in own and OAUTHBEARER not in mechanisms:
-        # The keys are for other listeners.
+        # The configured key set is meant for other listeners.
         tokens = None
     translation = kafka_translation(context)
     users = (translation.users if translation else {}) | dict(_first_users(values["users_file"]))
@@ -182,7 +182,7 @@ def _token_settings(context: click.Context, told: Values, own: Values) -> TokenS
 
 
 def secret_files(values: Values, settings: BrokerSettings) -> list[Path]:
-    """Return the files with passwords and private keys that the settings name."""
+    """Return the configured files that contain passwords or private keys."""
     names = ("users_file", "ssl_key_password_file", "cluster_secret_file")
     tls = [settings.tls, *(item.tls for item in settings.every_listener)]
     files = [values[name] for name in names]
@@ -194,7 +194,7 @@ def check_first_users(settings: BrokerSettings) -> None:
     """Check that the initial users have a listener on which to log in.
 
     Raises:
-        UsageError: No listener has logins.
+        UsageError: Initial users are configured, but no listener uses SASL.
     """
     if settings.login.first_users and not any(
         listener.protocol.has_login for listener in settings.every_listener
@@ -209,7 +209,7 @@ def check_super_users(settings: BrokerSettings) -> None:
     """Check that a super user can log in, if ACLs are checked.
 
     Raises:
-        UsageError: None can, so no client could do anything.
+        UsageError: No super user can log in, so every request would be denied.
     """
     if not settings.super_users or settings.allow_everyone_if_no_acl_found:
         return

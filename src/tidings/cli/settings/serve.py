@@ -58,7 +58,7 @@ def _field(
     option: str = "",
     default: str = "",
 ) -> tuple[str, Setting]:
-    """Return a field of `BrokerSettings` with its setting; `default` describes its default."""
+    """Pair a `BrokerSettings` field with a new setting. `default` describes the default in help."""
     setting = Setting(
         [option or "--" + field.replace("_", "-")],
         type=kind,
@@ -234,7 +234,7 @@ _FIELDS = [
 ]
 
 FIELDS = {setting.key: field for field, setting in _FIELDS}
-"""The field of `BrokerSettings` for each setting, by the setting's name."""
+"""Maps each setting key to its `BrokerSettings` field."""
 
 SERVE_SETTINGS = [
     Setting(

@@ -1,7 +1,7 @@
-"""Settings of one listener, which override those of the broker: Kafka's `listener.name.NAME.…`.
+"""Per-listener overrides of broker settings, like Kafka's `listener.name.NAME.…`.
 
-Their names contain the names of the listeners, so click does not know them. They can be given like
-all settings:
+The option names include the listener name, so they cannot be declared to click in advance. They
+come from the same sources as other settings:
 
     --listener-name-outside-ssl-client-auth required
     TIDINGS_SERVE_LISTENER_NAME_OUTSIDE_SSL_CLIENT_AUTH=required
@@ -64,7 +64,7 @@ def own_settings(
     """Return each listener's overrides of `settings`, by listener name.
 
     Raises:
-        UsageError: A value cannot be used, or is for another setting or listener.
+        UsageError: A value is invalid, or refers to an unknown setting or listener.
     """
     known = {
         f"{OF_LISTENERS}{key_of(name)}_{setting.key}": (name, setting)
@@ -87,7 +87,7 @@ def own_settings(
 
 
 def _told(context: click.Context) -> dict[str, Given]:
-    """Return the per-listener values from all sources, by precedence."""
+    """Merge the per-listener values from all sources in order of precedence."""
     values = {
         key: given for key, given in defaults_of(context).items() if key.startswith(OF_LISTENERS)
     }

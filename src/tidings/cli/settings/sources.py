@@ -33,7 +33,7 @@ _TRANSLATION = f"{__name__}.translation"
 
 
 def _remember(context: click.Context, option: click.Parameter, value: object) -> object:
-    """Load the sources once both options are known; click may process them in either order."""
+    """Load the sources once both `SOURCE_OPTIONS` are parsed, which may happen in either order."""
     choices = context.meta.setdefault(_CHOICES, {})
     choices[option.name] = value
     if len(choices) == len(SOURCE_OPTIONS):
@@ -61,7 +61,7 @@ SOURCE_OPTIONS = [
 
 
 def kafka_translation(context: click.Context) -> "Translation | None":
-    """Return the translation of Kafka's configuration; None if the command reads none."""
+    """Return the translated Kafka configuration, or None if none was read."""
     translation: Translation | None = context.meta.get(_TRANSLATION)
     return translation
 
@@ -80,7 +80,7 @@ def _load(context: click.Context, *, config: Path | None, kafka_environment: boo
 
 
 def _translate(file: Path | None, *, kafka_environment: bool) -> "Translation":
-    # Imported late: a broker without Kafka's configuration starts faster without them.
+    # Imported late, so that a broker without a Kafka configuration starts faster.
     from tidings.cli.settings.kafka import environment, properties, translation  # noqa: PLC0415
 
     kafka_properties = properties.Properties()

@@ -1,4 +1,4 @@
-"""The settings of Iceberg tables in `tidings serve`, and the catalog's web part."""
+"""Iceberg table settings for `tidings serve`, and the catalog's `WebPart`."""
 
 import logging
 import os
@@ -50,13 +50,13 @@ TABLES_SETTINGS = [
 ]
 
 _JOURNAL = "journal"
-"""The name of a cluster's journal, which is a folder of its bucket."""
+"""The name of a cluster's journal, and of the journal's folder in the bucket."""
 
 
 def addresses_in(blobs: str) -> tuple[str, str]:
-    """Return what stands around the name of a file in its address, by the URL of the blob store.
+    """Return the prefix and suffix of table file URLs for a blob store URL.
 
-    In S3 it is where the file is, so that readers can also go there.
+    For S3, the URL is the file's real location, so readers can also fetch it directly.
     """
     parts = urlsplit(blobs)
     if parts.scheme not in ("s3", "s3a"):
@@ -66,9 +66,9 @@ def addresses_in(blobs: str) -> tuple[str, str]:
 
 
 def access_of(blobs: str, environment: Mapping[str, str]) -> dict[str, str]:
-    """Return what readers must know to find the S3 server of a blob store, as Iceberg calls it.
+    """Return the Iceberg properties for the S3 endpoint and region of a blob store.
 
-    Without it they would look for the bucket at Amazon.
+    Without these properties, readers would look for the bucket on AWS.
     """
     told = {name: value for name, value in environment.items() if name.startswith("AWS_")}
     told |= parse_qsl(urlsplit(blobs).query)
@@ -83,10 +83,11 @@ def access_of(blobs: str, environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def tables_parts(context: click.Context, values: Mapping[str, object]) -> list[WebPart]:
-    """Return the catalog as a part of the broker, unless it is switched off.
+    """Return the catalog's web part, unless it is disabled.
 
     Raises:
-        InvalidRequest: It was requested, but its packages are missing, or files are not in S3.
+        InvalidRequest: Tables were requested but their extra is not installed, or
+            `--tables-direct` was given without an S3 blob store.
     """
     if not values["tables"]:
         return []

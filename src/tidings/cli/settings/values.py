@@ -1,4 +1,4 @@
-"""Click's types for options, on top of the readers in `tidings.inputs`."""
+"""Click parameter types, built on the parsers in `tidings.inputs`."""
 
 import math
 import os
@@ -25,7 +25,7 @@ class Integer(click.IntRange):
 
 
 class Size(click.IntRange):
-    """Bytes: `67108864`, `64MiB` or `64MB`."""
+    """A size in bytes: `67108864`, `64MiB` or `64MB`."""
 
     name = "size"
 
@@ -44,7 +44,7 @@ class WholeDuration(click.IntRange):
     name = "duration"
 
     def __init__(self, unit: Fraction, min: int = 1, max: int | None = 2**31 - 1) -> None:  # noqa: A002
-        """Numbers without a suffix count in `unit`, which is given in seconds."""
+        """`unit` is the unit of numbers without a suffix, expressed in seconds."""
         super().__init__(min, max)
         self._unit = unit
 
@@ -59,7 +59,7 @@ class WholeDuration(click.IntRange):
 
 
 class Duration(click.FloatRange):
-    """Seconds, or another unit: `0.5`, `500ms`."""
+    """A duration in seconds or another unit: `0.5`, `500ms`."""
 
     name = "duration"
 
@@ -70,7 +70,7 @@ class Duration(click.FloatRange):
         min_open: bool = False,
         unit: Fraction = SECOND,
     ) -> None:
-        """Numbers without a suffix count in `unit`, which is given in seconds."""
+        """`unit` is the unit of numbers without a suffix, expressed in seconds."""
         super().__init__(min=min, min_open=min_open)
         self._unit = unit
 
@@ -186,9 +186,9 @@ DATA_FOLDER = Value("path", _read_data_folder)
 
 
 class EnvironmentOption(click.Option):
-    """An option whose variable may be empty, or in quotes that `docker --env-file` keeps."""
+    """An option whose environment variable may be empty, or quoted as with `docker --env-file`."""
 
     def value_from_envvar(self, ctx: click.Context) -> Any:  # noqa: ANN401 -- click's signature
-        """Return the value without quotes; None if there is none."""
+        """Return the unquoted value, or None if the variable is unset or empty."""
         value = super().value_from_envvar(ctx)
         return (without_quotes(value) or None) if isinstance(value, str) else value

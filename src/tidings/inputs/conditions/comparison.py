@@ -44,7 +44,7 @@ def read_number(text: str) -> Decimal | None:
 
 
 def as_string(value: object) -> str:
-    """Return a value as pattern matching sees it: a string unchanged, anything else as JSON."""
+    """Convert a value to a string for pattern matching, using JSON for non-text values."""
     if isinstance(value, bytes):
         return value.decode(errors="replace")
     if isinstance(value, str | UUID):

@@ -15,9 +15,9 @@
     constant    = string | number | TRUE | FALSE | word | time [ ( "+" | "-" ) interval ]
     time        = ( TIMESTAMP | TIMESTAMPTZ | DATE ) string | NOW "(" ")" | CURRENT_TIMESTAMP
 
-This is a subset of DuckDB's SQL, plus shorthands that are errors there: unquoted and double-quoted
-strings, unquoted times, `-2h`, `headers.name` and `list.0`. The one exception is `~`, which means
-"contains" here and matches a regular expression in DuckDB.
+This is a subset of DuckDB's SQL, plus shorthands that DuckDB rejects: unquoted and double-quoted
+strings, unquoted times, `-2h`, `headers.name` and `list.0`. Only `~` differs in meaning: it is
+"contains" here, and a regular expression match in DuckDB.
 """
 
 import re
@@ -48,7 +48,7 @@ COLUMNS = ("key", "value", "headers", "partition", "offset", "time", "timestamp"
 
 CHARACTERS_MAX = 10_000
 DEPTH_MAX = 50
-"""The deepest nesting of parentheses and NOT."""
+"""The maximum nesting depth of parentheses and NOT."""
 
 _NAMES = "|".join(COLUMNS)
 _COLUMN = re.compile(rf'({_NAMES})(?![\w:/@+-])|"({_NAMES})"', re.IGNORECASE)
@@ -206,7 +206,7 @@ class _Parser:
         return self._comparison(field, operator, self._operand(), start)
 
     def _comparison(self, field: Field, operator: str, other: Operand, start: int) -> Comparison:
-        """Create a comparison, and check a constant against a column whose type is fixed."""
+        """Create a comparison, and type-check a constant compared with a fixed-type column."""
         if isinstance(other, Constant) and field.column == "time":
             other = Constant(other.text, self._as_time(other, start))
         is_integer = field.column in ("partition", "offset")

@@ -15,10 +15,10 @@ from tidings.errors import InvalidRequest
 STRING, NUMBER, BOOLEAN = TYPES = ("string", "number", "boolean")
 
 REQUIRED_STRING = "required string"
-"""A string that a schema does not allow to be null. An empty cell is an empty string."""
+"""The type of a non-nullable schema string. An empty cell becomes an empty string."""
 
 DIGITS_MAX = 15
-"""The longest integer that survives readers which parse JSON numbers as doubles."""
+"""The maximum number of integer digits that stay exact when JSON numbers are parsed as doubles."""
 
 _GROUP_SPACES = "\u00a0\u202f\u2009'\u2019"
 _OTHER_MARK = {".": ",", ",": "."}
@@ -57,13 +57,13 @@ class Column:
         self._first = ""
         self._misfits: dict[str, str] = {}  # not a number with this decimal mark
         self._fractions: dict[str, str] = {}  # a number only with this decimal mark
-        self._ambiguous = ""  # two different numbers, such as 1.234
+        self._ambiguous = ""  # the value depends on the decimal mark, as in 1.234
         self._rounded = ""
         self._local_date = ""
         self._has_ambiguous_comma = False
 
     def observe(self, line: int, cell: str) -> None:
-        """Take a cell into account."""
+        """Update the type evidence with one cell."""
         cell = cell.strip()
         if not cell:
             return
@@ -87,7 +87,7 @@ class Column:
                 self._observe_number(line, mark, match, matches[_OTHER_MARK[mark]] is not None)
 
     def _is_settled(self, cell: str) -> bool:
-        """Count a cell and return True if it can add no evidence, which is true of most cells."""
+        """Count a cell and return True if it adds no new evidence. Most cells take this path."""
         if len(self._misfits) == len(_NUMBERS):
             self._numbers += _PLAIN_DECIMAL.fullmatch(cell) is not None
             return True
@@ -116,7 +116,7 @@ class Column:
 
     @property
     def decimal_mark(self) -> str | None:
-        """The decimal mark, if the cells of this column leave no doubt about it."""
+        """The column's decimal mark, or None if its cells do not determine one."""
         marks = [mark for mark in self._fractions if mark not in self._misfits]
         return marks[0] if marks else None
 

@@ -13,7 +13,7 @@ from tidings.inputs.rows.model import Row, RowFile
 from tidings.inputs.text import as_utf8, decode_line, not_utf8
 
 JSON_BYTES_MAX = 512 * 1024 * 1024
-"""The largest JSON file, which is held in memory. JSON Lines have no limit."""
+"""The maximum size of a JSON file, which is loaded into memory. JSON Lines have no limit."""
 
 _SPACE = re.compile(r"[ \t\n]*")
 _SHOWN_BYTES = 80
@@ -45,7 +45,7 @@ def json_line(number: int, line: bytes) -> Row:
 
 
 def open_json(file: BinaryIO, encoding: str | None) -> RowFile:
-    """Open a file with JSON documents. The items of a top-level array are rows of their own.
+    """Open a file with JSON documents. Each item of a top-level array is a separate row.
 
     Raises:
         InvalidRequest: The file is too large, or has an invalid encoding.
@@ -67,7 +67,7 @@ def open_json(file: BinaryIO, encoding: str | None) -> RowFile:
 
 
 def _wrapper_notes(text: str) -> list[str]:
-    """Point out a single object that wraps the rows, as responses of web APIs do."""
+    """Return a warning if a single object wraps the rows, as in many web API responses."""
     try:
         members = msgspec.json.decode(text, type=dict[str, msgspec.Raw])
     except (ValueError, RecursionError):

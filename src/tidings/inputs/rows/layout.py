@@ -1,7 +1,7 @@
 """Splits CSV text into cells, and finds the delimiter and the header from a sample.
 
-Spreadsheets and export tools put titles above a table, and choose the delimiter by locale. Where a
-sample allows two readings, the error names the option that decides.
+Spreadsheets and export tools put titles above a table, and choose the delimiter by locale. If a
+sample is ambiguous, the error names the option that resolves the ambiguity.
 """
 
 import csv
@@ -17,10 +17,10 @@ from tidings.inputs.lines import LINE_BYTES_MAX
 DELIMITERS = ",;\t|"
 
 TITLE_ROWS_MAX = 30
-"""The most non-empty rows above a header that is found automatically."""
+"""The maximum number of non-empty title rows that header detection skips."""
 
 _SEP_LINE = re.compile(r'"?sep=(.)"?\s*', re.IGNORECASE)
-"""The line with which a file tells Excel its delimiter."""
+"""Matches Excel's `sep=` line, which declares the delimiter."""
 
 _DATA = re.compile(r"[+-]?[0-9.,]*[0-9]|[0-9]{4}-[0-9]{2}-[0-9]{2}.*|true|false", re.IGNORECASE)
 
@@ -29,7 +29,7 @@ class Cells(NamedTuple):
     """A row of a CSV file."""
 
     line: int
-    """The number of its first line."""
+    """The line number on which the row starts."""
     cells: list[str]
 
     @property
@@ -118,7 +118,7 @@ def _with_spacing(sample: Sequence[str], delimiter: str) -> Dialect:
 
 
 def _score(rows: Sequence[Cells]) -> tuple[int, int]:
-    """Return how many rows have the most common number of cells above one, and that number."""
+    """Return the frequency and value of the most common row width, ignoring one-cell rows."""
     counts = Counter(len(row.cells) for row in rows if len(row.cells) > 1)
     return max(((count, width) for width, count in counts.items()), default=(0, 0))
 
@@ -153,7 +153,7 @@ def _is_title(row: Cells, width: int) -> bool:
 
 
 def _is_header_below_titles(row: Cells, title: Cells, body: Sequence[Cells]) -> bool:
-    """Require evidence, because a wrong guess would turn a row of data into the header."""
+    """Whether a row below title rows is clearly the header. A wrong guess would lose a data row."""
     if row.has_data:
         return False
     follows_gap = row.line > title.line + 1

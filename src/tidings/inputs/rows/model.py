@@ -49,7 +49,7 @@ class RowFile(NamedTuple):
     notes: Sequence[str] = ()
     """How the file was interpreted, for the user to check."""
     unit: str = "line"
-    """What `Row.number` counts."""
+    """The unit of `Row.number`: `line` or `row`."""
 
 
 def read_delimiter(text: str) -> str:
@@ -71,7 +71,7 @@ def read_types(types: Mapping[str, str]) -> dict[str, str]:
 
 
 def field_of(document: bytes, name: str) -> bytes:
-    """Return a field of a row as JSON. Dots in `name` lead into nested objects.
+    """Return a field of a row as JSON. Dots in `name` select nested fields.
 
     Raises:
         InvalidRequest: The field is missing or null.

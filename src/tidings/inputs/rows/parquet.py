@@ -1,7 +1,7 @@
 """Reads Parquet files with pyarrow.
 
-Times become ISO 8601 strings, binary values base64, maps objects, and decimals exact numbers.
-Floats that JSON cannot express become "NaN", "Infinity" and "-Infinity".
+Times are converted to ISO 8601 strings, binary to base64, maps to objects and decimals to exact
+numbers. Non-finite floats become "NaN", "Infinity" and "-Infinity".
 """
 
 from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""Chooses the data folder of a broker that has Kafka's configuration."""
+"""Chooses the data folder for a broker started with a Kafka configuration."""
 
 import os
 from pathlib import Path
@@ -8,14 +8,14 @@ import click
 from tidings.cli.settings.kafka.translation import Translation
 
 VOLUMES = (Path("/var/lib/kafka/data"), Path("/var/lib/kafka"), Path("/bitnami/kafka"))
-"""Where compose files for Kafka's images mount the volume for its data."""
+"""The usual data volume mount points in Compose files for Kafka images."""
 
 _KAFKA_MARKERS = ("meta.properties", "data/meta.properties")
-"""Every log directory of Kafka has this file."""
+"""Marker files that identify a Kafka log directory."""
 
 
 def data_folder(translation: Translation, default: Path, *, is_container: bool) -> Path:
-    """Return `default` inside Kafka's log directory or volume, or unchanged if there is none.
+    """Resolve `default` against Kafka's log directory or data volume, if there is one.
 
     Raises:
         UsageError: The directory holds Kafka's own data. Starting empty would look like data loss.

@@ -20,13 +20,13 @@ MOUNTED_CONFIGS = (
     Path("/mnt/shared/config/server.properties"),
     Path("/bitnami/kafka/config/server.properties"),
 )
-"""Where users of Apache's and Bitnami's images mount a file that the variables override."""
+"""Config file mount points in the Apache and Bitnami images. Variables override these files."""
 
 BITNAMI_JAAS_FILE = Path("/opt/bitnami/kafka/config/kafka_jaas.conf")
 """Bitnami's image generates this file from its variables, unless one is mounted there."""
 
 JAAS_FILE = "java.security.auth.login.config"
-"""A property of the JVM, which is treated here like one of the broker."""
+"""A JVM system property, treated here as a broker property."""
 
 _JAAS_OPTION = re.compile(rf"-D{re.escape(JAAS_FILE)}=(\S+)")
 

@@ -13,26 +13,26 @@ _ENDPOINT = re.compile(r"([\w-]+)://(.*):([0-9]{1,5})")
 
 
 class Endpoint(NamedTuple):
-    """The host, which may be empty, and the port of a listener."""
+    """A listener's host and port. The host may be empty."""
 
     host: str
     port: int
 
 
 class Listeners(NamedTuple):
-    """The listeners for clients; those of the KRaft controller are left out."""
+    """The client listeners, excluding KRaft controller listeners."""
 
     settings: dict[str, Given]
     protocols: dict[str, SecurityProtocol]
-    """By listener name. Empty if the properties configure no listeners."""
+    """Keyed by listener name. Empty if the properties configure no listeners."""
     controllers: list[str]
 
 
 def translate_listeners(properties: Properties) -> Listeners:
-    """Take the listener properties, and return `--listen` and `--advertise`.
+    """Consume the listener properties, and translate them to `--listen` and `--advertise`.
 
     Raises:
-        UsageError: They are malformed, or contradict each other.
+        UsageError: The properties are malformed or conflict.
     """
     names = properties.take("controller.listener.names")
     controllers = [name.upper() for name in names.items()] if names else []
@@ -42,7 +42,7 @@ def translate_listeners(properties: Properties) -> Listeners:
     if source is None:
         return Listeners({}, {}, controllers)
     public = _endpoints(advertised, controllers) if advertised else {}
-    # As in the images, advertised listeners alone are bound on all interfaces.
+    # As in Kafka's images, bind to all interfaces if only `advertised.listeners` is set.
     bound = (
         _endpoints(listeners, controllers)
         if listeners
@@ -73,7 +73,7 @@ def translate_listeners(properties: Properties) -> Listeners:
 
 
 def _legacy_address(properties: Properties) -> Property | None:
-    """Return `advertised.host.name` and `advertised.port` of Kafka 2 as an advertised listener."""
+    """Convert Kafka 2's `advertised.host.name` and `advertised.port` to an advertised listener."""
     host = properties.take("advertised.host.name")
     if host is None:
         return None
@@ -119,5 +119,5 @@ def _protocols(
 
 
 def _prefix(name: str, protocol: SecurityProtocol) -> str:
-    """Return what precedes the address in `--listen`. PLAINTEXT is our unnamed listener."""
+    """Return the `NAME=PROTOCOL://` prefix for `--listen`. PLAINTEXT is the unnamed listener."""
     return "" if name == protocol == SecurityProtocol.PLAINTEXT else f"{name}={protocol}://"

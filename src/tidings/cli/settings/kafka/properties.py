@@ -1,4 +1,4 @@
-"""Kafka's broker properties, each with its origin, and which of them have been used."""
+"""Kafka broker properties, with tracking of their sources and of unused properties."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,7 +19,7 @@ class Property(NamedTuple):
     """Such as `KAFKA_LISTENERS` or `listeners in server.properties`."""
 
     def as_setting(self, value: str | None = None) -> Given:
-        """Return it as the value of a setting, optionally in a converted form."""
+        """Convert the property to a setting value, optionally substituting `value`."""
         return Given(self.source, self.value if value is None else value)
 
     def items(self) -> list[str]:
@@ -32,7 +32,7 @@ class Property(NamedTuple):
 
 
 class Properties:
-    """Broker properties. Those that nobody takes are reported as ignored.
+    """Broker properties. Any that `take` does not consume are reported as ignored.
 
     Dots, dashes and underscores in names are equivalent, because the images disagree about how
     variables spell them.
@@ -67,5 +67,5 @@ class Properties:
         return None if name is None else self._unused.pop(key_of(name))
 
     def unused(self) -> Iterator[tuple[str, Property]]:
-        """Yield the properties that were not taken, by their names with underscores."""
+        """Yield each unused property with its normalized name, which uses underscores."""
         yield from sorted(self._unused.items())

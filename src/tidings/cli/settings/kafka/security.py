@@ -43,7 +43,7 @@ _HARMLESS = re.compile(
     r"|ssl_endpoint_identification_algorithm$"
     # The format of a store is detected.
     r"|ssl_(key|trust)store_type$"
-    # Names that compose files have, and that mean nothing to a Kafka broker.
+    # Names that appear in Compose files but that Kafka brokers ignore.
     r"|^ssl_enabled_mechanisms$|^client_sasl_mechanisms$|^rest_|^confluent_metrics_"
 )
 
@@ -54,11 +54,11 @@ _HONORED_VALUES = {
         rf"{re.escape(_KAFKA_PACKAGE)}oauthbearer\.(secured\.)?OAuthBearerValidatorCallbackHandler"
     ),
 }
-"""Values that describe what Tidings does anyway, by the end of the property's name."""
+"""Values that match the built-in behavior of Tidings, keyed by property name suffix."""
 
 
 def translate_tls_and_sasl(properties: Properties, listeners: Listeners) -> dict[str, Given]:
-    """Take the properties that have a setting of the same name, also for single listeners."""
+    """Consume the broker-wide and per-listener properties that have a setting of the same name."""
     settings = {}
     scopes = {"": list(listeners.protocols.values())}
     scopes |= {_scope(name): [protocol] for name, protocol in listeners.protocols.items()}
@@ -67,7 +67,7 @@ def translate_tls_and_sasl(properties: Properties, listeners: Listeners) -> dict
         for key in keys:
             if (value := properties.take(scope + key)) is not None:
                 settings[scope + key] = value.as_setting()
-        # A PKCS12 file has one password, and a JKS file can be read with that of its key.
+        # A PKCS12 file has one password, and a JKS file can be read with its key password.
         if "ssl_key_password" in keys and (
             password := properties.take(f"{scope}ssl.keystore.password")
         ):
@@ -87,7 +87,7 @@ def _applies(key: str, protocols: list[SecurityProtocol]) -> bool:
 
 
 def translate_acls(properties: Properties) -> dict[str, Given]:
-    """Take the authorizer's properties. As in Kafka, they have no effect without an authorizer.
+    """Consume the authorizer properties. As in Kafka, they have no effect without an authorizer.
 
     Raises:
         UsageError: The authorizer is not Kafka's own, or would deny every request.
@@ -112,7 +112,7 @@ def translate_acls(properties: Properties) -> dict[str, Given]:
 
 
 def translate_users(properties: Properties, listeners: Listeners) -> dict[str, str]:
-    """Take the users of SASL listeners, and return their passwords by name.
+    """Consume the user definitions of SASL listeners, and return passwords by user name.
 
     Raises:
         UsageError: A JAAS configuration is unusable, or listeners have different users.
@@ -182,7 +182,7 @@ def _bitnami_users(properties: Properties) -> dict[str, str]:
 
 
 def reject_unused(properties: Properties, listeners: Listeners) -> None:
-    """Raise UsageError if a property that was not taken would protect the broker."""
+    """Raise UsageError if an unused property affects the broker's security."""
     sources = [
         value.source for key, value in properties.unused() if _protects(key, value.value, listeners)
     ]
@@ -201,13 +201,13 @@ def _protects(key: str, value: str, listeners: Listeners) -> bool:
     ):
         return False
     protocols = list(listeners.protocols.values())
-    # The longest name first: SASL_SSL begins like a listener named SASL.
+    # Try the longest name first: a listener named SASL is a prefix of SASL_SSL.
     for name in sorted([*listeners.protocols, *listeners.controllers], key=len, reverse=True):
         if key.startswith(_scope(name)):
             key = key.removeprefix(_scope(name))
             protocols = [listeners.protocols[name]] if name in listeners.protocols else []
             break
     if _TLS.search(key) or _SASL.search(key):
-        # Without Kafka's listeners, those of --listen may be the ones that were meant.
+        # If no Kafka listeners are configured, the property may be meant for those in --listen.
         return _applies(key, protocols) or not listeners.protocols
     return bool(_OTHER_SECURITY.search(key))

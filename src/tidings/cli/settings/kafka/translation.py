@@ -22,7 +22,7 @@ _COARSER_UNITS = {
     "log.retention.ms": {"log.retention.minutes": _MINUTE_MS, "log.retention.hours": _HOUR_MS},
     "log.roll.ms": {"log.roll.hours": _HOUR_MS},
 }
-"""Properties that apply if the one in milliseconds is not set, in Kafka's order of precedence."""
+"""Fallbacks for each millisecond property, in Kafka's order of precedence."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,12 +30,12 @@ class Translation:
     """The result of translating a set of properties."""
 
     settings: dict[str, Given]
-    """By the keys of our settings."""
+    """Keyed by Tidings setting key."""
     users: dict[str, str]
     """Passwords by user name."""
     log_dirs: Property | None
     cluster_hint: Property | None
-    """A property which shows that the broker was meant to be one of several."""
+    """A property that indicates a multi-broker cluster, if there is one."""
     ignored: list[str]
     """The sources of the properties that have no effect."""
 
