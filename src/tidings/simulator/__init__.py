@@ -6,11 +6,11 @@ and `trace` records what happens. `runs` lists the kinds of runs:
 - `node_simulation` runs Maelstrom nodes, also with `focused_plans`.
 - `cluster_simulation` runs Kafka brokers with groups, from a `cluster_plan`.
 - `delivery_simulation` runs brokers with pipelining producers and waiting consumers.
-- `group_simulation` runs the groups of one broker.
+- `group_simulation` runs consumer and share groups on a single broker.
 
-They share the phases in `simulation`, and the base class in `world`.
+All runs share the phases in `simulation`, and the base class in `world`.
 
-- `nodes` has the world of Maelstrom nodes, and `brokers` that of brokers with their sockets.
+- `nodes` simulates Maelstrom nodes, and `brokers` simulates brokers with their sockets.
 - `clients` generates the load.
 - `faults` injects faults.
 - `judges` checks the clients' observations, the nodes' states and the stored data.

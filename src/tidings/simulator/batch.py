@@ -111,7 +111,7 @@ class Batch:
     operation_count: int = 0
     simulated_s: float = 0.0
     busy_s: float = 0.0
-    """Seconds of CPU, summed over all worker processes."""
+    """CPU time in seconds, summed over all worker processes."""
     counts: Counter[str] = field(default_factory=Counter)
     failures: dict[int, str] = field(default_factory=dict)
     """The failures by seed."""
@@ -137,7 +137,7 @@ class Batch:
             self.failures[outcome.plan.seed] = outcome.failure
 
     def missing(self) -> list[str]:
-        """Return the expected events that never happened; none while the batch is small."""
+        """Return the expected events that never happened, or [] if the batch is too small."""
         if self.run_count < VACUOUS_RUNS_MIN:
             return []
         return [kind for kind in EXPECTED.get(self.design, ()) if not self.counts[kind]]

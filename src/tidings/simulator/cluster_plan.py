@@ -15,10 +15,10 @@ STREAMS: Final = "streams"
 """The group protocols."""
 
 STREAMS_SHARE: Final = 0.2
-"""The share of runs with a Kafka Streams group."""
+"""The fraction of runs with a Kafka Streams group."""
 
 CROWD_SHARE: Final = 0.8
-"""Among runs with a share group, the share in which all its members read one partition."""
+"""The fraction of runs with several share consumers in which all read the same partition."""
 
 CLUSTER: Final = "cluster"
 """The name of these runs for `tidings sim --design`."""
@@ -28,7 +28,7 @@ SIM_CHANCES: Final = {
     "push-lost": "a broker is not notified of a filled slot",
     "push-late": "a broker is notified of a slot after later ones",
 }
-"""Faults of single messages, in addition to those of nodes. Each has a probability."""
+"""Per-message faults in addition to the node faults. Each has a probability."""
 
 CLUSTER_TROUBLES: Final = {
     "halves": "the brokers split into two groups that cannot communicate",
@@ -105,7 +105,7 @@ CLUSTER_EXPECTED: Final = (
 
 @dataclass(kw_only=True)
 class ClusterPlan(Plan):
-    """One run of a cluster."""
+    """The parameters of one cluster run."""
 
     consumer_count: int = 3
     """The number of members in the consumer group."""
@@ -121,9 +121,9 @@ class ClusterPlan(Plan):
     sharer_count: int = 0
     """The number of members in an additional share group."""
     sharers_crowd: bool = False
-    """Whether they all read one partition, so that their requests overlap."""
+    """Whether all share consumers read the same partition, so that their requests overlap."""
     is_standalone: bool = False
-    """Whether there is one broker with exclusive stores, as on a data folder."""
+    """Whether a single broker has exclusive use of the stores, as with a data folder."""
 
 
 def draw_cluster(seed: int) -> ClusterPlan:
@@ -160,7 +160,7 @@ def draw_cluster(seed: int) -> ClusterPlan:
             plan.chances[name] = rng.uniform(0, 0.01 if name == "connection-reset" else 0.4)
     plan.settings = _draw_settings(rng)
     if rng.random() < 0.7:
-        # Brokers are declared dead quickly, so that coordinators move while members stay.
+        # Brokers are declared dead quickly, so that coordinators change while sessions last.
         plan.presence = PresenceSettings(
             beat_interval_s=0.3, session_s=rng.choice((1.0, 3.0)), unlinked_session_s=0.8
         )

@@ -34,10 +34,10 @@ MEMBERS: Final = {CLASSIC: GroupMember, CONSUMER: ConsumerMember, STREAMS: Strea
 """The class of a group member, by protocol."""
 
 QUEUE_S: Final = 300.0
-"""After that, the share group finishes every record within this time."""
+"""The time limit for the share group to process all records once the consumer group is done."""
 
 GROUP_S: Final = 60.0
-"""After every broker has returned all records, the consumer group reads them within this time."""
+"""The time limit for the consumer group to read all records once every broker has served them."""
 
 
 async def run_cluster(plan: ClusterPlan, outcome: Outcome) -> None:
@@ -80,7 +80,7 @@ async def run_cluster(plan: ClusterPlan, outcome: Outcome) -> None:
 
 
 async def _await_group(judge: GroupJudge, clients: ClusterClients) -> None:
-    """Wait until the group has committed the end of every partition."""
+    """Wait until the group has committed the end offset of every partition."""
     ends = {int(key): end for key, end in clients.ends.items()}
     async with within(GROUP_S, "the group reads everything"):
         while True:

@@ -40,7 +40,7 @@ def change(
 
 
 def command_for(plan: Plan) -> str:
-    """Return the command that repeats a run."""
+    """Return the command line that reproduces a run."""
     drawn = draw_plan(plan.kind, plan.seed)
     words = ["tidings sim", f"--design {plan.kind}", f"--seed {plan.seed}"]
     kept = (*plan.chances, *plan.intervals_s)
@@ -57,7 +57,7 @@ def command_for(plan: Plan) -> str:
 
 
 def replay(plan: Plan, *, shrinks: bool, traces: bool, say: Say) -> int:
-    """Run one plan and show it; return the exit status."""
+    """Run one plan and print its outcome; return the exit status."""
     outcome = simulate(plan, keep_trace=traces)
     if outcome.failure is not None and shrinks:
         say("it fails; looking for a smaller run that does")

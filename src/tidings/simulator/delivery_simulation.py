@@ -1,8 +1,8 @@
 """Simulates the path of records from pipelining producers to waiting consumers.
 
 Half of the runs have a standalone broker with exclusive stores, the others a cluster. Stores refuse
-writes often, so that batches fail while later ones are in flight. `judges.delivery_judge` has the
-invariants.
+writes often, so that batches fail while later ones are in flight. `judges.delivery_judge` checks
+the invariants.
 """
 
 import asyncio
@@ -30,10 +30,10 @@ DELIVERY: Final = "delivery"
 """The name of these runs for `tidings sim --design`."""
 
 BUSY_PARTITIONS: Final = 24
-"""The partitions that get most records: enough for a fetch session."""
+"""The number of partitions that receive most records; large enough for a fetch session."""
 
 WIDE_PARTITIONS: Final = 210
-"""In some runs the topic has so many partitions that a request for all is handled in parts."""
+"""The partition count in some runs; large enough that a request for all partitions is split."""
 
 WIDE_RUN_SHARE: Final = 0.15
 
@@ -43,8 +43,8 @@ RECOVERY_S: Final = 120.0
 """After the faults end, producers finish and consumers catch up within this time."""
 
 WAKE_UP_S: Final = MAX_WAIT_S / 2
-"""Without faults, a consumer receives a committed record within this time. It is less than
-`max_wait_ms`, so that a fetch which only ends by its timeout fails the run."""
+"""Without faults, a consumer receives a committed record within this time. The limit is below
+`max_wait_ms`, so the run fails if a fetch returns only when it times out."""
 
 PROBES: Final = 2
 
@@ -67,7 +67,7 @@ _LOCAL_FAULTS: Final = (
     "store-slow",
     "unreachable",
 )
-"""The faults of a standalone broker. No call to its disk takes effect after a later one."""
+"""The faults of a standalone broker. Its disk calls are never reordered."""
 
 DELIVERY_EXPECTED: Final = (
     *REJECTIONS,
@@ -103,7 +103,7 @@ def draw_delivery(seed: int) -> ClusterPlan:
     plan.settings = replace(plan.settings, blob_patience_s=rng.choice((0.0, 0.2, 2.0)))
     plan.intervals_s["store-full"] = rng.choice((0.3, 1.0, 3.0))
     plan.chances |= {name: rng.choice((0.02, 0.1, 0.3)) for name in REJECTIONS}
-    # A clock that jumps by an hour lets transactions time out.
+    # A clock that jumps by an hour would make transactions time out.
     plan.intervals_s.pop("clock-jump", None)
     if plan.is_standalone:
         plan.settings = replace(plan.settings, linger_s=0)
@@ -193,7 +193,7 @@ def _draw_partitions(world: ClusterWorld, rng: Random) -> list[int]:
 
 
 async def _probe(world: ClusterWorld, judge: DeliveryJudge, name: str) -> None:
-    """Commit a record to each busy partition at once, which may not fit into one response."""
+    """Commit a record to each busy partition at once, possibly more than one fetch can return."""
     mode = Random(f"{world.plan.seed}/{name}/mode").choice((Mode.IDEMPOTENT, Mode.TRANSACTIONS_V2))
     producer = PipeliningProducer(world, judge, name, mode)
     await producer.run([range(BUSY_PARTITIONS)], may_abort=False)
@@ -202,7 +202,7 @@ async def _probe(world: ClusterWorld, judge: DeliveryJudge, name: str) -> None:
 async def _await_consumers(
     world: ClusterWorld, consumers: Sequence[WaitingConsumer], timeout_s: float
 ) -> None:
-    """Wait until consumers have received all records that any broker knows."""
+    """Wait until consumers have received all records known to any broker."""
     async with within(timeout_s, "A14: waiting consumers receive the committed records"):
         while True:
             if not any(consumer.backlog(node) for consumer in consumers for node in world.nodes):

@@ -1,4 +1,4 @@
-"""Plans for engine nodes in which situations that are rare in other runs occur in most seeds."""
+"""Plans for engine nodes that make otherwise rare situations occur with most seeds."""
 
 from dataclasses import replace
 from random import Random
@@ -34,7 +34,7 @@ def draw_upkeep(seed: int) -> Plan:
         page_cache_bytes=rng.choice((1, 1_000_000)),
     )
     if hardship == "short-lives":
-        # The default intervals are longer than such a life.
+        # The default intervals are longer than a node's lifetime under this hardship.
         default = Settings()
         settings = replace(
             settings,

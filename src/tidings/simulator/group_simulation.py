@@ -1,4 +1,4 @@
-"""Simulates the groups of one broker: a queue with a backlog, and long-idle consumers.
+"""Simulates groups on a single broker: a share group with a backlog, and long-idle consumers.
 
 This is cheaper than a cluster, so each seed covers many critical moments. Members of a share group
 read uncached records, so other members act during each read. The broker is killed and restarted on
@@ -42,7 +42,7 @@ QUEUE: Final = "queue"
 
 DELIVERIES_MAX: Final = 5
 LOCK_S: Final = 30.0
-"""The default configs of share groups."""
+"""The default delivery count limit and record lock duration of share groups."""
 
 RETENTION_MINUTES: Final = 30
 
@@ -85,7 +85,7 @@ def draw_groups(seed: int) -> Plan:
 
 
 class _Member:
-    """A succession of share group members."""
+    """A share consumer that is replaced by a new member whenever it dies."""
 
     def __init__(self, world: LoneWorld, judge: QueueJudge, number: int) -> None:
         self._world = world
@@ -113,7 +113,7 @@ class _Member:
                 await asyncio.sleep(self._rng.uniform(0, MOMENT_S))
 
     async def _fail(self) -> None:
-        """Die and drop the connection, or hold the records beyond their lock."""
+        """Crash and drop the connection, or stall so that the record locks may expire."""
         if self._rng.random() < 0.5:
             gone, self._client = self._client, Client("127.0.0.1")
 
@@ -178,7 +178,7 @@ class _Member:
 
 
 async def _fill(broker: Broker, rng: Random) -> int:
-    """Create a backlog for a group that has started reading; return its number of records."""
+    """Create a backlog for a group that has started reading; return the record count."""
     await broker.log.create_topic(NAME.topic)
     who, client = SessionKey(QUEUE, "first"), Client("127.0.0.1")
     broker.sharing.sessions.begin(who, client, loop_now_ms())

@@ -33,8 +33,8 @@ from tidings.simulator.simulation import (
 )
 
 COLLECT_S: Final = 600.0
-"""All garbage, including orphans, is deleted within this time, unless the settings are tiny. Nodes
-that live for two seconds and compact one key per life need this long.
+"""The time limit for deleting all garbage, including orphans, unless the collector's limits are
+tiny. Nodes that restart every two seconds and compact one key per life need this long.
 """
 
 
@@ -84,7 +84,7 @@ def _extra_tasks(world: NodeWorld, tasks: asyncio.TaskGroup) -> list[asyncio.Tas
 
 
 async def _collect_under_hardship(world: NodeWorld) -> None:
-    """Collect garbage under further faults, except in a sweep, which would fail each call."""
+    """Collect garbage under further faults, unless the run is part of a fault sweep."""
     if world.plan.failing_call is not None:
         await _collect(world)
         return

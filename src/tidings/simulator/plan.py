@@ -1,8 +1,8 @@
 """The plan of a simulated run, derived entirely from the design and one seed.
 
 Each run draws its own rate for every fault, so it has many faults of some kinds and none of others.
-That matters because a third kind can hide a bug that needs two kinds at once (swarm testing; Groce
-et al., 2012).
+This matters because a bug that requires two kinds of fault can be masked by a third (swarm testing;
+Groce et al., 2012).
 """
 
 from dataclasses import dataclass, field, replace
@@ -30,13 +30,13 @@ CHANCES: Final = {
     "crash-before-call": "a node dies just before its call takes effect, which it never does",
     "crash-after-call": "a node dies just after its call took effect",
 }
-"""Faults of single messages and calls, each with a probability."""
+"""Per-message and per-call faults, each with a probability."""
 
 REJECTIONS: Final = {
     "append-rejected": "the order store rejects one append with a definite error",
     "call-rejected": "a store rejects one other call, such as the put of a blob",
 }
-"""More such faults, which only focused runs have."""
+"""Additional per-call faults, used only in focused runs."""
 
 TROUBLES: Final = {
     "halves": "the nodes split into two groups that cannot communicate",
@@ -87,30 +87,30 @@ class FailingCall(NamedTuple):
     """A call that gets no response. Store calls and messages between nodes are numbered."""
 
     number: int
-    """Starts at 1."""
+    """The number of the failing call, counted from 1."""
     takes_effect: bool
-    """Whether it still takes effect."""
+    """Whether the call takes effect despite the missing response."""
     is_for_good: bool
     """Whether all later calls fail too, until the faults end."""
 
 
 @dataclass(kw_only=True)
 class Plan:
-    """One run."""
+    """The parameters of one run."""
 
     design: str
     """The design that the nodes run, or the kind of run for brokers."""
     seed: int
     focus: str = ""
-    """The kind of a run that focuses on one area, such as compaction."""
+    """The area that the run focuses on, such as compaction; empty for a general run."""
     on_services: bool = True
     """Whether nodes use lin-kv and seq-kv. Otherwise they use in-memory stores (`journal` only)."""
     node_count: int = 3
     client_count: int = 10
     operation_interval_s: float = 0.1
-    """The mean pause of a client between two operations."""
+    """The mean pause between a client's operations."""
     call_timeout_s: float = 2.0
-    """The timeout of store calls. On the services it is always the default."""
+    """The timeout of store calls. Runs on lin-kv and seq-kv always use the default."""
     client_timeout_s: float = 5.0
     """How long a client waits for a reply while there are faults."""
     time_limit_s: float = 6.0
@@ -124,7 +124,7 @@ class Plan:
     intervals_s: dict[str, float] = field(default_factory=dict)
     """The mean interval of each enabled fault in `TROUBLES`."""
     trouble_s: float = 1.0
-    """How long a trouble lasts, on average."""
+    """The mean duration of a lasting fault."""
     failing_call: FailingCall | None = None
     """Set only by `tidings.simulator.faults.sweep`, never by a seed."""
     # Only for `journal`
@@ -138,7 +138,7 @@ class Plan:
     filled_slots: int = 0
     """Slots that are filled before the nodes start, so that pages end during the run."""
     upgraded_after_s: float = 0.0
-    """The time at which the last node of the former format level has left."""
+    """The time at which all nodes have been upgraded from `former_level`."""
     former_level: int = FIRST_LEVEL
     trims: bool = False
     """Whether pages have segments, which lets nodes trim. In-memory stores only."""
@@ -149,7 +149,7 @@ class Plan:
 
     @property
     def kind(self) -> str:
-        """Its name for `tidings sim --design`."""
+        """The name of this kind of run for `tidings sim --design`."""
         return self.focus or self.design
 
     @property
@@ -165,7 +165,7 @@ class Plan:
 
     @property
     def collects_orphans_soon(self) -> bool:
-        """Whether orphans are deleted within the time of a run."""
+        """Whether orphans are deleted before the run ends."""
         return self.collects_at_once and self.settings.collect_orphans_after_s <= ORPHANS_SOON_S
 
     @property
@@ -220,7 +220,7 @@ def _draw_journal(plan: Plan, rng: Random) -> None:
         plan.call_timeout_s = rng.choice((0.1, 0.5, 2.0))
     plan.inline_bytes_max = rng.choice((-1, -1, 2, 4096))
     plan.page_slots = rng.choice((16, 32, 64, PAGE_SLOTS))
-    # On the services, every starting node reads each slot with a separate call.
+    # On lin-kv, every starting node reads each slot with a separate call.
     if rng.random() < (0.2 if plan.on_services else 0.6):
         pages = rng.choice((1, 1, 1, 2))
         plan.filled_slots = pages * plan.page_slots - rng.randint(1, min(30, plan.page_slots))
@@ -230,8 +230,8 @@ def _draw_journal(plan: Plan, rng: Random) -> None:
         # Checkpoints and trims are frequent, so that a paused writer can miss both.
         plan.page_slots = rng.choice((8, 8, 16, 64, PAGE_SLOTS))
         plan.filled_slots = rng.choice((0, 1, 2)) * plan.page_slots + rng.randint(1, 7)
-        # Other nodes wait a limited time for the entry that names a blob. Nodes that linger, or
-        # without gossip learn late that a number is reserved, would always exceed it.
+        # Other nodes wait a limited time for the entry that references a blob. A writer would
+        # always miss that deadline if it lingers, or learns of its reservation late (no gossip).
         orphans_after_s_min = 5 * plan.settings.linger_s
         if not plan.settings.gossip:
             orphans_after_s_min = max(orphans_after_s_min, 2 * plan.settings.gap_patience_s)
@@ -254,7 +254,7 @@ def _draw_journal(plan: Plan, rng: Random) -> None:
 
 
 def _draw_cluster(plan: Plan, rng: Random) -> None:
-    """Draw newer options from a separate stream, so that older seeds keep their runs."""
+    """Draw newer options from a separate random stream, so that existing seeds are stable."""
     plan.intervals_s |= {name: rate for name in JOURNAL_TROUBLES if (rate := _draw_interval_s(rng))}
     plan.settings = replace(
         plan.settings,
@@ -286,11 +286,11 @@ def _draw_cluster(plan: Plan, rng: Random) -> None:
 
 
 def _draw_disks(plan: Plan, rng: Random) -> None:
-    """Draw the faults of single blobs, also from a separate stream."""
+    """Draw slow blob reads and the hardship, also from a separate random stream."""
     plan.slow_reads = rng.choice((0.0, 0.1, 0.5))
     plan.hardship = rng.choice(HARDSHIPS)
     if plan.hardship == "short-lives" and plan.trims:
-        # The default intervals are longer than such a life.
+        # The default intervals are longer than a node's lifetime under this hardship.
         usual = Settings()
         plan.settings = replace(
             plan.settings,

@@ -1,6 +1,6 @@
 """One simulated run, from its plan to its verdict.
 
-It has these phases:
+A run has these phases:
 
 - Nodes start, and clients work under faults.
 - All faults end. Every node must accept a record, and delayed calls arrive.
@@ -33,7 +33,7 @@ from tidings.simulator.world import N, World
 from tidings.testing.loop import SimLoop, new_loop
 
 CONVERGE_S: Final = 30.0
-"""Within this time after the last request, all nodes have folded the whole journal."""
+"""The time limit for all nodes to fold the whole journal after the last request."""
 
 QUIET_S: Final = 1.0
 """The length of pauses in the final phases."""
@@ -49,7 +49,7 @@ class Outcome:
     """The failure with its traceback; None if the run passed."""
     history: list[Event] = field(default_factory=list)
     events_before: int = 0
-    """How many events of the history are for records stored before the nodes started."""
+    """The number of history events for records that were stored before the nodes started."""
     simulated_s: float = 0.0
 
     @property
@@ -124,7 +124,7 @@ class _LogHandler(logging.Handler):
 
 @contextlib.contextmanager
 def _without_collector() -> Iterator[None]:
-    """Disable Python's garbage collector, which costs 10 % of a run to free a megabyte.
+    """Disable Python's garbage collector, which takes 10 % of the run time to free a megabyte.
 
     At the end only the youngest generation is collected. A full collection would cost another 10 %.
     """
@@ -185,7 +185,7 @@ async def trouble(world: World[N], extra_tasks: ExtraTasks = lambda _: ()) -> No
 async def main_phase(
     world: World[N], clients: Clients[N], extra_tasks: ExtraTasks = lambda _: ()
 ) -> None:
-    """Let clients work under the faults of the plan."""
+    """Run the client workload under the plan's faults."""
     async with asyncio.TaskGroup() as workers:
         for number in range(world.plan.client_count):
             context = world.context(f"c{number}")
@@ -195,7 +195,7 @@ async def main_phase(
 
 
 async def prove_service(world: World[N], clients: Clients[N]) -> None:
-    """Check that every node accepts a record, and wait for the last late call."""
+    """Check that every node accepts a record, and wait until all delayed calls have arrived."""
     async with asyncio.TaskGroup() as proofs:
         for node in world.nodes:
             name = f"proof {node.node_id}"
@@ -233,8 +233,8 @@ def check_same(who: str, found: Records, expected: Records) -> None:
 async def converge(world: World[N], judge: type[Reference] = Reference) -> None:
     """Wait until all nodes have folded the current journal, and compare their states.
 
-    Without gossip and with tiny pages, nodes may keep collecting the garbage that each other's
-    collections create. The journal then keeps growing, so each node is compared at its own slot.
+    Without gossip and with tiny pages, one node's garbage collection may keep creating garbage for
+    the others. The journal then keeps growing, so each node is compared at its own slot.
     """
     await asyncio.sleep(QUIET_S)
     auditor = world.auditor

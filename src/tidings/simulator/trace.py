@@ -26,7 +26,7 @@ class Trace:
         self.counts[kind] += 1
 
     def add(self, who: str, event: str, detail: object = "") -> None:
-        """Keep a line. Check `is_kept` first if the details are expensive."""
+        """Record a trace line. Check `is_kept` first if the details are expensive to compute."""
         if self.is_kept and len(self.lines) < LINES_MAX:
             self.lines.append(f"{self.now_s():12.6f}  {who:<8}  {event:<20}  {detail}".rstrip())
 

@@ -34,7 +34,7 @@ Pairs = Sequence[tuple[str, str]]
 
 
 def between(one: Sequence[str], other: Sequence[str]) -> Pairs:
-    """Return the pairs between two groups of hosts, in both directions."""
+    """Return all (sender, receiver) pairs between two groups of hosts, in both directions."""
     pairs = [(a, b) for a in one for b in other]
     return pairs + [(b, a) for a, b in pairs]
 
@@ -46,23 +46,23 @@ class SimNode:
         self.node_id = node_id
         self.clock = SimClock(asyncio.get_running_loop().time)
         self.life_count = 0
-        # None while it is down.
+        # None while the node is down.
         self.life: Life | None = None
 
     @property
     def log(self) -> Log | None:
-        """Its log, while it serves."""
+        """The node's log, or None while the node is not serving."""
         raise NotImplementedError
 
     @property
     def running_log(self) -> Log:
-        """Its log. Once all faults have ended, every node must have one."""
+        """The node's log. Once all faults have ended, every node must have one."""
         assert self.log is not None, f"{self.node_id} is down although all faults have ended"
         return self.log
 
     @property
     def running_life(self) -> Life:
-        """Its life. Once all faults have ended, every node must have one."""
+        """The node's current life. Once all faults have ended, every node must have one."""
         assert self.life is not None, f"{self.node_id} is down although all faults have ended"
         return self.life
 
@@ -78,7 +78,7 @@ class Links:
         self.cut: dict[tuple[str, str], None] = {}
 
     def repair(self) -> None:
-        """Deliver held-back messages that can pass now. By default they are lost."""
+        """Deliver held-back messages over repaired links. By default, cut links lose messages."""
 
 
 class World(ABC, Generic[N]):
@@ -103,7 +103,7 @@ class World(ABC, Generic[N]):
 
     @property
     def node_ids(self) -> list[str]:
-        """All nodes."""
+        """The ids of all nodes."""
         return [node.node_id for node in self.nodes]
 
     @property
@@ -113,11 +113,11 @@ class World(ABC, Generic[N]):
 
     @cached_property
     def backups(self) -> BackupJudge:
-        """The judge of the stored data."""
+        """The judge that verifies and backs up the stores."""
         return BackupJudge(self.storage, self.page_format, self.trace, self.plan.seed)
 
     def others(self, node: N) -> list[str]:
-        """Return all nodes but one."""
+        """Return the ids of all other nodes."""
         return [name for name in self.node_ids if name != node.node_id]
 
     def context(self, _client: str) -> contextvars.Context | None:
@@ -148,7 +148,7 @@ class World(ABC, Generic[N]):
         )
 
     def crash(self, node: N) -> None:
-        """Kill a node if it is up. Its calls that are on their way to a store still arrive."""
+        """Kill a node if it is up. Its in-flight store calls still arrive."""
         life = node.life
         if life is not None:
             self.trace.add(node.node_id, "dies")
@@ -156,7 +156,7 @@ class World(ABC, Generic[N]):
             life.task.cancel()
 
     def _end_life(self, node: N, life: Life) -> None:
-        """Forget a life that has ended."""
+        """Mark a life as ended, and its node as down."""
         node.life = None
         life.is_over = True
 

@@ -54,11 +54,11 @@ class BrokerLife(Life):
         self._loop = world.loop
         # Set to request a graceful shutdown.
         self.shutdown_requested = asyncio.Event()
-        # Whether it has joined the cluster.
+        # Whether the broker has joined the cluster.
         self.has_joined = False
         # Set once clients can connect.
         self.server: Serving | None = None
-        # Whether its host goes down with it.
+        # Whether the host goes down together with the broker.
         self.vanishes = False
 
     def pause(self) -> None:
@@ -118,12 +118,12 @@ class ClusterWorld(World[SimBroker]):
 
     @property
     def member_hosts(self) -> list[str]:
-        """The hosts of the members of the consumer group, which are clients as well."""
+        """The hosts of the consumer group's members; a subset of `client_hosts`."""
         return [f"g{number}" for number in range(self.plan.consumer_count)]
 
     @property
     def sharer_hosts(self) -> list[str]:
-        """The hosts of the members of the share group, which are clients as well."""
+        """The hosts of the share group's members; a subset of `client_hosts`."""
         return [f"s{number}" for number in range(self.plan.sharer_count)]
 
     # Lives --------------------------------------------------------------------------------------
@@ -216,7 +216,7 @@ class ClusterWorld(World[SimBroker]):
         life.task.add_done_callback(lambda _: ended.set(), context=self.loop.outside)
         await ended.wait()
         if life.is_over:
-            # It was killed, so errors during cancellation do not matter.
+            # The broker was killed, so errors during cancellation do not matter.
             if not life.task.cancelled():
                 life.task.exception()
             return
@@ -227,7 +227,7 @@ class ClusterWorld(World[SimBroker]):
         await self._restart(broker)
 
     def _check_end(self, broker: SimBroker, life: BrokerLife, error: BaseException) -> None:
-        """A broker may exit by itself only if it cannot reach its stores at startup."""
+        """Fail unless the broker exited because it could not reach its stores at startup."""
         is_known = all(isinstance(leaf, Unavailable | Indeterminate) for leaf in _leaves(error))
         if not is_known or life.has_joined:
             raise AssertionError(f"{broker.node_id} ended by itself: {error!r}") from error
@@ -257,7 +257,7 @@ class ClusterWorld(World[SimBroker]):
 
 
 class _WatchedMembership:
-    """Wraps a broker's cluster membership, to pass its log to a callback before it is used."""
+    """Wraps a broker's cluster membership, to pass the log to a callback before first use."""
 
     def __init__(self, around: ClusterMembership, watch: Callable[[Log], None]) -> None:
         self._membership = around

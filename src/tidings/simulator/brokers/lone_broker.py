@@ -28,7 +28,7 @@ class NoAnswer(Exception):
 
 
 class _NoPeers:
-    """The peers of a single node."""
+    """The peer list of a node that has no other peers."""
 
     def __init__(self, node_id: str) -> None:
         self.node_id = node_id

@@ -1,4 +1,4 @@
-"""Simulated processes, and a loop that knows which of them each callback belongs to.
+"""Simulated processes, and an event loop that tracks which process owns each callback.
 
 A task inherits the context variables of the task that creates it, and so do its callbacks. So the
 loop can hold back all callbacks and timers of a process, as SIGSTOP does, and it knows which
@@ -23,7 +23,7 @@ class Process:
     def __init__(self, host: str) -> None:
         self.host = host
         self.is_stopped = False
-        # Whether it has ended; it has no effect any more.
+        # Whether the process has ended and can no longer have any effect.
         self.is_over = False
         # All of its code runs with these context variables.
         self.context = contextvars.copy_context()
@@ -42,7 +42,7 @@ ProtocolFactory = Callable[[], asyncio.BaseProtocol]
 
 
 class Listening(Protocol):
-    """Replaces a listening socket and its server."""
+    """A stand-in for a listening socket and its server."""
 
     def serve(self, factory: ProtocolFactory) -> None:
         """Accept connections from now on."""
@@ -57,7 +57,7 @@ Connect = Callable[
 
 
 class ProcessLoop(SimLoop):
-    """A loop of several processes, with a network between them."""
+    """An event loop that runs several simulated processes, connected by a network."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -85,7 +85,7 @@ class ProcessLoop(SimLoop):
         self._ready.extend(held)
 
     def cancel_all(self) -> None:
-        """See `SimLoop`; paused processes are resumed for that."""
+        """See `SimLoop`; paused processes are resumed first."""
         self.is_ending = True
         for process in list(self._stopped):
             self.resume(process)
@@ -112,5 +112,5 @@ class ProcessLoop(SimLoop):
 
 
 def new_process_loop() -> ProcessLoop:
-    """Return a loop at time 0."""
+    """Return a new event loop at virtual time 0."""
     return ProcessLoop()  # type: ignore[abstract]  # see `tidings.testing.loop.new_loop`

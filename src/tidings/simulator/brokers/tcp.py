@@ -1,9 +1,9 @@
 """TCP on virtual time: byte streams between simulated processes.
 
-Bytes arrive in order, but late, split differently, or never, and the sender learns of a loss late
-or never. A cut link holds bytes back until it is repaired or the sender times out. When a process
-ends, its connections are reset. If its host is gone too, the peer notices only when it sends
-something after the host has returned (a half-open connection).
+Bytes arrive in order, but may be delayed, split into different segments, or lost. The sender learns
+of a loss late or never. A cut link holds bytes back until it is repaired or the sender times out.
+When a process ends, its connections are reset. If its host is gone too, the peer notices only when
+it sends something after the host has returned (a half-open connection).
 """
 
 import asyncio
@@ -19,10 +19,10 @@ from tidings.simulator.trace import Trace
 from tidings.simulator.world import Links
 
 GIVE_UP_S: Final = 6.0
-"""After this time without an acknowledgement a side closes its connection."""
+"""How long an endpoint waits for an acknowledgement before it closes the connection."""
 
 BUFFER_BYTES: Final = 64 * 1024
-"""The maximum bytes in flight. Further bytes wait in the sender's process."""
+"""The maximum number of bytes in flight. Further bytes wait in the sender's write buffer."""
 
 FIRST_PORT: Final = 40_000
 """The first ephemeral port."""
@@ -61,7 +61,7 @@ class SimTransport(asyncio.Transport):
         # Bytes that arrived while reading was paused.
         self._unread: deque[bytes | _End] = deque()
 
-    # What protocols ask for ---------------------------------------------------------------------
+    # Called by protocols ------------------------------------------------------------------------
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
         """See `asyncio`."""
@@ -123,10 +123,10 @@ class SimTransport(asyncio.Transport):
         while self._is_reading and self._unread:
             self._hand_over(self._unread.popleft())
 
-    # What the network does ----------------------------------------------------------------------
+    # Called by the network ----------------------------------------------------------------------
 
     def lose(self, error: OSError | None) -> None:
-        """End this side; it neither sends nor receives any more."""
+        """Mark the connection as lost, so that this endpoint stops sending and receiving."""
         if self.is_lost:
             return
         self.is_lost = self._is_closing = True
@@ -162,7 +162,7 @@ class SimTransport(asyncio.Transport):
             self.close()
 
     def note_read(self, size_bytes: int) -> None:
-        """Make room for further bytes, because the other side has read some."""
+        """Free write buffer space after the peer has read `size_bytes` bytes."""
         self._stream.size_bytes -= size_bytes
         if self._is_full and not self.get_write_buffer_size() and not self.is_lost:
             self._is_full = False
@@ -233,7 +233,7 @@ class _Stream:
 
 
 class TcpListening:
-    """Replaces a listening socket and its server."""
+    """A stand-in for a listening socket and its server."""
 
     def __init__(self, network: "TcpNetwork", process: Process, address: Address) -> None:
         self.process = process
@@ -256,18 +256,18 @@ class TcpListening:
 
 
 class TcpNetwork(Links):
-    """All connections."""
+    """The simulated network, with all connections and listening sockets."""
 
     def __init__(self, loop: ProcessLoop, weather: TcpWeather, trace: Trace) -> None:
         super().__init__()
         self.loop = loop
         self.weather = weather
         self.trace = trace
-        # Hosts that are gone and answer nothing.
+        # Hosts that are down and do not respond at all.
         self.vanished: dict[str, None] = {}
         self.listening: dict[Address, TcpListening] = {}
         self._ends: dict[SimTransport, None] = {}
-        # For each transport with a held-back stream: since when, and the callback that resumes it.
+        # For each transport with a held-back stream: when it stalled, and the resume callback.
         self._held_back: dict[SimTransport, tuple[float, Callable[[], object]]] = {}
         self._next_port = FIRST_PORT
         loop.connect = self.connect
@@ -277,7 +277,7 @@ class TcpNetwork(Links):
         self.loop.call_later(delay_s, do, context=self.loop.outside)
 
     def reset_soon(self, end: SimTransport) -> None:
-        """Reset a side whose other side is gone."""
+        """Schedule a reset for an endpoint whose peer is gone."""
         self.call_later(self.weather.segment_delay_s(), partial(end.lose, _reset()))
 
     def passes(self, source: str, receiver: str) -> bool:
@@ -376,7 +376,7 @@ class TcpNetwork(Links):
     # Trouble ------------------------------------------------------------------------------------
 
     def hold_back(self, sender: SimTransport, resume: Callable[[], object]) -> None:
-        """Hold back a stream until it can pass, or its sender gives up."""
+        """Hold back a stream until its link is repaired or its sender times out."""
         now = self.loop.time()
         self.trace.count("message-cut-off")
         self._held_back[sender] = (now, resume)
@@ -390,7 +390,7 @@ class TcpNetwork(Links):
             sender.lose(TimeoutError(errno.ETIMEDOUT, "no answer"))
 
     def repair(self) -> None:
-        """Continue the held-back streams whose links are up."""
+        """Resume the held-back streams whose links are up."""
         for sender in list(self._held_back):
             if self.passes(sender.process.host, sender.peer.process.host):
                 _, resume = self._held_back.pop(sender)
@@ -410,12 +410,12 @@ class TcpNetwork(Links):
                 self.reset_soon(end.peer)
 
     def come_back(self, host: str) -> None:
-        """Let a host answer again."""
+        """Make a vanished host reachable again."""
         self.vanished.pop(host, None)
         self.repair()
 
     def forget(self, end: SimTransport) -> None:
-        """Drop a side that has ended."""
+        """Stop tracking a closed endpoint."""
         self._ends.pop(end, None)
 
 

@@ -1,6 +1,6 @@
 """An order store that also notifies brokers of filled slots.
 
-It works like a watch of etcd. Most notifications come soon and with the entry; some come late,
+It works like an etcd watch. Most notifications arrive promptly with the entry; some arrive late,
 without the entry, or never. A watch that restarts after a compaction only reports the newest slot.
 """
 
@@ -25,13 +25,13 @@ from tidings.types import Slot
 LATE_S_MAX: Final = 3.0
 
 BARE_SHARE: Final = 0.1
-"""The share of notifications without their entry."""
+"""The fraction of notifications that omit the entry."""
 
 Notify = Callable[[Slot, bytes | None], None]
 
 
 class Watches:
-    """All watches of the slots, and the faults of their notifications."""
+    """Notifies watching processes of filled slots, and injects notification faults."""
 
     def __init__(self, plan: Plan, loop: ProcessLoop, trace: Trace) -> None:
         self._rng = Random(f"{plan.seed}/watches")
@@ -47,7 +47,7 @@ class Watches:
         self._blind: dict[Process, None] = {}
 
     def heal(self) -> None:
-        """Let all notifications arrive soon."""
+        """End all notification and heartbeat faults."""
         self._chances = dict.fromkeys(self._chances, 0.0)
         self.unheard.clear()
         for process in list(self._blind):
@@ -103,7 +103,7 @@ class Watches:
 
 
 class WatchedSlots:
-    """Slots in memory that notify their watches."""
+    """Patches the in-memory order store to notify the watches after each append."""
 
     def __init__(self, storage: MemoryStorage, watches: Watches) -> None:
         self._append = storage.order.append
@@ -119,7 +119,7 @@ class WatchedSlots:
 
 
 class WatchedOrderStore(FaultyOrderStore):
-    """The order store of one process."""
+    """One process's view of the order store, with slot notifications."""
 
     def __init__(
         self,

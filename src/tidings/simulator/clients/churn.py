@@ -14,10 +14,10 @@ from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
 from tidings.types import Offset, TopicPartition
 
 CHURN: Final = ("churn-0", "churn-1")
-"""Topics whose records are deleted, and that are deleted themselves."""
+"""Topics that clients truncate and delete."""
 
 KEPT: Final = "kept"
-"""A topic with retention. No client deletes from it."""
+"""A topic with size-based retention. No client deletes its records."""
 
 KEPT_BYTES: Final = 40
 
@@ -34,7 +34,7 @@ READS_PER_S: Final = 20.0
 """The rate of each node's reader while it is not blocked."""
 
 CALL_S: Final = 3.0
-"""After this time an operation is abandoned."""
+"""The timeout of an operation."""
 
 FETCH_BYTES_MAX: Final = 200
 
@@ -91,7 +91,7 @@ async def _operate(world: NodeWorld, log: Log, topic: str, rng: Random) -> None:
 
 
 async def read_all_retained(world: NodeWorld, node: EngineNode) -> None:
-    """Read the whole topic through one node, and note the records."""
+    """Read the whole `STAYS` topic through one node, and pass the records to the auditor."""
     name = TopicPartition(STAYS, 0)
     topic = node.running_log.state.topics.get(STAYS)
     offset = Offset(0)
@@ -102,7 +102,7 @@ async def read_all_retained(world: NodeWorld, node: EngineNode) -> None:
 
 
 async def _read(world: NodeWorld, log: Log, name: TopicPartition, rng: Random) -> None:
-    """Read from a random offset, and note the records."""
+    """Read from a random offset, and pass the records to the auditor."""
     before = log.state.topics.get(name.topic)
     start, end = log.state.log_start_offset(name), log.state.end_offset(name)
     if before is None or start >= end:

@@ -1,7 +1,7 @@
-"""The clients of a simulated run, which perform the kafka workload and finally require progress.
+"""The clients of a simulated run, which run the kafka workload and the final liveness checks.
 
-The workload is the workbench's, which follows Maelstrom's. `node_clients` speak Maelstrom's
-protocol, and `cluster_clients` Kafka's.
+The workload comes from the workbench and is modeled on Maelstrom's. `node_clients` use the
+Maelstrom protocol, and `cluster_clients` use the Kafka protocol.
 """
 
 import asyncio
@@ -21,12 +21,12 @@ SERVE_S: Final = 30.0
 """After all faults have ended, every node accepts a record within this time."""
 
 READ_S: Final = 60.0
-"""After that, every node returns all acknowledged records within this time."""
+"""In the final read, every node returns all acknowledged records within this time."""
 
 RETRY_S: Final = 0.1
 
 FIRST_PROOF: Final = 1_000_000
-"""The first message that is sent after all faults have ended."""
+"""Messages that are sent after all faults have ended are numbered from this value."""
 
 Records = dict[str, dict[int, Json]]
 """Messages by key and offset."""
@@ -56,12 +56,12 @@ class Clients(ABC, Generic[N]):
         return self._process
 
     def observe(self, event: Event) -> None:
-        """Learn from a completed operation."""
+        """Update the workload with the result of a completed operation."""
         self._workload.observe(event)
 
     @abstractmethod
     def _connect(self, rng: Random, timeout_s: float, node: N | None = None) -> RecordedClient:
-        """Return a new client for one node, or for any."""
+        """Return a new client for `node`, or for any node if it is None."""
 
     # The main phase -----------------------------------------------------------------------------
 
@@ -112,7 +112,7 @@ class Clients(ABC, Generic[N]):
         """Read everything from the beginning through a node.
 
         Raises:
-            AssertionError: It did not return every acknowledged record within `READ_S`.
+            AssertionError: The node did not return every acknowledged record within `READ_S`.
         """
         rng = Random(f"{self._plan.seed}/reader/{node.node_id}")
         async with within(READ_S, f"{node.node_id} returns all acknowledged records"):

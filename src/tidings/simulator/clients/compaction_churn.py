@@ -47,10 +47,10 @@ CHANGES_PER_S: Final = 10.0
 """The rate of each client while it is not blocked."""
 
 CALL_S: Final = 4.0
-"""After this time a change or a read is abandoned."""
+"""The timeout of a change or a read."""
 
 REFILLS: Final = 5
-"""How many appends follow when the topic is recreated. Each has several batches."""
+"""The number of appends after the topic is recreated. Each has one or more batches."""
 
 TIMEOUT_MS: Final = 1_000
 """The transaction timeout."""
@@ -58,7 +58,7 @@ TIMEOUT_MS: Final = 1_000
 FETCH_BYTES_MAX: Final = 300
 
 ABORT: Final = b"\x00\x00\x00\x00"
-"""The key of the record in the marker of an aborted transaction."""
+"""The control record key of an abort marker."""
 
 
 COMPACTION: Final = "compaction"
@@ -68,7 +68,7 @@ COMPACTION: Final = "compaction"
 def draw_compaction(seed: int) -> Plan:
     """Return a plan with frequent compaction, and few faults that delay it.
 
-    Unlike other runs, it does not wait until all garbage is collected.
+    Unlike other runs, this run does not wait until all garbage is collected.
     """
     while not (plan := draw_nodes("journal", seed)).trims:
         seed += 2**32
@@ -134,7 +134,7 @@ async def _operate(world: NodeWorld, node: EngineNode, log: Log, rng: Random) ->
 
 
 def _draw_batch(rng: Random, producer: tuple[int, int, int] = NO_PRODUCER) -> tuple[bytes, int]:
-    """Return a batch, and how many records it has."""
+    """Return a random batch and its record count."""
     values = (None, b"%d" % rng.getrandbits(20), b"%d" % rng.getrandbits(20))
     records = [
         RecordFields(0, rng.choice(KEYS), rng.choice(values), ()) for _ in range(rng.randint(1, 3))
@@ -168,7 +168,7 @@ async def _append_in_transaction(
 
 
 async def read_compacted(world: NodeWorld, log: Log) -> None:
-    """Read the topic from its beginning through one node, and note the records."""
+    """Read the topic from its beginning through one node, and pass the records to the auditor."""
     name = TopicPartition(COMPACTED, 0)
     topic, partition = log.state.topics.get(COMPACTED), log.state.partitions.get(name)
     if topic is None or partition is None:

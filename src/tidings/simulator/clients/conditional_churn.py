@@ -1,9 +1,9 @@
 """Makes conditional changes alongside the workload.
 
-Each writer appends a record that contains the expected end offset, on condition that this is the
-end. It also increments a counter in a shared document, on condition that the document has not
-changed. So each record contains its own offset, and no two writers get the same counter value
-(A10).
+Each writer appends a record that contains the expected end offset, on condition that the partition
+still ends there. It also increments a counter in a shared document, on condition that the document
+has not changed. So each record contains its own offset, and no two writers get the same counter
+value (A10).
 """
 
 import asyncio
@@ -22,7 +22,7 @@ CHANGES_PER_S: Final = 20.0
 """The rate per node while the client is not blocked."""
 
 CALL_S: Final = 3.0
-"""After this time a change is abandoned."""
+"""The timeout of a change."""
 
 FETCH_BYTES_MAX: Final = 200
 

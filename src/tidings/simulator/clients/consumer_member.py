@@ -18,16 +18,16 @@ from tidings.simulator.judges.group_judge import GroupJudge
 _JOINS: Final = 0
 
 SLOW_SHARE: Final = 0.2
-"""How often a member is slow to give up partitions."""
+"""The probability that a heartbeat delays reporting the partitions that a member has given up."""
 
 
 def joins(epoch: int) -> bool:
-    """Whether a heartbeat of this epoch joins the group."""
+    """Whether a heartbeat with this member epoch is a join request."""
     return epoch == _JOINS
 
 
 class ConsumerMember(GroupMember):
-    """One consumer, across its memberships."""
+    """A consumer that uses the KIP-848 protocol, and rejoins whenever it loses its membership."""
 
     def __init__(self, world: ClusterWorld, judge: GroupJudge, host: str) -> None:
         super().__init__(world, judge, host)
@@ -73,12 +73,12 @@ class ConsumerMember(GroupMember):
         return response
 
     def _sends_owned_now(self) -> bool:
-        """Whether this heartbeat lists the owned partitions. Slow members delay that."""
+        """Whether this heartbeat lists the owned partitions. Slow members report them later."""
         is_slow = not joins(self._generation) and self._delays.random() < SLOW_SHARE
         return self._sends_owned and not is_slow
 
     def _assigned(self, answer: Entity) -> list[int] | None:
-        """Return the partitions that it may read from now on; None if they did not change."""
+        """Return the member's new assignment, or None if it is unchanged."""
         if answer.assignment is None:
             return None
         assigned: list[int] = []
@@ -97,7 +97,7 @@ class ConsumerMember(GroupMember):
         new = [partition for partition in assigned if partition not in self._positions]
         self._positions = {key: at for key, at in self._positions.items() if key in assigned}
         self._committed = {key: at for key, at in self._committed.items() if key in assigned}
-        # Until it has the committed offsets, it reads none of the new partitions and keeps
+        # Until the member has the committed offsets, it reads none of the new partitions and keeps
         # requesting the assignment.
         self._sends_all_fields = self._sends_owned = True
         begins = await self._committed_offsets(new)

@@ -27,9 +27,9 @@ CALL_TIMEOUT_S: Final = 2.0
 
 
 async def commit_eagerly(world: NodeWorld) -> None:
-    """Run such transactions through any node, until cancelled."""
+    """Commit transactions with a batch still queued, through random nodes, until cancelled."""
     if world.plan.settings.lanes > 1:
-        # Several lanes promise no order.
+        # Ordering is not guaranteed across lanes.
         return
     rng = Random(f"{world.plan.seed}/eager")
     while True:

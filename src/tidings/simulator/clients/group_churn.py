@@ -1,7 +1,7 @@
 """Creates, uses and deletes groups alongside the workload.
 
-A commit's metadata identifies the group document that it is based on. At the end, this is compared
-with the group's document when the commit took effect (A8).
+A commit's metadata identifies the group document that it is based on. At the end of the run, that
+document is compared with the one that was current when the commit took effect (A8).
 """
 
 import asyncio
@@ -51,7 +51,7 @@ async def _operate(log: Log, held: tuple[int, str] | None, rng: Random) -> tuple
     version, text = held
     if rng.random() < 0.3:
         await log.delete_group(GROUP, version=version)
-        # The node that deleted it may learn of that late.
+        # The node may keep using the group for a while after deleting it.
         return held if rng.random() < 0.5 else None
     details = {NAME: (-1, text)}
     offsets = {NAME: Offset(0)}

@@ -1,7 +1,7 @@
 """A member of a simulated consumer group, which joins, reads its partitions and commits.
 
-After a commit of unknown outcome a member joins again as a new one: the commit may still arrive,
-and only a new generation certainly refuses it.
+If the outcome of a commit is unknown, the consumer rejoins as a new member: the commit may still
+arrive, and only a new generation is guaranteed to fence it.
 """
 
 import asyncio
@@ -30,19 +30,19 @@ ROUND_S: Final = 0.4
 """The longest pause between two rounds of fetch, heartbeat and commit."""
 
 SLEEP_SHARE: Final = 0.02
-"""The share of rounds after which a member is silent for longer than its session."""
+"""The fraction of rounds in which a member stalls, often beyond its session timeout."""
 
 COMMIT_AGAIN_SHARE: Final = 0.7
-"""How often a member repeats a commit."""
+"""The probability that a member commits unchanged offsets again."""
 
 POLL_S: Final = 1.5
-"""The longest pause of an observer between two requests."""
+"""The longest pause between an observer's requests."""
 
 OBSERVER_TIMEOUT_S: Final = 10.0
 """An observer's request timeout, which outlasts most pauses of a broker."""
 
 COORDINATOR_SHARE: Final = 0.7
-"""The share of offset requests that go to the coordinator; any broker can answer them."""
+"""The fraction of OffsetFetch requests sent to the coordinator; any broker can serve them."""
 
 
 class GroupRequestError(Exception):
@@ -54,7 +54,7 @@ class GroupRequestError(Exception):
 
 
 class GroupMember:
-    """One consumer, across its memberships."""
+    """A consumer that uses the classic protocol, and rejoins whenever it loses its membership."""
 
     def __init__(self, world: ClusterWorld, judge: GroupJudge, host: str) -> None:
         plan = world.plan
@@ -64,13 +64,13 @@ class GroupMember:
         self._rng = Random(f"{plan.seed}/{host}")
         self._session_s = plan.session_ms / 1000
         self._calls = KafkaCaller(plan.client_timeout_s)
-        # Separate, as in Kafka's clients: on one connection a heartbeat would wait for the
-        # preceding fetch.
+        # Fetches use separate connections, as in Kafka's clients. Otherwise a heartbeat would wait
+        # for the preceding fetch.
         self._fetches = KafkaCaller(plan.client_timeout_s)
         self._coordinator: str | None = None
         self._member_id = ""
         self._generation = -1
-        # The next offset to read of each owned partition, and the committed one.
+        # The position and the committed offset of each owned partition.
         self._positions: dict[int, int] = {}
         self._committed: dict[int, int] = {}
 
@@ -206,7 +206,7 @@ class GroupMember:
         if not beats.cancelled():
             raise beats.result()
         for key, pairs in fetched.items():
-            # A heartbeat may have taken the partition away meanwhile, and even given it back.
+            # A heartbeat may have revoked the partition meanwhile, and even reassigned it.
             if self._positions.get(int(key)) == wanted[key]:
                 self._positions[int(key)] = pairs[-1][0] + 1
 
@@ -284,7 +284,7 @@ async def _committed_offsets(
     """Fetch committed offsets from a broker, which need not be the coordinator.
 
     Raises:
-        NoAnswer, GroupRequestError: It returned no offsets.
+        NoAnswer, GroupRequestError: The broker did not respond, or returned an error.
     """
     floor = dict(judge.known)
     response = await calls.ask(

@@ -1,4 +1,4 @@
-"""A process of the kafka workload as a Kafka client that keeps its own offsets.
+"""A Kafka client that acts as one process of the kafka workload and tracks its own offsets.
 
 Half of the processes are idempotent producers: after a timeout or a retriable error they resend the
 batch to any broker until it is acknowledged. The others try once.
@@ -28,13 +28,13 @@ PRODUCE_TIMEOUT_MS: Final = 1_000
 PARTITION_BYTES_MAX: Final = 2_000
 
 PREFERRED_SHARE: Final = 0.7
-"""The share of requests that go to the leader; any broker must accept them."""
+"""The fraction of requests that go to the leader; any broker must accept them."""
 
 NOT_DONE: Final = (
     ErrorCode.kafka_storage_error,
     ErrorCode.unknown_topic_or_partition,
     ErrorCode.not_leader_or_follower,
-    # An earlier batch of the producer was refused, and has to come first.
+    # An earlier batch of the producer was rejected, and must be stored first.
     ErrorCode.not_enough_replicas,
 )
 """Errors after which a record is certainly not stored."""
@@ -51,12 +51,12 @@ class _Failed(Exception):
 
 
 class KafkaProcess:
-    """One process of the history."""
+    """A Kafka client that appears as one process in the history."""
 
     def __init__(
         self, world: ClusterWorld, rng: Random, timeout_s: float, only: str | None = None
     ) -> None:
-        """Use all brokers, or only one."""
+        """Use only the broker named by `only`, or all brokers if it is None."""
         self._world = world
         self._rng = rng
         self._only = only
@@ -64,13 +64,13 @@ class KafkaProcess:
         self._is_idempotent = rng.random() < 0.5
         self._producer: tuple[int, int] | None = None
         self._sequences: dict[str, int] = {}
-        # The next offset to read of each assigned key.
+        # The next offset to read for each assigned key.
         self._offsets: dict[str, int] = {}
         # The host of each partition's leader, according to the metadata.
         self._leaders: dict[str, str] = {}
 
     def close(self) -> None:
-        """End the client."""
+        """Close the client's connections."""
         self._calls.close()
 
     async def perform(self, operation: Operation) -> Completion:

@@ -1,7 +1,7 @@
 """The producer of a loop in `transaction_churn`, which acts as an older or a newer client.
 
 A newer client (KIP-890) gets a new epoch at the end of each transaction, and restarts its sequence
-numbers at 0. An older one keeps its epoch and sequence numbers, and adds its partitions before
+numbers at 0. An older client keeps its epoch and sequence numbers, and adds its partitions before
 writing to them.
 """
 
@@ -22,12 +22,12 @@ TRIES: Final = 3
 
 
 def committed_number(log: Log, name: str) -> int:
-    """Return the next number of a loop, as far as a node knows."""
+    """Return a loop's next number, which is its committed offset in this node's state."""
     return int(log.state.committed_offset(name, TopicPartition(name, 0)) or 0)
 
 
 class LoopProducer:
-    """Writes the next numbers of a loop. After a method has raised it must not be used again."""
+    """Writes the next numbers of a loop. It must not be reused after any method raises."""
 
     def __init__(self, name: str, held: Identity, next_number: int, *, is_new: bool) -> None:
         self._name = name
@@ -43,7 +43,7 @@ class LoopProducer:
     async def register(
         cls, log: Log, clock: Clock, name: str, *, is_new: bool, timeout_ms: int
     ) -> "LoopProducer":
-        """Continue a loop where its last producer ended."""
+        """Register a new producer that resumes the loop where the previous one stopped."""
         held = await TransactionCoordinator(log, clock).register(name, timeout_ms)
         # No earlier producer can change the offset from now on.
         await log.barrier()
@@ -53,7 +53,7 @@ class LoopProducer:
     async def write(self, log: Log, *, replays_end: bool = False) -> None:
         """Write the next number and commit it as the group's offset, in an open transaction.
 
-        With `hears_late`, the request that ended the last transaction arrives again.
+        With `replays_end`, the request that ended the previous transaction is delivered again.
         """
         claim = InTransaction(self._name, *self._held, joins=True)
         if not self._is_new:
@@ -73,7 +73,7 @@ class LoopProducer:
         )
 
     async def end(self, log: Log, clock: Clock, *, is_commit: bool) -> None:
-        """End the transaction, and take the epoch for the next one."""
+        """End the transaction, and adopt the epoch for the next one."""
         known = log.state.transactions.by_id.get(self._name)
         if known is not None and known.status is Status.OPEN and known.identity == self._held:
             data = Inline(marker(*self._held, is_commit=is_commit, now_ms=clock.now_ms()))
@@ -100,7 +100,7 @@ class LoopProducer:
 
 
 async def _surely_append(log: Log, batch: NewBatch) -> None:
-    """Append a batch; repeat it if the outcome is unknown."""
+    """Append a batch; retry if the outcome is unknown."""
     for attempt in range(TRIES):
         try:
             (outcome,) = await log.append_all([batch])

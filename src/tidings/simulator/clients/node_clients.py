@@ -17,7 +17,7 @@ from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
 from tidings.types import Json, TopicPartition
 
 ASK_END_SHARE: Final = 0.02
-"""The share of operations before which a client queries a partition's end offset."""
+"""The fraction of operations before which a client queries a partition's end offset."""
 
 MESSAGES_PER_KEY: Final = 64
 
@@ -32,7 +32,7 @@ class Promises:
 
 
 class _CheckedConnection(Connection):
-    """Checks the committed offsets in answers (A4), and counts requests by their outcome."""
+    """Checks the committed offsets in replies (A4), and counts requests by their outcome."""
 
     def __init__(self, world: NodeWorld, node_id: str, promises: Promises) -> None:
         super().__init__(world.network, node_id)
@@ -103,7 +103,7 @@ class NodeClients(Clients[EngineNode]):
             await self._ask_end(client.node, str(rng.randrange(10)))
 
     async def _ask_end(self, node: EngineNode, key: str) -> None:
-        """Check that a barrier covers every acknowledged record; it is not in the history."""
+        """Check that a barrier covers every acknowledged record, without adding to the history."""
         floor = self.promises.ends.get(key, 0)
         log = node.reachable_log
         if log is None:
@@ -119,7 +119,7 @@ class NodeClients(Clients[EngineNode]):
 
 
 class _Client(RecordedClient):
-    """One process of the history, which talks to one node."""
+    """A client of one node, which appears as one process in the history."""
 
     def __init__(
         self,
@@ -135,5 +135,5 @@ class _Client(RecordedClient):
 
     def can_continue_after(self, event: Event) -> bool:
         """See `RecordedClient`."""
-        # A poll whose commit was refused has advanced, so its records would look skipped.
+        # A poll advances the position even if its commit is refused, so records would look skipped.
         return event.type == "ok" or (event.type == "fail" and event.f != "poll")

@@ -69,7 +69,7 @@ class Mode(Enum):
 
 
 class Library(Enum):
-    """The client whose reasoning a producer follows."""
+    """The client library whose response handling a producer imitates."""
 
     LIBRDKAFKA = "librdkafka"
     """Reports the earlier batches of a partition as delivered when a later one succeeds."""
@@ -83,7 +83,7 @@ class _Batch(NamedTuple):
 
 
 class PipeliningProducer:
-    """One producer id. It retries until every batch is delivered, unless it is `Mode.PLAIN`."""
+    """A producer that retries until every batch is delivered, except in `Mode.PLAIN`."""
 
     def __init__(self, world: ClusterWorld, judge: DeliveryJudge, name: str, mode: Mode) -> None:
         self._world = world
@@ -213,7 +213,7 @@ class PipeliningProducer:
     # Batches ------------------------------------------------------------------------------------
 
     async def _deliver(self, partitions: Sequence[int]) -> list[RecordId]:
-        """Send one batch for each item, and retry until all are delivered."""
+        """Send one batch for each item of `partitions`, and retry until all are delivered."""
         batches = [self._new_batch(partition) for partition in partitions]
         for batch in batches:
             self._pending.setdefault(batch.record.partition, []).append(batch)
@@ -223,7 +223,7 @@ class PipeliningProducer:
             except Disconnected:
                 self._disconnect()
             if self._mode is Mode.PLAIN and self._pending:
-                # Its next records would have no defined order with those that may still arrive.
+                # Take a new name, because later records are unordered relative to abandoned ones.
                 self._pending.clear()
                 self._name += "+"
             if not self._pending:
@@ -274,7 +274,7 @@ class PipeliningProducer:
                 )
 
     def _handle(self, batch: _Batch, code: ErrorCode, offset: int) -> None:
-        """Draw the client's conclusions from the response for one batch."""
+        """Handle the response for one batch as the imitated client library would."""
         queue = self._pending[batch.record.partition]
         earlier = queue[: queue.index(batch)]
         if code is not ErrorCode.none:

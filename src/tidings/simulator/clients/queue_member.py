@@ -1,6 +1,6 @@
 """A member of a simulated share group (KIP-932).
 
-`judges.queue_judge` checks what it sees.
+`judges.queue_judge` checks the responses that the member receives.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ from tidings.simulator.judges.queue_judge import QueueJudge
 GROUP: Final = "queue"
 
 DELIVERIES_MAX: Final = 10
-"""How often the group delivers a record."""
+"""The group's delivery count limit."""
 
 PAUSE_S: Final = 0.4
 """The longest pause between two requests."""
@@ -32,25 +32,25 @@ CROWD_PAUSE_S: Final = 0.05
 ACCEPT, RELEASE = 1, 2
 
 RELEASE_SHARE: Final = 0.1
-"""The share of acknowledgements that release records while faults last."""
+"""The fraction of acknowledgements that release records while faults last."""
 
 CROWD_RELEASE_SHARE: Final = 0.3
-"""The same share if all members read one partition."""
+"""Replaces `RELEASE_SHARE` if all members read one partition."""
 
 DIES_SHARE: Final = 0.02
-"""How often a member is replaced without leaving."""
+"""The probability per round that a member is replaced without leaving the group."""
 
 SLOW_SHARE: Final = 0.05
-"""How often a member pauses for long enough that its locks may expire."""
+"""The probability per round that a member stalls, so that its record locks may expire."""
 
 ACK_RETRY_SHARE: Final = 0.7
-"""How often a member repeats an acknowledgement that got no answer."""
+"""The probability that a member retries an acknowledgement that got no response."""
 
 _GROUP_RESOURCE = 32
 
 
 class QueueMember:
-    """A succession of share consumers."""
+    """A share consumer that is replaced by a new member whenever it dies."""
 
     def __init__(self, world: ClusterWorld, judge: QueueJudge, host: str) -> None:
         self._world = world
@@ -82,7 +82,7 @@ class QueueMember:
             if not self._world.is_healed:
                 if self._rng.random() < DIES_SHARE:
                     if self._rng.random() < 0.5:
-                        # Its connections end with it, which frees its records at once.
+                        # Closing the member's connections releases its records immediately.
                         self._calls.close()
                     self._begin()
                 if self._rng.random() < SLOW_SHARE:
@@ -220,7 +220,7 @@ class QueueMember:
 
 
 async def configure_queue(world: ClusterWorld) -> None:
-    """Let the group read from the start, before any faults begin."""
+    """Configure the share group to read from the earliest offset. Runs before any faults begin."""
     configs = {
         "share.auto.offset.reset": "earliest",
         "share.record.lock.duration.ms": str(world.plan.session_ms),
@@ -249,7 +249,7 @@ async def configure_queue(world: ClusterWorld) -> None:
 
 
 async def await_empty_queue(world: ClusterWorld, ends: Mapping[str, int]) -> None:
-    """Wait until the group has finished all records up to these ends."""
+    """Wait until the group has processed all records below these end offsets."""
     calls = KafkaCaller(world.plan.client_timeout_s)
     while True:
         await asyncio.sleep(PAUSE_S)

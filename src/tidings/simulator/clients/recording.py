@@ -1,4 +1,4 @@
-"""Simulated clients whose operations are recorded: one process of the history each."""
+"""Simulated clients whose operations are recorded in the history, one process per client."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -16,7 +16,7 @@ async def within(timeout_s: float, what: str) -> AsyncIterator[None]:
     """Require the block to finish within a time limit.
 
     Raises:
-        AssertionError: It took longer.
+        AssertionError: The block timed out.
     """
     try:
         async with asyncio.timeout(timeout_s):
@@ -29,7 +29,7 @@ class Performer(Protocol):
     """A client that performs operations of the kafka workload."""
 
     async def perform(self, operation: Operation) -> Completion:
-        """Perform an operation, and return how it ended."""
+        """Perform an operation, and return its outcome."""
 
     def close(self) -> None:
         """Close the client."""
@@ -44,16 +44,16 @@ class Recording(Protocol):
         """Return the number of a new process."""
 
     def observe(self, event: Event) -> None:
-        """Learn from a completed operation."""
+        """Update the workload with the result of a completed operation."""
 
 
 class RecordedClient:
-    """One process of the history. Once `is_sound` is false it must not be used any more."""
+    """A client that is one process in the history. It is unusable once `is_sound` is false."""
 
     def __init__(
         self, recording: Recording, trace: Trace, performer: Performer, prefix: str = ""
     ) -> None:
-        """Record what `performer` does; values in the trace get the prefix."""
+        """Record the operations of `performer`; `prefix` is prepended to values in the trace."""
         self._recording = recording
         self._trace = trace
         self._performer = performer

@@ -1,8 +1,8 @@
 """Long-lived producers that no other client fences, and that work through every fault.
 
-Each sends its requests to any node, and retries at another after a timeout, so some requests arrive
-late. Their topic is deleted and recreated at random. Occasionally no node can reach the order store
-for longer than the transaction timeout.
+Each producer sends its requests to a random node, and retries at another after a timeout, so some
+requests arrive late. The producers' topic is deleted and recreated at random. Occasionally all
+nodes are cut off from the order store for longer than the transaction timeout.
 """
 
 import asyncio
@@ -54,10 +54,10 @@ OUTAGE_S: Final = (TIMEOUT_MS / 1000, 3 * TIMEOUT_MS / 1000)
 """The shortest and the longest duration of a store outage."""
 
 LATE_SHARE: Final = 0.1
-"""The share of older clients' transactions whose first request also arrives late."""
+"""The fraction of older clients' transactions in which a copy of the first request arrives late."""
 
 IDLE_S: Final = 2 * TIMEOUT_MS / 1000
-"""How long the producer then waits: long enough for an abandoned transaction to time out."""
+"""The pause after a late request: long enough for an abandoned transaction to time out."""
 
 CHECKS_PER_S: Final = 5.0
 """How often each node looks for expired transactions."""
@@ -80,7 +80,7 @@ class _Replaced(Exception):
 
 
 def produce_steadily(world: NodeWorld, tasks: asyncio.TaskGroup) -> list[asyncio.Task[None]]:
-    """Start these clients once all nodes are upgraded; return their tasks for cancellation."""
+    """Start this module's clients once all nodes are upgraded; return their tasks."""
     acts: list[Coroutine[Any, Any, None]] = [
         *(keep_producing(world, number) for number in range(world.plan.steady_producers)),
         *(abort_overdue(world, node) for node in world.nodes),
@@ -112,7 +112,7 @@ async def keep_producing(world: NodeWorld, number: int) -> None:
 
 
 async def recreate_topic(world: NodeWorld) -> None:
-    """Delete the producers' topic at random times, until cancelled. They recreate it."""
+    """Delete the producers' topic at random times, until cancelled. Producers recreate it."""
     rng = Random(f"{world.plan.seed}/made again")
     while True:
         await asyncio.sleep(rng.expovariate(DELETIONS_PER_S))
@@ -147,7 +147,7 @@ async def abort_overdue(world: NodeWorld, node: EngineNode) -> None:
 
 
 class SteadyProducer:
-    """One producer, across its epochs."""
+    """A long-lived producer, which registers again whenever it is rejected."""
 
     def __init__(self, world: NodeWorld, number: int, tasks: asyncio.TaskGroup) -> None:
         self._world = world
@@ -207,7 +207,7 @@ class SteadyProducer:
             await asyncio.sleep(IDLE_S)
 
     def _send_late_request(self, claim: InTransaction) -> Life | None:
-        """Send a transaction's first request so that it is executed after the last one."""
+        """Send a transaction's first request so that it arrives after the transaction has ended."""
         node = self._rng.choice(self._world.nodes)
         if node.life is not None and node.log is not None:
             self._world.trace.count("request that comes late")
@@ -268,7 +268,7 @@ class SteadyProducer:
         """Check that a rejection is justified: the producer was fenced, or timed out.
 
         Raises:
-            _Replaced: It is justified.
+            _Replaced: The rejection is justified.
         """
         age_s = asyncio.get_running_loop().time() - self._began_s
         reason = ""

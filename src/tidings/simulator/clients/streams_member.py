@@ -37,7 +37,7 @@ _TOPOLOGY: Final = {
 
 
 class StreamsMember(ConsumerMember):
-    """One thread, across its memberships."""
+    """A stream thread that rejoins whenever it loses its membership."""
 
     async def _heartbeat(self) -> Entity:
         is_new = joins(self._generation)

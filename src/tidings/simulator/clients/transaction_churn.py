@@ -2,9 +2,9 @@
 
 A loop has a transactional id, a group and a topic of the same name. Each of its transactions
 appends the next number to both partitions of the topic, and commits the number after it as the
-group's offset. Any node may take over a loop at any time. The previous one does not learn of that
-and may continue, as a zombie. Consumers of committed records get 0, 1, 2, … from any node, without
-gaps or repeats, up to the group's offset (A9).
+group's offset. Any node may take over a loop at any time. The previous producer is not notified
+and may continue as a zombie. A `read_committed` consumer gets 0, 1, 2, … from any node, without
+gaps or duplicates, up to the group's offset (A9).
 """
 
 import asyncio
@@ -32,13 +32,13 @@ TRANSACTIONS_MAX: Final = 5
 """The maximum number of transactions per turn."""
 
 TURN_S: Final = 8.0
-"""After this time a turn is abandoned, with any open transaction."""
+"""The timeout of a turn. When it expires, any open transaction is abandoned."""
 
 TIMEOUTS_MS: Final = (10, 2_000)
 """The transaction timeouts to choose from."""
 
 END_TIMEOUT_S_MAX: Final = 0.05
-"""Some producers retry the end of their transaction at another node within this time."""
+"""The longest timeout after which some producers retry ending a transaction at another node."""
 
 FETCH_BYTES_MAX: Final = 500
 
@@ -49,7 +49,7 @@ TRANSACTIONS: Final = "transactions"
 def draw_transactions(seed: int) -> Plan:
     """Return a plan with many transactions, and few faults that delay them.
 
-    Unlike other runs, it does not wait until all garbage is collected.
+    Unlike other runs, this run does not wait until all garbage is collected.
     """
     while not (plan := draw_nodes("journal", seed)).trims:
         seed += 2**32

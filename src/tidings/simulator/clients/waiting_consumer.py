@@ -62,7 +62,7 @@ class WaitingConsumer:
         self._rng = Random(f"{world.plan.seed}/{name}")
         self._session_id = 0
         self._session_epoch = 0
-        # The positions that the broker's session has.
+        # The positions cached in the broker's fetch session.
         self._in_session: dict[int, int] = {}
 
     def backlog(self, broker: SimBroker) -> list[int]:

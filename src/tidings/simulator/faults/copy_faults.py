@@ -1,4 +1,4 @@
-"""Stores in memory as a copy reaches them: calls are slow or fail, and the process is killed."""
+"""In-memory stores that inject faults into `tidings copy`: delays, failed calls and kills."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -31,7 +31,7 @@ class Killed(Exception):
 
 
 class CopyFaults:
-    """Decides the fate of each call of a copy."""
+    """Injects delays, failures and a kill into the store calls of a copy."""
 
     def __init__(self, rng: Random, failure_rate: float = 0.0, kill_at: int | None = None) -> None:
         """Lose requests and responses at `failure_rate`; kill the process at call `kill_at`."""

@@ -28,7 +28,7 @@ async def collect_beside_damage(world: NodeWorld) -> None:
     """Damage a page, delete its records, and check that all other pages are deleted.
 
     Raises:
-        AssertionError: Some were not deleted in time.
+        AssertionError: Some pages were not deleted in time.
     """
     node, memory = world.nodes[0], world.memory
     assert memory is not None, "services cannot delete"
@@ -48,7 +48,7 @@ async def collect_beside_damage(world: NodeWorld) -> None:
     world.trace.count("page damaged")
     world.trace.add("world", "damages", damaged)
     await _delete_all_but(log, page)
-    # Garbage that appears after the damaged page has failed is deleted too.
+    # Garbage that appears after collection has failed on the damaged page must be deleted too.
     await _fill(log, log.state.open_page + PAGES)
     await _delete_all_but(log, page)
     del memory.damaged[damaged]
@@ -62,7 +62,7 @@ async def _fill(log: Log, end_page: int) -> None:
 
 
 async def _delete_all_but(log: Log, damaged: int) -> None:
-    """Delete all records, and check that all full pages but one are deleted."""
+    """Delete all records, and check that all full pages except the damaged one are deleted."""
     sealed, end_page = log.state.partitions[NAME].sealed_offset, log.state.open_page
     await log.delete_records(NAME, log.state.end_offset(NAME))
     async with within(COLLECT_S, f"all but page {damaged} is collected"):

@@ -31,15 +31,15 @@ APPENDS_S: Final = 20.0
 """How long other nodes may take to append without the preferred publisher."""
 
 APPEND_S: Final = 10.0
-"""The time limit for a small append. It is shorter than the longest wait of a large one for its
-blob.
+"""The time limit for a small append. It is shorter than the longest time that a large append waits
+for its blob.
 """
 
 ENTRIES: Final = 4
 """An append may have to wait for this many entries, including its own."""
 
 PAUSE_S: Final = 0.01
-"""The pause after each append, because some take no simulated time."""
+"""The pause after each append, because some appends take no simulated time."""
 
 LIFE_S: Final = 2.0
 
@@ -52,7 +52,7 @@ AWAY_S: Final = 120.0
 """Longer than any timeout."""
 
 CALL_S: Final = 3.0
-"""The timeout of calls to a node that reaches no store."""
+"""The timeout of calls to a node that is cut off from the stores."""
 
 AFTERWARDS: Final = b"y"
 
@@ -65,7 +65,7 @@ async def endure(world: NodeWorld) -> None:
     """Apply the plan's hardship, and check that the nodes still append, write pages and trim.
 
     Raises:
-        AssertionError: They did not, or were too slow.
+        AssertionError: The nodes made no progress, or were too slow.
     """
     hardship = world.plan.hardship
     if hardship == "small-beside-large" and world.plan.inline_bytes_max > 0:
@@ -128,7 +128,7 @@ async def _append_small_beside_large(world: NodeWorld) -> None:
 
 
 async def _fill_the_disk(world: NodeWorld) -> None:
-    """Write until the disk is full, delete records, and check that there is room again."""
+    """Write until the disk is full, delete records, and check that writes succeed again."""
     assert world.memory is not None, "services have no disk"
     world.trace.count("small-disk")
     node, disk = world.nodes[0], world.memory.disk
@@ -215,7 +215,7 @@ async def _append(node: EngineNode, data: bytes = SMALL) -> bool:
 
 @contextlib.asynccontextmanager
 async def short_lives(world: NodeWorld) -> AsyncIterator[None]:
-    """Restart all nodes every two seconds, if the plan says so."""
+    """Restart all nodes every two seconds, if the plan's hardship is "short-lives"."""
     if world.plan.hardship != "short-lives":
         yield
         return

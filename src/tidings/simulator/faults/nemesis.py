@@ -29,7 +29,7 @@ async def inject_faults(world: AnyWorld, trouble: str, interval_s: float) -> Non
 
 
 def _nothing() -> None:
-    """End a fault that needs no repair, because its node was down or it ends by itself."""
+    """Do nothing: the repair for a fault that ends by itself or whose node was already down."""
 
 
 # The network --------------------------------------------------------------------------------------
@@ -82,7 +82,7 @@ def _vanish(world: ClusterWorld, broker: SimBroker, _rng: Random) -> Repair:
 def _end(_world: ClusterWorld, broker: SimBroker, _rng: Random) -> Repair:
     if broker.life is not None:
         broker.life.shutdown_requested.set()
-    # It restarts by itself.
+    # The broker is restarted automatically.
     return _nothing
 
 
@@ -198,4 +198,6 @@ _TROUBLES: dict[str, Callable[[Any, Any, Random], Repair]] = {
     "unheard": _unheard,
     "watch-gap": _watch_gap,
 }
-"""Each takes the world, a node and a random generator. `plan` and `cluster_plan` describe them."""
+"""The injector of each fault that `plan` and `cluster_plan` describe. An injector takes the world,
+a node and a random generator.
+"""

@@ -5,8 +5,8 @@ the lost entries must exit, even without any writes, and are then restarted. App
 acknowledged afterwards must survive, and all nodes must agree in the end.
 
 In some runs the blob store keeps everything, including blobs that were deleted since, and lets
-pages be overwritten. In others, one store holds both, and the blobs are rolled back too: to the
-same moment, or to that of the newest entry.
+pages be overwritten. In others, one store holds both slots and blobs, so the blobs are rolled back
+too: either to the same moment, or to the moment when the newest entry was written.
 """
 
 import asyncio
@@ -38,7 +38,7 @@ RESTORED: Final = "restored"
 NAME: Final = TopicPartition("log", 0)
 
 CALL_S: Final = 3.0
-"""After this time an append is abandoned."""
+"""The timeout of an append."""
 
 NOTICE_S: Final = 30.0
 """After the faults end, every node that has seen lost entries exits within this time."""
@@ -60,7 +60,7 @@ def draw_restored(seed: int) -> Plan:
         seed += 2**32
     plan.design = RESTORED
     plan.chances = {kind: rate for kind, rate in plan.chances.items() if "crash" not in kind}
-    # Start at the newest format level, because at the former one an entry does not identify its
+    # Start at the newest format level, because entries of the previous level do not identify their
     # predecessor.
     plan.upgraded_after_s = 0.0
     return plan
@@ -74,7 +74,7 @@ class _Slots:
         self.marks: dict[Slot, bytes] = {}
         self._storage = storage
         self._order = storage.order
-        # The contents of the store when the newest slot was filled, if they are needed.
+        # Whether to take a snapshot after each append, and the snapshot after the newest append.
         self.remembers = False
         self.newest: _Snapshot | None = None
         self._append = storage.order.append
@@ -150,7 +150,7 @@ class _Node:
 
     @property
     def has_lost_entries(self) -> bool:
-        """Whether it has folded an entry that the store does not hold."""
+        """Whether the node has folded an entry that the store does not hold."""
         marks = self._world.slots.marks
         return self.log is not None and any(
             marks.get(slot) != mark for slot, mark in self.folded.items()
@@ -201,10 +201,10 @@ class _World:
         self.slots = _Slots(self.storage)
         self.page_format = PageFormat(plan.page_slots, 2**31, 2**31, has_segments=plan.trims)
         self.has_gone_back = False
-        # Whether no node reaches the stores.
+        # Whether all nodes are cut off from the stores.
         self.is_away = False
         self.nodes = [_Node(self, f"n{number}") for number in range(plan.node_count)]
-        # The offset of each acknowledged record that must stay.
+        # The offset of each acknowledged record that must survive.
         self.acknowledged: dict[bytes, Offset] = {}
         self._count = 0
 
@@ -249,7 +249,7 @@ async def run_restored(plan: Plan, outcome: Outcome) -> None:
     trace = outcome.trace
     rng = Random(f"{plan.seed}/restored")
     world = _World(plan, trace)
-    # Such a store can always delete.
+    # A joint store for slots and blobs always supports deletion.
     is_joint = plan.trims and rng.random() < 0.7
     world.slots.remembers = is_joint and rng.random() < 0.5
     if is_joint:
@@ -301,7 +301,7 @@ async def _check_agreement(world: _World) -> None:
                 break
             await asyncio.sleep(POLL_S)
     contents = [await _read_all(node) for node in world.nodes]
-    # An abandoned append may arrive while they are read.
+    # An abandoned append may take effect while the nodes are being read.
     count = min(map(len, contents))
     for node, values in zip(world.nodes, contents, strict=True):
         assert values[:count] == contents[0][:count], f"{node.node_id} has different records"

@@ -1,4 +1,4 @@
-"""Fails the Nth call of a run, for N = 1, 2, 3 … until a run makes fewer calls than that.
+"""Fails the Nth call of a run, for N = 1, 2, 3 … until a run makes fewer than N calls.
 
 Random seeds may miss the one call whose loss reveals a bug. A sweep covers every store call and
 every message between nodes. Messages are only dropped, because they have no response that could be
@@ -22,7 +22,7 @@ def sweep(
 ) -> Iterator[Outcome]:
     """Yield the outcome of each run with a failing call; see `FailingCall`.
 
-    `first` and `step` select the calls. By default, each fails in turn.
+    `first` and `step` select the calls. By default, every call fails in turn.
     """
     for number in count(first, step):
         failing = FailingCall(number, takes_effect, is_for_good)

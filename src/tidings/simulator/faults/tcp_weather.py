@@ -1,4 +1,4 @@
-"""Draws delays and faults of simulated connections."""
+"""Draws random delays and faults for simulated TCP connections."""
 
 from random import Random
 from typing import Final
@@ -11,11 +11,11 @@ RETRANSMIT_S: Final = 1.0
 """A lost or held-back segment is sent again within this time."""
 
 SPLIT_SHARE: Final = 0.1
-"""The share of writes that arrive in two pieces."""
+"""The fraction of writes that arrive in two pieces."""
 
 
 class TcpWeather(Weather):
-    """Draws the fate of segments."""
+    """Draws the delays, splits and resets of TCP segments."""
 
     def __init__(self, plan: Plan, trace: Trace) -> None:
         super().__init__(plan, trace)

@@ -1,4 +1,4 @@
-"""Draws delays and faults of each message and each call."""
+"""Draws random delays and faults for each message and each store call."""
 
 from collections.abc import Callable
 from random import Random
@@ -21,19 +21,19 @@ SLOW_FACTOR: Final = 10.0
 
 
 class Fate(msgspec.Struct, frozen=True, gc=False):
-    """The fate of one call to a store."""
+    """The delay and faults that were drawn for one store call."""
 
     delay_s: float | None
-    """The delay until it takes effect; None if it never does."""
+    """The delay until the call takes effect; None if it never does."""
     is_answered: bool
     crash: str | None
-    """The fault that kills its node at that moment, if one does."""
+    """The name of the fault that kills the calling node at that moment, if any."""
     is_rejected: bool = False
-    """Whether the store responds with a definite error instead."""
+    """Whether the store responds with a definite error instead of executing the call."""
 
 
 class Weather:
-    """Draws delays and fates until the faults end, and counts them."""
+    """Draws random delays and faults until `heal` is called, and counts the faults."""
 
     def __init__(self, plan: Plan, trace: Trace) -> None:
         self._trace = trace
@@ -115,11 +115,11 @@ class Weather:
         return self._reads.uniform(0, SLOW_READ_S_MAX)
 
     def answer_delay_s(self) -> float:
-        """Return the delay of a store's answer."""
+        """Return the delay of a store's response."""
         return self._delay_s(self._calls)
 
     def fate(self, kind: str) -> Fate:
-        """Return the fate of an "append" or another "call"."""
+        """Draw the delay and faults of a store call; `kind` is "append" or "call"."""
         rng = self._calls
         delay_s = self._delay_s(rng)
         if self._failing is not None and self._fails():
@@ -146,7 +146,7 @@ class Weather:
 
 
 class Gate:
-    """Holds the messages from and to a paused node, in order."""
+    """Queues the messages to and from a paused node, in order."""
 
     def __init__(self) -> None:
         self.is_shut = False

@@ -6,25 +6,25 @@ A3  offsets are dense: each applied append gets the next offsets of its partitio
 A4  a committed offset never moves backward, in the state or in responses;
 A5  every blob that an applied operation, a durable page or the checkpoint cell refers to is stored,
     unless its page is dead;
-A6  reads return what was appended there, and retention deletes no more than it may;
-A7  where stores can delete: in the end there is no dead blob, no orphan and no superseded
+A6  reads return the records appended at those offsets, and retention deletes no more than allowed;
+A7  if the stores support deletion: in the end there is no dead blob, no orphan and no superseded
     checkpoint, except those that the state still lists for deletion. A blob may also remain if its
     put arrived after its deletion, and its writer crashed or timed out before deleting it again.
     Pages and segments that reappear in this way always remain;
 A8  a request for a topic or group never changes a later one of the same name;
-A9  the committed records of a read-process-write loop are there exactly once, in all its
+A9  the committed records of a read-process-write loop appear exactly once, in all its
         partitions, together with its committed offset;
 A10  a conditional change happens only if its condition holds;
 A11  a reader of a compacted topic gets the latest committed record of each key, or sees that it was
         removed, and nothing that was aborted;
 A12  a record that a producer reports as delivered is in the log exactly once, unless its
         transaction was aborted. Clients also infer delivery from the success of a later batch;
-A13  the records of one producer and partition are in the order in which they were sent, and
+A13  the records of one producer and partition are stored in the order in which they were sent, and
         before the end of their transaction;
-A14  a waiting consumer receives a committed record before its `max_wait_ms` is over;
-A15  the stores are sound at every moment, because all nodes can be killed at any moment;
-A16  a backup is sound, however often it was interrupted and resumed. If the source has stopped,
-        the backup has the same state and returns the same records.
+A14  a waiting consumer receives a committed record before its `max_wait_ms` expires;
+A15  the stores are consistent at all times, because all nodes can be killed at any moment;
+A16  a backup is consistent, however often it was interrupted and resumed. If the source has
+        stopped, the backup has the same state and returns the same records.
 """
 
 import msgspec
@@ -41,7 +41,7 @@ from tidings.types import Slot
 
 
 class Auditor:
-    """Watches all lives of all nodes of the `journal` design."""
+    """Watches all nodes of the `journal` design, across restarts."""
 
     def __init__(self, trace: Trace) -> None:
         self._trace = trace
@@ -49,7 +49,7 @@ class Auditor:
         self.lost: list[str] = []
         # The records read from the topics of `churn`, by topic id and offset.
         self.read: dict[tuple[bytes, int], bytes] = {}
-        # The counter values that writers of `conditional_churn` were told they had set.
+        # The counter values whose writes were acknowledged in `conditional_churn`.
         self.counted: set[int] = set()
         # The entry and results of each slot, from the first node that folded it.
         self._folded: dict[Slot, tuple[bytes, list[Applied]]] = {}
@@ -57,7 +57,7 @@ class Auditor:
         self.read_compacted: list[CompactedRead] = []
 
     def watch(self, node_id: str, log: Log) -> None:
-        """Check everything that this life folds."""
+        """Check every entry that this log folds (A1)."""
 
         def observe(slot: Slot, entry: Entry, applied: list[Applied]) -> None:
             held = log.journal.entries.get(slot)

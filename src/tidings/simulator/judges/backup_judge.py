@@ -30,19 +30,19 @@ VERIFY_INTERVAL_S: Final = 1.0
 """The mean time between two checks of the stores while nodes run."""
 
 COPY_SHARE: Final = 0.3
-"""The share of these checks after which the backup makes some progress."""
+"""The fraction of store checks that are followed by a backup attempt."""
 
 BASE_CALLS: Final = 100
 CALLS_PER_BLOB: Final = 4
-"""Estimate the store calls of a copy, so that it can be killed in any phase."""
+"""Used to estimate the number of store calls in a copy, so that a kill can hit any phase."""
 
 KILLS_MAX: Final = 2
-"""The final backup is killed at most this often."""
+"""The maximum number of times that the final backup is killed."""
 
 FAILURE_RATE: Final = 0.01
 
 SETTLE_S: Final = 10.0
-"""After this time no call of a killed node is still on its way to a store."""
+"""The time within which all in-flight store calls of a killed node arrive."""
 
 _ALL: Final = 2**40
 
@@ -92,7 +92,7 @@ class BackupJudge:
         return cell is not None and decode_mark(cell) is None
 
     async def _copy(self, source: MemoryStores, kill_at: int | None) -> None:
-        """Resume the backup, or begin a new one if it is complete."""
+        """Resume the backup, or begin a new one if the previous backup is complete."""
         if self._is_complete:
             self._backup = _empty_stores()
         elif at_once(self._backup.order.read_cell(CELL)) is not None:

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 from tidings.protocol.batches.records import decode_batch
 
 COMPACTED: Final = "compacted"
-"""The topic, and the prefix of its transactional ids."""
+"""The topic's name, which is also the prefix of its transactional ids."""
 
 DELETE_RETENTION_MS: Final = 100
 """The minimum lifetime of its tombstones (`delete.retention.ms`)."""
@@ -34,11 +34,11 @@ class CompactedRead(NamedTuple):
 
 
 class CompactedTopic:
-    """All records that were ever appended to one of these topics."""
+    """All records that were ever appended to one incarnation of the compacted topic."""
 
     def __init__(self) -> None:
         self._records: dict[int, KeyedRecord] = {}
-        # When they were appended.
+        # The append time of each record, by offset.
         self._times_ms: dict[int, int] = {}
         # The offsets of each producer's open transaction.
         self._open: dict[int, list[int]] = {}

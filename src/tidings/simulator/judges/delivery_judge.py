@@ -46,11 +46,11 @@ class DeliveryJudge:
         self._delivered[record] = offset
 
     def note_abort(self, records: Iterable[RecordId]) -> None:
-        """Record that the transaction of delivered records was aborted."""
+        """Mark delivered records as belonging to an aborted transaction."""
         self._aborted.update(dict.fromkeys(records))
 
     def check(self, consumer: str, received: Received, *, is_committed: bool) -> None:
-        """Check all that a consumer received, after it has reached the end of its partitions."""
+        """Check a consumer's records, once it has reached the end of its partitions."""
         offsets: dict[RecordId, int] = {}
         by_producer: dict[tuple[str, int], list[int]] = {}
         for records in received.values():

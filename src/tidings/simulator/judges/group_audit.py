@@ -1,9 +1,9 @@
 """Folds the journal again, and checks the invariants of consumer groups.
 
-Y4  a commit takes effect only if its coordinator knew the newest document of the group; so does a
-    document that replaces another. Generations do not go back;
-Y5  a commit that takes effect never moves an offset of a group back: members of one generation read
-    forward, and the next owner begins where the last one ended.
+Y4  an offset commit or an update of the group document takes effect only if the coordinator knew
+    the group's latest document. Generations never decrease;
+Y5  a commit that takes effect never moves a group's offset backward: members of one generation read
+    forward, and a partition's next owner resumes where the previous owner stopped.
 """
 
 from tidings.core.entry import CommitOffsets, DeleteGroup, Operation, SaveGroup
@@ -17,7 +17,7 @@ from tidings.types import Offset, TopicPartition
 
 
 class GroupReference(Reference):
-    """See `Reference`."""
+    """A `Reference` that also checks Y4 and Y5."""
 
     def __init__(self, storage: Storage, trace: Trace, page_format: PageFormat) -> None:
         super().__init__(storage, trace, page_format)

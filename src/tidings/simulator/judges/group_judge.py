@@ -1,11 +1,11 @@
 """Invariants of a consumer group, as its members see it.
 
 Y1  in one generation a partition has one owner;
-Y2  a commit is accepted only in the newest generation: not if a member sent it after a later one
-    had assignments. Where the broker assigns, members reach a generation one by one: there only the
-    newest owner of a partition can commit it;
-Y3  a broker never returns a committed offset below one that was acknowledged, or returned, before
-    the request, nor one above all that members tried to commit.
+Y2  a commit is accepted only in the newest generation, so not if it was sent after a later
+    generation had assignments. With server-side assignment, members reach a generation one by one,
+    and only a partition's newest owner can commit its offset;
+Y3  a committed offset that a broker returns is never lower than an offset acknowledged or returned
+    before the request, and never higher than the highest offset that a member tried to commit.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,7 +15,7 @@ from tidings.simulator.trace import Trace
 
 
 class Newest(NamedTuple):
-    """What members knew at some moment."""
+    """A snapshot of the assignments that members have received."""
 
     generation: int
     """The highest generation in which a member received an assignment."""
@@ -39,7 +39,7 @@ class GroupJudge:
         self._tried: dict[int, int] = {}
 
     def snapshot(self) -> Newest:
-        """Return the known state."""
+        """Return a snapshot of the assignments received so far."""
         return Newest(self._newest, dict(self._newest_owners))
 
     def owns(self, member: str, generation: int, partitions: Iterable[int]) -> None:
@@ -79,7 +79,7 @@ class GroupJudge:
             self.known[partition] = max(offset, self.known.get(partition, 0))
 
     def told(self, who: str, offsets: Mapping[int, int], floor: Mapping[int, int]) -> None:
-        """Check fetched offsets. `floor` has those that were known when the request was sent."""
+        """Check fetched offsets. `floor` has the committed offsets known at request time."""
         self._trace.count("offset fetch")
         self._trace.add(who, "told", offsets)
         for partition, offset in offsets.items():

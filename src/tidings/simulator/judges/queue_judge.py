@@ -1,9 +1,9 @@
 """Invariants of a share group, as its members see it.
 
 Y6  a record that was certainly accepted is not delivered to later requests;
-Y7  in one response a record is delivered once;
+Y7  a record appears at most once in a response;
 Y8  in the end each record was accepted, or delivered as often as the group allows;
-Y9  a member cannot accept a record after its lock has ended.
+Y9  a member cannot accept a record after its acquisition lock has expired.
 """
 
 from collections import Counter
@@ -29,8 +29,8 @@ class QueueJudge:
         self._tried: Counter[Record] = Counter()
         # For each partition, how many lost responses may have contained its records.
         self._lost: Counter[int] = Counter()
-        # The highest delivery count that a member saw, and how many responses had been lost by
-        # then.
+        # For each record: the highest delivery count that a member saw, and the number of lost
+        # responses at that time.
         self._delivered: dict[Record, tuple[int, int]] = {}
 
     @property
@@ -41,7 +41,7 @@ class QueueJudge:
     def handed(
         self, member: str, partition: int, found: Sequence[Acquired], before: int
     ) -> list[int]:
-        """Check the records in a response. `before` is `accepted_count` at the request."""
+        """Check the records in a response. `before` is `accepted_count` at request time."""
         offsets: list[int] = []
         for acquired in found:
             span = range(acquired.first, acquired.last + 1)
@@ -90,13 +90,13 @@ class QueueJudge:
             self._accepted.setdefault(record, len(self._accepted))
 
     def _is_given_up(self, record: Record) -> bool:
-        """Whether a record may have been delivered as often as the group allows."""
+        """Whether a record may have reached the group's delivery count limit."""
         partition, _ = record
         count, lost = self._delivered.get(record, (0, 0))
         return count + self._lost[partition] - lost >= self._deliveries_max
 
     def check_end(self, ends: Mapping[str, int]) -> None:
-        """Check the records below these ends, once the group is done with them."""
+        """Check all records below these end offsets, once the group has finished (Y8)."""
         for partition, end in ends.items():
             missing = [
                 offset

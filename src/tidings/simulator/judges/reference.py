@@ -1,6 +1,6 @@
 """Folds the stored journal again from slot 0, and checks invariants on the result.
 
-`tidings.simulator.judges.audit` lists them.
+`tidings.simulator.judges.audit` lists the invariants.
 """
 
 from collections.abc import Iterator, Sequence
@@ -84,7 +84,7 @@ class Reference:
         self._committed: dict[tuple[str, TopicPartition], Offset] = {}
         # Whether a group was deleted at a format level that allows its versions to be reused.
         self._was_group_unfenced = False
-        # The current document of the group of `group_churn`.
+        # The current document of the `group_churn` group.
         self._document = b""
         # The page of each data blob that an applied operation refers to.
         self._named: dict[str, int] = {}
@@ -97,7 +97,7 @@ class Reference:
         # The page that owns each blob.
         self._owners: dict[str, int] = {}
         self._segments: dict[int, bytes] = {}
-        # The current version of each rewritten page, and the blobs that these pages have given up.
+        # The current version of each rewritten page, and the blobs that these pages no longer use.
         self._rewritten: dict[int, Page] = {}
         self._former: dict[str, int] = {}
         # The writes of each producer's open transaction, and all committed writes.
@@ -105,13 +105,13 @@ class Reference:
         self._outputs: dict[TopicPartition, list[bytes]] = {}
         # The newest epoch of each transactional producer id.
         self._epochs: dict[int, int] = {}
-        # Whether each producer id and epoch committed, if the end raised the epoch.
+        # For transactions that ended with an epoch bump: the outcome, by producer id and epoch.
         self._outcomes: dict[tuple[int, int], bool] = {}
         # The batches of idempotent producers, by topic id and partition.
         self._stamps: dict[tuple[bytes, int, ProducerStamp], None] = {}
         # The contents of compacted topics by topic id, and the blobs of extents.
         self._compacted: dict[bytes, CompactedTopic] = {}
-        # When the entry that is being checked was published.
+        # The publication time of the entry being checked.
         self._now_ms = 0
         self._extent_blobs: dict[str, None] = {}
         # The expected digest of a node, by its next slot.

@@ -78,7 +78,7 @@ def _time_out(response: asyncio.Future[T]) -> None:
 
 
 class FaultyOrderStore:
-    """The order store as one node reaches it."""
+    """One node's view of the order store, with injected faults."""
 
     def __init__(self, inner: MemoryOrderStore, life: Life, trace: Trace) -> None:
         self._inner = inner
@@ -102,7 +102,7 @@ class FaultyOrderStore:
     async def append_with_blobs(
         self, slot: Slot, entry: bytes, before: bytes, blobs: Sequence[str]
     ) -> AppendOutcome | BlobsLost:
-        """See `JointStore`; the inner store need not be one."""
+        """See `JointStore`; the wrapped store need not implement that protocol."""
         outcome: AppendOutcome | BlobsLost
         try:
             outcome = await _ask(
@@ -165,7 +165,7 @@ class FaultyOrderStore:
 
 
 class FaultyBlobStore:
-    """The blob store as one node reaches it."""
+    """One node's view of the blob store, with injected faults."""
 
     def __init__(
         self,
@@ -178,7 +178,7 @@ class FaultyBlobStore:
     ) -> None:
         """Wrap the blob store for one life of a node.
 
-        `owners` maps each blob to the life that knows it was stored, until that life deletes it.
+        `owners` maps each blob to the life whose put was acknowledged, until that life deletes it.
         Blobs in `damaged` are unreadable.
         """
         self._inner = inner

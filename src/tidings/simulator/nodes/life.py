@@ -32,16 +32,16 @@ class Life:
         self.number = number
         self.is_over = False
         self.gate = Gate()
-        # The stores that reject all its calls; see `tidings.simulator.faults.hardship`.
+        # The stores that reject this process's calls; see `tidings.simulator.faults.hardship`.
         self.lacks: dict[str, None] = {}
         # Whether its calls fail to reach the stores.
         self.is_cut_off = False
-        # Whether responses to it are lost, whether its calls are lost, and the loop time from which
-        # the stores reject new and lost calls.
+        # Whether store responses are lost, whether store calls hang while connecting, and the loop
+        # time from which both new and hanging calls are refused.
         self.hears_nothing = False
         self.is_connecting = False
         self.refused_from_s = math.inf
-        # Whether its stores are in its own process, so that their calls end with it.
+        # Whether the stores are in-process, so that a crash also drops calls in flight.
         self.has_local_stores = False
         # Set when the node is built.
         self.node: Node

@@ -55,7 +55,7 @@ OLD: Final = "old/1"
 
 
 class EngineNode(SimNode):
-    """A node. Only those of the `journal` design have a log."""
+    """A simulated Maelstrom node. Only nodes of the `journal` design have a log."""
 
     def __init__(self, node_id: str) -> None:
         super().__init__(node_id)
@@ -69,18 +69,18 @@ class EngineNode(SimNode):
 
     @property
     def reachable_log(self) -> Log | None:
-        """Its log, unless the node is down or paused."""
+        """The node's log, or None while the node is down or paused."""
         return None if self.life is None or self.life.gate.is_shut else self._log
 
     async def turn(self, rng: Random, turns_per_s: float) -> Log:
-        """Wait a random time, and until the node is up and not paused; return its log."""
+        """Sleep for random intervals until the node is up and not paused; return its log."""
         while True:
             await asyncio.sleep(rng.expovariate(turns_per_s))
             if (log := self.reachable_log) is not None:
                 return log
 
     def equip(self, log: Log | None, peers: Peers | None) -> None:
-        """Set the log and peers of a new life, or clear those of an ended one."""
+        """Set the log and peers when a life begins, or clear them when it ends."""
         self._log, self.peers = log, peers
 
     def forget(self, node_id: str) -> None:
@@ -95,7 +95,7 @@ class EngineNode(SimNode):
 
 
 class _AuditedJournal(Journal):
-    """The journal design, which also reports failed reads, because these stores lose nothing."""
+    """The journal design, with corrupt reads reported: the simulated stores never lose data."""
 
     def __init__(self, log: Log, auditor: Auditor) -> None:
         super().__init__(log)
@@ -130,7 +130,7 @@ class NodeWorld(World[EngineNode]):
         self.storage = self.memory or self.services
         self.network: SimNetwork = SimNetwork(self.services.services, self.weather, trace)
         self._create = load(plan.design)
-        # The sender of `init`, which ignores the answer.
+        # The sender of `init`, which ignores the reply.
         self._operator = self.network.attach_client(lambda _: None)
 
     # Lives --------------------------------------------------------------------------------------
@@ -224,7 +224,7 @@ class NodeWorld(World[EngineNode]):
         return records
 
     def _submissions(self, slot: int, key: str, message: int) -> list[Submission]:
-        """Append a record, after reserving the number of its blob if it is in one."""
+        """Return submissions that append a record, after reserving its blob number if needed."""
         number, last_slot = slot + 1, Slot(slot)
         data = str(message).encode()
         payload: Inline | InBlob = Inline(data)

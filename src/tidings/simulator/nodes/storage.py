@@ -34,13 +34,13 @@ class Storage(Protocol):
         """Store a blob."""
 
     def entries(self, start: Slot) -> list[bytes] | None:
-        """Return the entries from a slot on; None if it was trimmed."""
+        """Return the entries from `start` onward, or None if that slot was trimmed."""
 
     def blob(self, name: str) -> bytes | None:
         """Return a blob."""
 
     def blob_ever(self, name: str) -> bytes:
-        """Return a blob that was stored once, even if it has been deleted since."""
+        """Return a blob that was stored at some point, even if it has been deleted since."""
 
     def was_stored(self, name: str) -> bool:
         """Whether a blob exists or has ever existed."""
@@ -132,8 +132,8 @@ class _BoundedBlobs(MemoryBlobStore):
         self._disk = disk
         disk.users.append(lambda: sum(map(len, self._blobs.values())))
         self.ever: dict[str, bytes] = {}
-        # The names that were deleted, whether or not they existed, and those that were stored again
-        # later.
+        # The names of deleted blobs, whether or not the blobs existed, and the names of blobs that
+        # were stored again after deletion.
         self.deleted: dict[str, None] = {}
         self.back: dict[str, None] = {}
 
@@ -169,7 +169,7 @@ class MemoryStorage:
         self.damaged: dict[str, None] = {}
 
     def blobs_of(self, life: Life, trace: Trace) -> FaultyBlobStore:
-        """Return the blob store as one life of a node reaches it."""
+        """Return the fault-injecting blob store for one life of a node."""
         return FaultyBlobStore(self.blobs, life, trace, owners=self.owners, damaged=self.damaged)
 
     def disown(self, life: Life) -> None:
