@@ -11,7 +11,7 @@ IDLE_MAX = 4
 """The maximum number of idle clusters in the pool."""
 
 Reach = Callable[[Visitor], Awaitable[Cluster]]
-"""Connects to the cluster with the rights of a visitor."""
+"""Connects to the cluster with a visitor's permissions."""
 
 
 class Access:
@@ -42,13 +42,13 @@ class Access:
             if is_sound:
                 self._idle.append((who, cluster))
             else:
-                # A response may still arrive.
+                # A response may still be in flight, so the connections cannot be reused.
                 cluster.close()
             if len(self._idle) > IDLE_MAX:
                 self._idle.pop(0)[1].close()
 
     def close(self) -> None:
-        """Close unused connections."""
+        """Close all idle connections."""
         while self._idle:
             self._idle.pop()[1].close()
 

@@ -18,16 +18,16 @@ from tidings.protocol.security.principal import ANONYMOUS, Client, user
 from tidings.services.visitors import Visitor
 
 ANSWER_BYTES_MAX = 16 * 1024 * 1024
-"""The largest response with records."""
+"""The maximum size of a response that contains records."""
 
 _SIZE_BYTES = 4
 
 
 async def reach_inside(broker: Broker, listeners: Sequence[Listening], who: Visitor) -> Cluster:
-    """Return the cluster with the rights of a visitor.
+    """Return a cluster client that acts with a visitor's permissions.
 
-    This broker checks and answers every request. Only changes of a group that it does not
-    coordinate also go to another broker, which sees this broker's address.
+    This broker authorizes and handles every request. Only a change to a group with a different
+    coordinator is also sent to that coordinator, which sees this broker's address.
 
     Raises:
         Unavailable: The broker cannot answer, or the visitor's user was deleted.
@@ -43,12 +43,12 @@ async def reach_inside(broker: Broker, listeners: Sequence[Listening], who: Visi
 
 
 def client_of(who: Visitor) -> Client:
-    """Return a visitor as a client of the broker."""
+    """Return the host and principal that identify a visitor to the broker."""
     return Client(who.host, ANONYMOUS if who.user is None else user(who.user.name))
 
 
 class _Inside:
-    """A `Wire` to the handlers of a broker."""
+    """A `Wire` that calls a broker's request handlers directly."""
 
     is_encrypted = True
     is_open = True
@@ -93,7 +93,7 @@ def _listener_for(who: Visitor, listeners: Sequence[Listening]) -> Listening:
 
 
 def _is_here(host: str) -> bool:
-    """Whether an address is on loopback."""
+    """Whether a host is a loopback address."""
     try:
         return ip_address(host).is_loopback
     except ValueError:

@@ -10,16 +10,16 @@ from tidings.web.guard import user_of
 from tidings.web.users import User
 
 VISITORS_MAX = 50
-"""The maximum number of visitors with cached state. The least recent one is evicted."""
+"""The maximum number of visitors with cached state. The least recently seen is evicted."""
 
 T = TypeVar("T")
 
 
 class Visitor(NamedTuple):
-    """The identity that determines a visitor's rights."""
+    """The identity that determines a visitor's permissions."""
 
     host: str = ""
-    """The IP address, or empty if all addresses have the same rights."""
+    """The IP address, or empty if all addresses have the same permissions."""
     user: User | None = None
     """None if the service has no logins."""
 

@@ -101,7 +101,7 @@ def routes(access: Access) -> list[Route]:
 
 
 async def _rules(cluster: Cluster, wanted: AclFilter) -> list[Rule] | None:
-    """Return the rules of the ACLs that a filter matches; None if the cluster checks no ACLs."""
+    """Return the matching ACLs grouped into rules, or None if authorization is disabled."""
     try:
         return list(_joined(await client.acls(cluster, wanted)))
     except BrokerRefused as refused:

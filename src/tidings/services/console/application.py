@@ -1,4 +1,4 @@
-"""The console as an ASGI application: the page, and the handlers of its requests."""
+"""The console as an ASGI application: the web page and its API handlers."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -45,9 +45,9 @@ def console_application(
     registry: ASGIApp | None = None,
     table_of: tables.TableOf | None = None,
 ) -> Starlette:
-    """Return the console of the cluster that `reach` connects to; `address` is shown.
+    """Return the console for the cluster that `reach` connects to, displayed as `address`.
 
-    With `knows_visitors` each visitor has own rights; else they share those of `reach`.
+    With `knows_visitors`, permissions are per visitor. Otherwise, all share those of `reach`.
     """
     access = Access(reach)
     history = LagHistory(access)

@@ -1,4 +1,4 @@
-"""Broker configs, and broker and store activity from the metrics of Tidings."""
+"""Broker configs, and the broker and store activity that Tidings metrics report."""
 
 import asyncio
 from functools import partial
@@ -36,7 +36,7 @@ class _Reading(NamedTuple):
 
 
 class _Size(NamedTuple):
-    """The size of all records."""
+    """The total size of all records."""
 
     all_bytes: int | None
     """None if the visitor may not see it."""
@@ -71,7 +71,7 @@ class Activity:
 
 
 def routes(access: Access, metrics_url: str | None) -> list[Route]:
-    """Return the routes of this module; the metrics are those of one of the brokers."""
+    """Return the routes of this module. `metrics_url` is one broker's metrics endpoint."""
     activity = Activity(metrics_url)
     size = ForEach(Fresh[_Size])
 
@@ -80,7 +80,7 @@ def routes(access: Access, metrics_url: str | None) -> list[Route]:
             result = await _brokers(cluster)
             result["size_bytes"] = (await size.own().get(lambda: _size(cluster))).all_bytes
             sees_all = await may_describe_cluster(cluster)
-        # The metrics have the names and lags of all topics and groups.
+        # The metrics reveal the names and lags of all topics and groups.
         metrics = await _from_metrics(activity) if sees_all else {}
         return Json({**result, **metrics})
 
@@ -147,7 +147,7 @@ async def _size(cluster: Cluster) -> _Size:
 
 
 async def _from_metrics(activity: Activity) -> dict[str, object]:
-    """Return the data of `tidings top` and `tidings cluster`, or why it is missing."""
+    """Return the data shown by `tidings top` and `tidings cluster`, or why it is unavailable."""
     if activity.url is None:
         return {"metrics": None}
     result: dict[str, object] = {"metrics": without_password(activity.url)}

@@ -1,4 +1,4 @@
-"""Turns keys and values of records into readable text."""
+"""Renders record keys and values as readable text."""
 
 import re
 from collections.abc import Callable
@@ -18,18 +18,18 @@ _BINARY = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
 
 class Content(NamedTuple):
-    """A key or value that can be shown."""
+    """A key or value prepared for display."""
 
     kind: str
     """`json`, `text`, `hex` or `null`."""
     text: str
     size: int
-    """In bytes, as it is stored."""
+    """The stored size in bytes."""
     is_cut: bool
     schema: str = ""
-    """The schema that decoded it."""
+    """A description of the value's schema, if it has one."""
     subject: str = ""
-    """The subject of that schema."""
+    """The schema's subject."""
     version: int = 0
 
 
@@ -53,7 +53,7 @@ def shown(
     kind = "text"
     if is_json(data):
         kind, plain = "json", unescape(plain)
-    # A schema that is named here does not fit, or cannot be used.
+    # If there is a schema at this point, it does not match the data or cannot be used.
     schema = registered.schema if registered is not None else ""
     return Content(kind, plain[:characters], len(data), len(plain) > characters, schema)
 

@@ -19,15 +19,15 @@ FOLDER = Path(__file__).parent / "page"
 _KEPT = "max-age=31536000, immutable"
 _ASKED_AGAIN = "no-cache"
 
-# On Windows this comes from the registry, which other programs change.
+# On Windows, MIME types come from the system registry, which other programs may change.
 mimetypes.add_type("text/javascript", ".js")
 
 
 def index(request: Request) -> Response:
     """Return the HTML page, with the current version in the URLs of its files.
 
-    The URLs are relative unless a reverse proxy names its prefix, so that the console also works
-    behind a proxy that strips a prefix without saying so.
+    The URLs are relative unless a reverse proxy sends its path prefix, so the console also works
+    behind a proxy that silently strips a prefix.
     """
     depth = request.scope["raw_path"].count(b"/") - 1
     prefix = forwarded_prefix(request.headers)
@@ -38,7 +38,7 @@ def index(request: Request) -> Response:
 
 
 def route() -> Mount:
-    """Return the route to all other files."""
+    """Return the route for the static files that the HTML page loads."""
     return Mount("/page/{version}", _Files(directory=FOLDER))
 
 
@@ -46,7 +46,7 @@ class _Files(StaticFiles):
     async def get_response(self, path: str, scope: Scope) -> Response:
         """See `StaticFiles`."""
         response = await super().get_response(path, scope)
-        # During an upgrade the page may come from another broker, which has other files.
+        # During an upgrade the page may come from another broker, whose files differ.
         is_ours = scope["path_params"]["version"] == await run_in_threadpool(_version)
         response.headers["Cache-Control"] = _KEPT if is_ours else _ASKED_AGAIN
         return response

@@ -24,30 +24,30 @@ from tidings.services.console.responses import Json, body_of, number_of
 from tidings.services.visitors import ForEach
 
 COUNT_MAX = 50
-"""The maximum number of groups in a response, because each needs requests of its own."""
+"""The maximum number of groups in a response, because each group needs separate Kafka requests."""
 
 READERS_MAX = 500
-"""The maximum number of groups that are checked for reading a topic, or sorted by their lag."""
+"""The maximum number of groups examined when listing a topic's consumers or sorting by lag."""
 
 Row = dict[str, object]
-"""A group in a list."""
+"""A row in the group list."""
 
 
 class Move(msgspec.Struct, forbid_unknown_fields=True):
-    """Where to move the offsets of a group."""
+    """A request to reset a group's offsets."""
 
     to: Literal["start", "end", "time", "offset", "by"]
     value: int = 0
-    """A time in milliseconds since 1970, an offset, or a number of records."""
+    """A timestamp in milliseconds since the epoch, an offset, or a number of records."""
     topic: str | None = None
-    """None: all topics with committed offsets."""
+    """None selects all topics with committed offsets."""
     partition: int | None = None
     is_try: bool = True
     """Return the new offsets without committing them."""
 
 
 def routes(access: Access, history: LagHistory) -> list[Route]:
-    """Return the routes of this module. Names can have any characters, so `id` is in the query."""
+    """Return the routes of this module. `id` is a query parameter, as it may hold any character."""
     figures = ForEach(Fresh[list[Row]])
 
     async def listed(request: Request) -> Response:
@@ -145,7 +145,7 @@ def _id_of(request: Request) -> str:
 
 
 async def _rows(cluster: Cluster, groups: Sequence[ListedGroup]) -> list[Row]:
-    """Return groups for a list. One that was deleted meanwhile has only its name."""
+    """Return rows for the group list. A group deleted in the meantime gets no details."""
     rows: list[Row] = []
     for listed in groups:
         rows.append(row := listed._asdict())
@@ -159,7 +159,7 @@ async def _rows(cluster: Cluster, groups: Sequence[ListedGroup]) -> list[Row]:
 
 
 def _lag(offsets: Sequence[GroupOffset]) -> dict[str, int]:
-    """Return how far a group is behind, and how far it is beyond the end of its partitions."""
+    """Return a group's total lag, and how far its offsets exceed the partition end offsets."""
     return {
         "lag": sum(offset.lag for offset in offsets),
         "beyond_end": sum(offset.beyond_end for offset in offsets),
@@ -173,7 +173,7 @@ def _lag_of(row: Row) -> int:
 
 
 async def _reader(cluster: Cluster, group: ListedGroup, topic: str) -> dict[str, object] | None:
-    """Return the position of a group in a topic; None if it does not read it."""
+    """Return a group's lag in a topic, or None if the group does not consume the topic."""
     try:
         offsets = await group_details.group_offsets(cluster, group.group, only=topic)
     except BrokerRefused:
@@ -184,7 +184,7 @@ async def _reader(cluster: Cluster, group: ListedGroup, topic: str) -> dict[str,
 
 
 async def _chosen(cluster: Cluster, group: str, wanted: Move) -> Sequence[GroupOffset]:
-    """Return the partitions to move, also those without a committed offset."""
+    """Return the partitions to reset, including those without a committed offset."""
     also: list[Place] = []
     if wanted.topic is not None:
         leaders = (await summary(cluster, wanted.topic)).leaders
@@ -199,7 +199,7 @@ async def _chosen(cluster: Cluster, group: str, wanted: Move) -> Sequence[GroupO
 async def _moved(
     cluster: Cluster, offsets: Sequence[GroupOffset], wanted: Move
 ) -> dict[Place, int]:
-    """Return the new offset of each partition, within its range."""
+    """Return each partition's new offset, clamped to its start and end offsets."""
     if wanted.to == "time":
         return await group_details.offsets_at(cluster, offsets, max(wanted.value, 0))
     targets: dict[Place, int] = {}

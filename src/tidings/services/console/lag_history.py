@@ -15,16 +15,16 @@ from tidings.services.access import Access
 from tidings.services.visitors import Visitor, visitor
 
 INTERVAL_S = 5.0
-"""The time between two measurements."""
+"""The sampling interval."""
 
 MINUTES = 15
 """How long samples are kept, and how long sampling continues after the last request."""
 
 GROUPS_MAX = 50
-"""The most recorded groups; the least recently viewed is dropped first."""
+"""The maximum number of tracked groups. The least recently viewed is dropped first."""
 
 SAMPLES_MAX = 2000
-"""The maximum number of samples per group. Each view of its page adds one."""
+"""The maximum number of samples per group. Each view of the group's page adds a sample."""
 
 PACE_MS = 60_000
 """The window over which the consumption rate is measured."""
@@ -33,14 +33,14 @@ logger = logging.getLogger(__name__)
 
 
 class Sample(NamedTuple):
-    """The totals of a group over all its partitions at one time."""
+    """A group's totals across all its partitions at one point in time."""
 
     time_ms: int
     lag: int
     read: int
-    """The number of records that it has read since the first sample."""
+    """The number of records consumed since the first sample."""
     written: int
-    """The number of records written since then to the partitions that it reads."""
+    """The number of records produced to the group's partitions since the first sample."""
 
 
 class Pace(NamedTuple):
@@ -56,9 +56,9 @@ class Recording:
 
     def __init__(self) -> None:
         self.samples = deque[Sample](maxlen=SAMPLES_MAX)
-        # The committed offset and the end of each partition, in the last sample.
+        # Each partition's committed offset and end offset in the last sample.
         self._before: dict[Place, tuple[int, int]] = {}
-        # The first sample after an offset reset.
+        # The rate ignores samples before this time, which marks the last offset reset.
         self._since_ms = 0
 
     def add(self, now_ms: int, offsets: Sequence[GroupOffset]) -> None:
@@ -83,12 +83,12 @@ class Recording:
             self.samples.popleft()
 
     def moved(self, now_ms: int) -> None:
-        """Note that offsets were moved, so that this does not count as reading."""
+        """Record an offset reset, so that the jump does not count as consumption."""
         self._before = {}
         self._since_ms = now_ms + 1
 
     def pace(self) -> Pace | None:
-        """Return the pace over the last minute; None if it is not known yet."""
+        """Return the consumption rate over the last minute, or None if it is not known yet."""
         if not self.samples:
             return None
         last = self.samples[-1]
@@ -103,11 +103,11 @@ class Recording:
 
 
 _Seen = tuple[Visitor, str]
-"""A group as a visitor sees it: others may see more or fewer of its topics."""
+"""A visitor and a group. Visitors may have access to different subsets of the group's topics."""
 
 
 class LagHistory:
-    """Records groups while the console is used."""
+    """Samples group lag while the console is in use."""
 
     def __init__(self, access: Access) -> None:
         self._access = access
@@ -118,11 +118,11 @@ class LagHistory:
         self._visit: tuple[float, Visitor] | None = None
 
     def visited(self) -> None:
-        """Start recording all groups, up to the limit, because one may be viewed next."""
+        """Start sampling all groups, up to the limit, since the visitor may open any of them."""
         self._visit = asyncio.get_running_loop().time(), visitor.get()
 
     def look(self, group: str, offsets: Sequence[GroupOffset]) -> Recording:
-        """Return the recording of a group whose offsets were just read, and continue it."""
+        """Add a sample for a group that is being viewed, and return its recording."""
         seen = visitor.get(), group
         self._looked.pop(seen, None)
         self._looked[seen] = asyncio.get_running_loop().time()
@@ -132,7 +132,7 @@ class LagHistory:
         return self._recordings[seen]
 
     def pace(self, group: str) -> Pace | None:
-        """Return how fast a group reads; None if it is not known."""
+        """Return a group's consumption rate, or None if it is unknown."""
         recording = self._recordings.get((visitor.get(), group))
         return None if recording is None else recording.pace()
 
@@ -143,7 +143,7 @@ class LagHistory:
                 recording.moved(SystemClock().now_ms())
 
     async def run(self) -> None:
-        """Record until cancelled."""
+        """Take samples until cancelled."""
         while True:
             await asyncio.sleep(INTERVAL_S)
             now_s = asyncio.get_running_loop().time()
@@ -158,11 +158,11 @@ class LagHistory:
                     async with self._access.cluster() as cluster:
                         self._add(seen, await group_offsets(cluster, group))
                 except (TidingsError, BrokerRefused, ExceptionGroup) as error:
-                    # The page reports the error. The samples get a gap.
+                    # The page reports the error itself. Leave a gap in the samples.
                     logger.debug("cannot read the lag of %s: %s", group, error)
 
     async def _meet_groups(self, now_s: float) -> None:
-        """Start recording new groups."""
+        """Start sampling newly discovered groups."""
         if self._visit is None or now_s - self._visit[0] > MINUTES * 60:
             return
         looked_s, who = self._visit

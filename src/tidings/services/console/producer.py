@@ -1,4 +1,4 @@
-"""Appends records: new ones, or copies of old ones."""
+"""Produces new records, or copies of existing records."""
 
 import asyncio
 from base64 import b64decode
@@ -31,7 +31,7 @@ class NewContent(msgspec.Struct, forbid_unknown_fields=True):
     version: int = 0
 
     async def data(self, schemas: Schemas, old: bytes | None = None) -> bytes | None:
-        """Return the bytes; None for null. `old` is what they replace, if anything."""
+        """Return the serialized bytes, or None for null. `old` is the original content, if any."""
         if self.text is not None and self.base64 is not None:
             raise HTTPException(400, "text and base64 are mutually exclusive.")
         if self.subject and self.text is not None:
@@ -46,7 +46,7 @@ class NewContent(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Copied(msgspec.Struct, forbid_unknown_fields=True):
-    """Refers to the bytes of an existing record."""
+    """Identifies an existing record and the parts to copy from it."""
 
     partition: int
     offset: int
@@ -68,10 +68,10 @@ async def append(cluster: Cluster, schemas: Schemas, topic: str, wanted: NewReco
     """Append a record.
 
     Raises:
-        InvalidRequest: It does not fit its schema.
+        InvalidRequest: The record does not match its schema.
         UnknownTopicOrPartition: There is no such partition.
         HTTPException: There is no record to copy.
-        BrokerRefused: The topic refuses it.
+        BrokerRefused: The broker rejected the record.
     """
     leaders = await cluster.leaders(topic, partition=wanted.partition)
     old, copies = _NOTHING, wanted.copy_of.copies if wanted.copy_of is not None else ()
@@ -97,10 +97,10 @@ async def append(cluster: Cluster, schemas: Schemas, topic: str, wanted: NewReco
 
 
 async def record_at(cluster: Cluster, topic: str, partition: int, offset: int) -> Consumed:
-    """Return a record.
+    """Fetch the record at an offset.
 
     Raises:
-        UnknownTopicOrPartition, HTTPException: It does not exist.
+        UnknownTopicOrPartition, HTTPException: The partition or record does not exist.
     """
     leaders = await cluster.leaders(topic, partition=partition)
     ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)

@@ -18,7 +18,7 @@ class QuotaChange(msgspec.Struct, forbid_unknown_fields=True):
     clients: dict[str, str | None]
     """See `client.Clients`."""
     limits: dict[str, str | None]
-    """Numbers. Byte rates may have units, such as `10MiB`."""
+    """Numeric limits by quota name. Byte rates may have units, such as `10MiB`."""
 
 
 def routes(access: Access) -> list[Route]:
@@ -42,10 +42,10 @@ def routes(access: Access) -> list[Route]:
 
 
 def _number(name: str, text: str) -> float:
-    """Return the value of a limit.
+    """Parse a quota value.
 
     Raises:
-        InvalidRequest: It is not a number, or has an unknown unit.
+        InvalidRequest: The value is not a number, or has an unknown unit.
     """
     size = read_size(text) if name.endswith("_byte_rate") else None
     try:

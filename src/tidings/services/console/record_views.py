@@ -39,7 +39,7 @@ class View(Generic[T]):
 
 
 def for_page(record: Consumed, schemas: Schemas, characters: int = PREVIEW_CHARACTERS) -> Line:
-    """Return a record for the page."""
+    """Format a record for the web page."""
     fields = record.fields
     show = partial(shown, characters=characters, decode=schemas.decode)
     key, value = (

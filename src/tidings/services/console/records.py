@@ -1,4 +1,4 @@
-"""Records of a topic: search, live view, download, details, and produce."""
+"""Handlers that search, follow, download, show and produce a topic's records."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
@@ -36,16 +36,16 @@ from tidings.services.console.responses import (
 
 COUNT = 50
 COUNT_MAX = 500
-"""The maximum number of records of a response."""
+"""The maximum number of records in a response."""
 
 LOOK_S = 5.0
-"""How long a search may take before it reports its progress."""
+"""The time after which a search request stops and returns its resume position."""
 
 LIVE_STEP_MAX = 50
 """The maximum number of records per live view update. The rest are only counted."""
 
 LIVE_PAUSE_S = 0.25
-"""The pause between two updates."""
+"""The pause between live view updates."""
 
 _NEWEST, _OLDEST, _LIVE = "newest", "oldest", "live"
 
@@ -64,7 +64,7 @@ def routes(access: Access) -> list[Route]:
 
     async def whole(request: Request) -> Response:
         """Send all matching records as a JSON Lines download."""
-        _filter(schemas, request, for_file)  # An error must be sent before the file starts.
+        _filter(schemas, request, for_file)  # Validate before the download starts.
         async with access.cluster() as cluster:
             await _leaders(cluster, request)
         name = f"{request.path_params['topic']}.jsonl"
@@ -129,7 +129,7 @@ async def _lines(access: Access, schemas: Schemas, request: Request) -> AsyncIte
             async for line in _search(cluster, schemas, request):
                 yield encode(line) + b"\n"
     except FAILURES as error:
-        # The status has been sent.
+        # The HTTP status has already been sent, so report the error in the body.
         yield _failed(error)
 
 
@@ -166,7 +166,7 @@ async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> Async
 
 
 def _progress(browsing: Browsing[Line]) -> Line:
-    """Return the progress of a search, and where to continue."""
+    """Return a search's progress and resume position."""
     return {
         "looked_at": browsing.looked_at,
         "reached_ms": browsing.reached_ms,
@@ -195,7 +195,7 @@ async def _file(access: Access, schemas: Schemas, request: Request) -> AsyncIter
 def _filter(
     schemas: Schemas, request: Request, render: Callable[[Consumed, Schemas], T]
 ) -> View[T]:
-    """Return the filter of a request. It is the one that `tidings consume` uses."""
+    """Build a request's record filter, which is the same as in `tidings consume`."""
     text = request.query_params.get("filter", "")
     now_ms = SystemClock().now_ms()
     selection = RecordFilter(
@@ -230,7 +230,7 @@ async def _leaders(cluster: Cluster, request: Request) -> Mapping[int, int]:
 async def _spans(
     cluster: Cluster, topic: str, leaders: Mapping[int, int], request: Request
 ) -> dict[int, range]:
-    """Return the offsets to search, from or up to an offset or a time if one is given."""
+    """Return the offset ranges to search, bounded by the requested offset or time, if any."""
     starts = await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
     ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
     offset, time_ms = number_of(request, "offset"), number_of(request, "time")

@@ -14,9 +14,9 @@ class Registered(NamedTuple):
     """A decoded key or value, and its schema."""
 
     text: str
-    """In JSON."""
+    """The decoded data as JSON."""
     schema: str
-    """Its format, subject and version as text."""
+    """The schema's format, subject and version, for display."""
     subject: str = ""
     version: int = 0
 
@@ -31,7 +31,7 @@ class Schemas:
         """Return the schemas that the user of `cluster` may read.
 
         Raises:
-            Unavailable: No answer.
+            Unavailable: The cluster did not respond.
         """
         if not await may_read(cluster, TOPIC):
             return Schemas()
@@ -43,7 +43,7 @@ class Schemas:
     ) -> Registered | None:
         """Decode a key or value, or return None if it has no schema. Call it in a thread.
 
-        `header` is the record header that names the schema. Invalid data gives an empty text.
+        `header` is the record header that names the schema. For invalid data, `text` is empty.
         """
         try:
             found = self.registered.to_json(data, header, is_exact=is_exact)
@@ -57,7 +57,7 @@ class Schemas:
         return Registered(found.text, name, found.schema.subject, found.schema.version)
 
     def latest(self, subject: str) -> dict[str, object] | None:
-        """Return the latest schema of a subject, if there is one and values can be encoded."""
+        """Return a subject's latest schema, or None if it or the `registry` extra is missing."""
         found = self.registered.version(subject) if extras.REGISTRY.is_installed() else None
         if found is None:
             return None
@@ -67,7 +67,7 @@ class Schemas:
         """Serialize JSON with a schema. Call it in a thread.
 
         Raises:
-            InvalidRequest: It does not fit the schema, or packages are missing.
+            InvalidRequest: The JSON does not match the schema, or required packages are missing.
         """
         try:
             return self.registered.encode(subject, version, text, like)

@@ -1,4 +1,4 @@
-"""Common parts of all handlers: JSON requests and responses, and errors."""
+"""Helpers shared by all handlers: JSON requests and responses, and errors."""
 
 from collections.abc import Mapping, Sequence
 from typing import TypeVar
@@ -49,7 +49,7 @@ async def body_of(request: Request, kind: type[T]) -> T:
     """Parse and validate the body of a request.
 
     Raises:
-        HTTPException: It is malformed.
+        HTTPException: The body is malformed or too large.
     """
     body = await request.body()
     if len(body) > BODY_BYTES_MAX:  # The server allows more, for uploads.
@@ -64,7 +64,7 @@ def number_of(request: Request, name: str, default: int | None = None) -> int | 
     """Return an integer query parameter.
 
     Raises:
-        HTTPException: It is not a number.
+        HTTPException: The value is not an integer.
     """
     text = request.query_params.get(name, "")
     if not text:
@@ -79,7 +79,7 @@ def choice_of(request: Request, name: str, choices: Sequence[str]) -> str:
     """Return a query parameter that must be one of `choices`. The first is the default.
 
     Raises:
-        HTTPException: It has another value.
+        HTTPException: The value is not one of `choices`.
     """
     text = request.query_params.get(name) or choices[0]
     if text not in choices:
@@ -89,7 +89,7 @@ def choice_of(request: Request, name: str, choices: Sequence[str]) -> str:
 
 
 def failure(error: BaseException) -> tuple[int, str]:
-    """Return the status and text for an error; raise it if it is a bug."""
+    """Return the HTTP status and message for an error. Unexpected errors are re-raised."""
     match error:
         case BaseExceptionGroup():
             return failure(error.exceptions[0])

@@ -1,4 +1,4 @@
-"""Middleware of the console: the security headers of responses, and the sender of requests."""
+"""Console middleware that adds security headers and identifies the sender of each request."""
 
 from starlette.datastructures import MutableHeaders
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
@@ -21,7 +21,7 @@ class RequestContext:
     """Records the sender of a request, and keeps other sites from embedding responses."""
 
     def __init__(self, application: ASGIApp, *, knows_visitors: bool) -> None:
-        """Without `knows_visitors`, all visitors have the same rights."""
+        """Without `knows_visitors`, all visitors have the same permissions."""
         self._application = application
         self._knows_visitors = knows_visitors
 

@@ -1,4 +1,4 @@
-"""Schemas: passes requests of the page to a schema registry unchanged."""
+"""Forwards the page's schema requests to a schema registry unchanged."""
 
 from typing import TYPE_CHECKING
 

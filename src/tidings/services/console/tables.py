@@ -14,7 +14,7 @@ TableOf = Callable[[Visitor, str], Awaitable[object]]
 
 
 def routes(table_of: TableOf | None) -> list[Route]:
-    """Return the routes of this module; without `table_of` nothing is known about tables."""
+    """Return the routes of this module. Without `table_of`, the table status is always null."""
 
     async def described(request: Request) -> Response:
         topic = request.path_params["topic"]

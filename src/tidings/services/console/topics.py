@@ -27,10 +27,10 @@ from tidings.services.visitors import ForEach
 from tidings.topics.configs import TOPIC_CONFIGS
 
 COUNT_MAX = 100
-"""The maximum number of topics of a response."""
+"""The maximum number of topics in a response."""
 
 RATE_MS = 60_000
-"""The time over which rates are measured."""
+"""The window over which rates are measured."""
 
 BROKER_DEFAULT = -1
 
@@ -48,14 +48,14 @@ class NewTopic(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class TopicChange(msgspec.Struct, forbid_unknown_fields=True):
-    """Changes of a topic; a config that is null is reset to its default."""
+    """Changes to a topic. A config set to null is reset to its default."""
 
     partitions: int | None = None
     configs: dict[str, str | None] = {}
 
 
 class TopicFigures(msgspec.Struct):
-    """A topic in a list."""
+    """A row in the topic list."""
 
     name: str
     partitions: int
@@ -156,7 +156,7 @@ def routes(access: Access) -> list[Route]:
 
 
 def _id_in(request: Request) -> UUID | None:
-    """Return the id of the topic that the page shows; None if the request names only the topic."""
+    """Return the topic id that the page sent, or None if the request has only the topic name."""
     text = request.query_params.get("id")
     try:
         return UUID(text) if text else None
@@ -196,7 +196,7 @@ async def _listed(cluster: Cluster, known: KnownTopics, request: Request) -> obj
         for topic in every.values()
         if words.matches(topic.name) and (words.terms or not topic.is_internal)
     ]
-    # Tools use such names for their own topics.
+    # Tools prefix their own topics with an underscore, so list those last.
     matching.sort(key=lambda topic: (topic.name.startswith("_"), topic.name))
     begin = number_of(request, "from") or 0
     page = range(begin, begin + COUNT_MAX)
@@ -219,7 +219,7 @@ async def _listed(cluster: Cluster, known: KnownTopics, request: Request) -> obj
 
 
 class _Measured(NamedTuple):
-    """Offsets and sizes of the partitions of some topics."""
+    """Per-partition offsets, sizes and record counts for a set of topics."""
 
     starts: Mapping[Place, int]
     ends: Mapping[Place, int]
@@ -267,7 +267,7 @@ async def _figures(
 
 async def _described(cluster: Cluster, counts: RecordCounts, name: str) -> object:
     """Return all details of a topic except its records."""
-    await cluster.leaders(name)  # which waits for a new topic's, and says why there are none
+    await cluster.leaders(name)  # Waits for a new topic's leaders, or raises a clear error.
     topic = await topics.summary(cluster, name)
     measured = await _measured(cluster, counts, [topic])
     (figures,) = await _figures(cluster, counts, [topic], measured)

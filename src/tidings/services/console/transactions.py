@@ -1,4 +1,4 @@
-"""Open transactions, and aborting them."""
+"""Lists and aborts open transactions."""
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
@@ -10,7 +10,7 @@ from tidings.services.access import Access
 from tidings.services.console.responses import Json
 
 COUNT_MAX = 200
-"""The most transactions that are described; the others are only counted."""
+"""The maximum number of transactions to describe. The rest are only counted."""
 
 _OPEN = ("Ongoing", "PrepareCommit", "PrepareAbort")
 

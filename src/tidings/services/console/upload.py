@@ -34,10 +34,10 @@ from tidings.services.console.registered import Schemas
 from tidings.services.console.responses import Json, choice_of, failure, number_of
 
 UPLOADS_MAX = 2
-"""The number of files that are read at the same time. Further uploads wait."""
+"""The maximum number of uploads processed concurrently. Further uploads wait."""
 
 EXPANDED_BYTES_MAX = 1024 * 1024 * 1024
-"""The limit for all records of a file. A small Parquet file can hold very many."""
+"""The maximum total size of a file's records. A small Parquet file can expand enormously."""
 
 PREVIEW_RECORDS = 3
 

@@ -15,7 +15,7 @@ from tidings.services.access import Access
 from tidings.services.console.responses import Json, body_of, number_of
 
 COUNT_MAX = 200
-"""The most users in a response."""
+"""The maximum number of users in a response."""
 
 
 class NewPassword(msgspec.Struct, forbid_unknown_fields=True):
@@ -26,7 +26,7 @@ class NewPassword(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def routes(access: Access) -> list[Route]:
-    """Return the routes of this module. Names can have any characters, so they are not in paths."""
+    """Return the routes of this module. Paths omit user names, which may contain any character."""
 
     async def listed(request: Request) -> Response:
         """Return one page of the users that match a search."""
@@ -40,7 +40,7 @@ def routes(access: Access) -> list[Route]:
         return Json({"users": some, "count": len(found)})
 
     async def set_password(request: Request) -> Response:
-        """Add a user, or change the password of one."""
+        """Add a user, or change an existing user's password."""
         wanted = await body_of(request, NewPassword)
         if not wanted.name or not wanted.password:
             raise HTTPException(400, "A name and a password are required.")
@@ -56,7 +56,7 @@ def routes(access: Access) -> list[Route]:
         return Json({}, 201 if is_new else 200)
 
     async def delete(request: Request) -> Response:
-        """Delete a user, and with `acls` all ACLs that name this user."""
+        """Delete a user and, if `acls` is set, all ACLs for that user."""
         name = request.query_params.get("name", "")
         async with access.cluster() as cluster:
             known = await client.users(cluster)

@@ -1,12 +1,12 @@
-"""The addresses under which readers know the files of tables.
+"""The addresses (URLs) at which readers find table files.
 
 Every file is a blob named `table/<origin>/<number>`, and its address ends with that name:
 
     s3://tidings/<topic id>/table/<origin>/<number>.avro      only the broker serves this bucket
     s3://<bucket>/<path>/table/<origin>/<number>.avro         the blob itself, in an S3 store
 
-In S3 all tables share a folder, as do tables that earlier versions created. Readers choose their
-keys by the prefix of an address, so the origins of a table begin with a tag of its own.
+In S3, all tables share one folder, as do tables created by earlier versions. Readers select
+credentials by address prefix, so each table's origins start with a table-specific tag.
 """
 
 import re
@@ -17,7 +17,7 @@ from uuid import NAMESPACE_URL, uuid5
 from tidings.core.table_documents import EXTENSION, FOLDER, file_name
 
 BROKER_ONLY = "s3://tidings/", EXTENSION
-"""The prefix and suffix of addresses if the blobs are not in S3."""
+"""The address prefix and suffix used when the blobs are not in S3."""
 
 _FOLDER = FOLDER.rstrip("/")
 _NAME = re.compile(r"table/[0-9a-z]+/[0-9]+(?!.*table/)")
@@ -25,14 +25,14 @@ _PATH = re.compile(r".*/([0-9a-f]+)/(\d{1,9})(?:\.avro|/\d+-[0-9a-f-]{36}\.metad
 
 
 class Addresses(NamedTuple):
-    """Converts between the names of files and their addresses."""
+    """Converts between file names and addresses."""
 
     prefix: str
     suffix: str
 
     @property
     def location(self) -> str:
-        """The folder of the files, which Iceberg calls the table's location."""
+        """The folder that holds the files, which Iceberg calls the table's location."""
         return f"{self.prefix}{_FOLDER}"
 
     def of_new_table(self, topic_id: bytes) -> "Addresses":
@@ -50,16 +50,16 @@ class Addresses(NamedTuple):
         return f"{self.prefix}{name}{self.suffix}"
 
     def metadata_address(self, name: str, version: int) -> str:
-        """Return an address for a metadata file that ends as Iceberg's specification requires.
+        """Return a metadata file address with the suffix that the Iceberg specification requires.
 
-        Only the broker can serve it, because the blob has another name.
+        Only the broker can serve this address, because the blob has a different name.
         """
         folder = f"{self.location}/metadata/{name.removeprefix(FOLDER)}"
         return f"{folder}/{version:05}-{uuid5(NAMESPACE_URL, name)}.metadata.json"
 
 
 def name_in(address: str) -> str:
-    """Return the name of the file that a table refers to, whichever store it was written to."""
+    """Return the file name in an address, regardless of which store the file was written to."""
     name = _NAME.search(address)
     assert name is not None, f"{address} is not a table file"
     return name[0]

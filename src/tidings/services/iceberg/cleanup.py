@@ -3,8 +3,8 @@
     reserved ──► closed: no commit may add them ──► unneeded: no snapshot names them
                                                               └──► deleted, an hour later
 
-A reader may still work with a snapshot that has just expired, so its files stay for that hour. Any
-broker may do any step at any time.
+A reader may still be using a snapshot that has just expired, so its files are kept for that hour.
+Any broker may perform any step at any time.
 """
 
 import asyncio
@@ -32,20 +32,19 @@ from tidings.services.iceberg.format import TableFormat
 from tidings.services.iceberg.table import read_newest
 
 LOOK_INTERVAL_S = 600.0
-"""The interval between two rounds."""
+"""The interval between cleanup rounds."""
 
 STEP_MS = 60 * 60 * 1000
 """The time that files spend in each state."""
 
 DOCUMENTS_MAX = 500
-"""The most documents that are saved at once."""
+"""The maximum number of documents saved at once."""
 
 DELETED_MAX = 10_000
-"""The most files of a table that one round deletes. Tables get no records meanwhile."""
+"""The maximum number of files deleted per table and round. Table writes pause during a round."""
 
 STAND_IN_ROUNDS = 6
-"""Every this many rounds, a broker also cleans up for the others, which may have tables disabled.
-"""
+"""Every Nth round covers all tables, because their preferred brokers may have tables disabled."""
 
 logger = logging.getLogger(__name__)
 
@@ -94,7 +93,7 @@ class Cleaner:
                 await self._log.save_documents(dict.fromkeys(lost), versions=lost)
 
     def _reserved(self) -> "Mapping[bytes, _Reserved]":
-        """Return the documents that reserve names, by the id of their topic."""
+        """Return the reservation documents, grouped by topic id."""
         by_topic: dict[bytes, dict[str, tuple[int, ReservedFiles]]] = {}
         for name, document in self._log.state.shared.by_name.items():
             if name.startswith(RESERVED):
@@ -104,10 +103,10 @@ class Cleaner:
         return by_topic
 
     async def clean(self, topic: str, topic_id: bytes, reserved: "_Reserved") -> None:
-        """Advance the files of one table to their next state. `topic` is empty if it was deleted.
+        """Advance a table's files to their next state. `topic` is empty for a deleted topic.
 
         Raises:
-            Conflict: Another broker takes it.
+            Conflict: Another broker is cleaning up the same table.
             Unavailable, Indeterminate, Corrupt: See `read_newest`.
         """
         due = dict(filter(self._is_due, reserved.items()))
@@ -118,7 +117,7 @@ class Cleaner:
         await self._save(changes, versions)
         if not closed:
             return
-        # All names are closed, so a file that this state does not need will never be needed.
+        # All names are closed, so a file that the current table does not need will never be needed.
         await self._log.barrier()
         needed = dict.fromkeys(await self._needed(topic, topic_id))
         deleted: list[str] = []
@@ -142,7 +141,7 @@ class Cleaner:
         return abs(self._clock.now_ms() - since_ms) >= STEP_MS
 
     async def _needed(self, topic: str, topic_id: bytes) -> list[str]:
-        """Return the names of all files that a table needs; none if its topic was deleted."""
+        """Return the names of all files that a table needs, or none if its topic was deleted."""
         if not topic:
             return []
         table = await read_newest(self._log, self._blobs, topic, topic_id)
@@ -183,4 +182,4 @@ def _origin(name: str) -> str:
 
 
 _Reserved = Mapping[str, tuple[int, ReservedFiles]]
-"""Documents with their versions, by name."""
+"""Reservation documents with their versions, by name."""

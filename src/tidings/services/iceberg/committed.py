@@ -12,14 +12,14 @@ from tidings.topics.aborted import is_aborted
 from tidings.types import Offset, TopicPartition
 
 FETCH_BYTES_MAX = 1024 * 1024
-"""The bytes of records to read at a time."""
+"""The maximum number of bytes per fetch."""
 
 
 class Committed:
     """The committed records of a topic, from given offsets up to the last stable offsets.
 
-    Records of aborted transactions are left out, and so are markers. `offsets` has of each
-    partition the offset after the last record that was taken.
+    Aborted records and transaction markers are skipped. For each partition, `offsets` holds the
+    offset after the last record passed to `take`.
     """
 
     def __init__(self, log: Log, topic: str, offsets: Sequence[int]) -> None:
@@ -33,7 +33,7 @@ class Committed:
         names = [TopicPartition(topic, number) for number in range(known.partition_count)]
         self._ends = [log.state.stable_offset(name) for name in names]
         self.missed = 0
-        """Records that were deleted before they were read."""
+        """The number of records that were deleted before they could be read."""
         self.offsets = [*offsets, *(0 for _ in names[len(offsets) :])]
         for name in names:
             start = log.state.log_start_offset(name)
@@ -52,12 +52,12 @@ class Committed:
         )
 
     async def next(self) -> list[StoredBatch]:
-        """Return the next batches, all of one partition; none at the end.
+        """Return the next batches, all from one partition, or an empty list at the end.
 
         Raises:
             UnknownTopicOrPartition: The topic was deleted.
-            Unavailable: A store gave no answer.
-            Corrupt: A store holds something else than what was put there.
+            Unavailable: A store did not respond.
+            Corrupt: A store returned data that differs from what was written.
         """
         while self._partition < len(self._ends):
             number = self._partition

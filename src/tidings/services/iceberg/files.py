@@ -1,10 +1,10 @@
 """Stores table files as blobs.
 
-Blob stores cannot list their blobs, and a writer may die between two steps. So names are reserved
-in a shared document before a file is stored, and `cleaning` finds them there.
+Blob stores cannot list their blobs, and a writer may crash between steps. File names are therefore
+reserved in a shared document before the files are stored, so that `cleanup` can find them.
 
-A commit adds files only if the documents that reserve their names are unchanged. So a file whose
-name is closed, and that no snapshot names, is never needed again.
+A commit adds files only if their reservation documents are unchanged. Once a reservation is closed,
+any of its files that no snapshot references will never be needed again.
 """
 
 import random
@@ -23,13 +23,13 @@ RESERVED_FILES = 64
 """The number of names that are reserved at once."""
 
 FILES_MAX = 16
-"""The most new files of one step."""
+"""The maximum number of new files per step."""
 
 RESERVED_MS_MAX = 30 * 60 * 1000
 """How long a writer may use the names that it reserved."""
 
 TRIES = 3
-"""The attempts to store a file before the commit fails."""
+"""The number of attempts to store a file before the commit fails."""
 
 
 class Files:
@@ -46,17 +46,17 @@ class Files:
         self._origin = ""
         self._next = RESERVED_FILES
         self._reserved_ms = 0
-        # The documents that reserve names of files which no commit has added yet.
+        # The versions of the reservation documents for files that are not yet committed.
         self._versions: dict[str, int] = {}
 
     @property
     def versions(self) -> Mapping[str, int]:
-        """The documents that must be unchanged when files are added."""
+        """The reservation document versions that must be unchanged for a commit to succeed."""
         return self._versions
 
     @property
     def may_be_added(self) -> bool:
-        """Whether a commit can still add the stored files, because their names are not closed."""
+        """Whether the stored files can still be committed, because their reservations are open."""
         documents = self._log.state.shared.by_name
         return all(
             name in documents and documents[name].version == version
@@ -64,9 +64,9 @@ class Files:
         )
 
     def forget(self) -> None:
-        """Forget all files before a new change: they were added, or never will be.
+        """Stop tracking earlier files, which were committed or abandoned, before a new change.
 
-        After a pause, `cleaning` may have closed their names, and no commit could name them.
+        If `cleanup` closed a reservation during a pause, the remaining names are discarded too.
         """
         if not self.may_be_added:
             self._versions, self._next = {}, RESERVED_FILES
@@ -80,7 +80,7 @@ class Files:
         """Return names for up to `FILES_MAX` new files.
 
         Raises:
-            Unavailable, Indeterminate: They could not be reserved.
+            Unavailable, Indeterminate: The names could not be reserved.
         """
         now_ms = self._clock.now_ms()
         is_old = not 0 <= now_ms - self._reserved_ms < RESERVED_MS_MAX
@@ -95,12 +95,13 @@ class Files:
         return Names(f"{FOLDER}{self._origin}/", self._next)
 
     async def store(self, files: Mapping[str, bytes], *, frees_space: bool = False) -> None:
-        """Store files under names that `names` returned last.
+        """Store files under the names from the latest call to `names`.
 
-        On a nearly full disk only those are stored with which others can be deleted.
+        If the disk is nearly full, files are stored only with `frees_space`, which marks a change
+        that allows other files to be deleted.
 
         Raises:
-            Unavailable: One is not stored, or the disk is nearly full.
+            Unavailable: A file could not be stored, or the disk is nearly full.
         """
         assert len(files) <= FILES_MAX, f"{len(files)} files were made at once"
         if not frees_space:
@@ -116,15 +117,15 @@ class Files:
                         raise
 
     async def read(self, name: str) -> bytes | None:
-        """Return a file; None if there is none.
+        """Return a file's contents, or None if it does not exist.
 
         Raises:
-            Unavailable: No answer in time.
+            Unavailable: The blob store did not respond in time.
         """
         return await self._blobs.get(name)
 
     async def delete(self, name: str) -> None:
-        """Try to delete a file. If that fails, `cleaning` deletes it later."""
+        """Try to delete a file. If that fails, `cleanup` deletes it later."""
         try:
             await self._blobs.delete(name)
         except Unavailable:

@@ -1,4 +1,4 @@
-"""The port to the file formats of a table: data files, manifests and metadata."""
+"""The port for a table's file formats: data files, manifests and metadata."""
 
 from collections.abc import Mapping, Sequence
 from typing import Protocol
@@ -12,7 +12,7 @@ class TopicInfo(msgspec.Struct, frozen=True, array_like=True):
     name: str
     topic_id: bytes
     hints: str = ""
-    """Its config `table.types`."""
+    """The topic's `table.types` config."""
 
 
 class StoredBatch(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -27,14 +27,14 @@ class StoredBatch(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Names(msgspec.Struct, frozen=True, array_like=True):
-    """Names for new files: `first`, `first + 1` and so on, after the origin."""
+    """Names for new files: the origin followed by `first`, `first + 1` and so on."""
 
     origin: str
     first: int
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
-    """A new state of a table, which takes effect when the table's document names it."""
+    """A new table state, which takes effect once the table document references it."""
 
     files: dict[str, bytes]
     """The new files by name, including the metadata file."""
@@ -49,56 +49,56 @@ class Addition(Protocol):
     """Rows to be added to a table."""
 
     async def add(self, batches: Sequence[StoredBatch]) -> int:
-        """Add records; return how many of the batches were taken.
+        """Add records, and return the number of batches accepted.
 
-        If these are not all, there is no room for more.
+        If fewer batches are accepted than were given, the addition is full.
         """
 
     async def close(self, names: Names) -> Mapping[str, bytes]:
         """Return the data files with all rows, by name."""
 
     async def onto(self, base: bytes | None, names: Names, offsets: Sequence[int]) -> Change | None:
-        """Return a table with these rows and offsets; `base` is its metadata, None for a new one.
+        """Return the change that appends these rows to the table metadata `base`.
 
-        Return None if the table was rebuilt meanwhile. The offsets are only for people who look at
-        a snapshot.
+        `base` is None for a new table. Returns None if the table was rebuilt in the meantime. The
+        offsets are recorded in the snapshot for information only.
         """
 
 
 class Merger(Protocol):
-    """Larger files that replace small ones of a table."""
+    """A merge of a table's small data files into larger ones."""
 
     files: Mapping[str, bytes]
     """The new data files, by name."""
 
     async def onto(self, base: bytes, names: Names) -> Change | None:
-        """Return a table with the new files; None if it lacks one of the old files."""
+        """Return the change that swaps in the new files, or None if an old file is gone."""
 
 
 class Rebuild(Protocol):
-    """New data files for all rows of a table."""
+    """A rewrite of all of a table's data files."""
 
     async def next_file(self, names: Names) -> Mapping[str, bytes]:
-        """Rewrite one more data file, and return it by its name. Return nothing at the end."""
+        """Rewrite the next data file and return it, keyed by name. Empty when all are done."""
 
     async def onto(self, base: bytes, names: Names) -> Change | None:
-        """Return the table with the new files, or None if it has changed meanwhile."""
+        """Return the change that swaps in the new files, or None if the table has changed."""
 
 
 class TableFormat(Protocol):
     """Creates table files. It uses the given names in order, without gaps."""
 
     async def addition(self, topic: TopicInfo, base: bytes | None) -> Addition:
-        """Begin to add rows to a table with this metadata; None for a new one."""
+        """Start adding rows to a table. `base` is its metadata, or None for a new table."""
 
     async def rebuild(self, topic: TopicInfo, base: bytes) -> Rebuild:
-        """Begin to rewrite a table with the topic's type hints."""
+        """Start rewriting a table with the topic's type hints."""
 
     async def merge(self, base: bytes, names: Names) -> Merger | None:
-        """Merge small files; None if there are too few."""
+        """Merge small files, or return None if there are too few."""
 
     async def drop(self, base: bytes, names: Names, before_ms: int) -> Change | None:
-        """Return a table without the files whose records are all older; None if it has none."""
+        """Return a change that drops files entirely older than `before_ms`, or None if none is."""
 
     async def files_of(self, base: bytes) -> Sequence[str]:
-        """Return the names of all files that the snapshots of a table need."""
+        """Return the names of all files that a table's snapshots reference."""

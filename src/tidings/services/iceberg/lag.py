@@ -6,7 +6,7 @@ from tidings.types import TopicPartition
 
 
 def behind(state: State, topic: str, document: TableDocument) -> int:
-    """Return how many committed offsets a table lacks."""
+    """Return the number of committed offsets that are not yet in the table."""
     known = state.topics.get(topic)
     if known is None:
         return 0

@@ -1,4 +1,4 @@
-"""Metrics of tables, computed when they are scraped."""
+"""Table metrics, computed when they are scraped."""
 
 from collections.abc import Callable, Iterator
 from itertools import islice
@@ -11,7 +11,7 @@ from tidings.services.iceberg.writer import Writer
 from tidings.web.prometheus import Family, Sample
 
 TABLES_MAX = 1_000
-"""The most tables with metrics."""
+"""The maximum number of tables for which metrics are exported."""
 
 _GAUGES: tuple[tuple[str, str, Callable[[TableDocument], int]], ...] = (
     ("tidings_table_records", "Rows of a table.", lambda table: table.records),
@@ -21,13 +21,13 @@ _GAUGES: tuple[tuple[str, str, Callable[[TableDocument], int]], ...] = (
 
 
 def families(log: Log, clock: Clock, writer: Writer) -> Iterator[Family]:
-    """Yield the metrics; nothing while there are no tables."""
+    """Yield the metric families, or nothing if there are no tables."""
     shared = log.state.shared.by_name
     names = list(islice(filter(_is_table, shared), TABLES_MAX))
     if not names:
         return
     topics = [name.removeprefix(TABLES) for name in names]
-    # A deleted topic leaves its document for a while.
+    # A deleted topic's document remains until it is cleaned up.
     tables = {topic: found for topic in topics if (found := newest_table(log.state, topic))}
     for name, meaning, value in _GAUGES:
         samples = [Sample(value(table), {"topic": topic}) for topic, table in tables.items()]

@@ -14,25 +14,25 @@ class TableStatus(msgspec.Struct):
     """The status of a table, which may not exist yet."""
 
     is_enabled: bool
-    """Whether it gets new records."""
+    """Whether new records are written to the table."""
     catalog: str
-    """The address of the catalog of this broker."""
+    """The URL of this broker's catalog."""
     is_there: bool = False
     records: int = 0
     size_bytes: int = 0
     files: int = 0
     behind: int = 0
-    """Committed records that it lacks."""
+    """The number of committed records that are not yet in the table."""
     missed: int = 0
-    """Records that were deleted before it had them."""
+    """The number of records that were deleted before they reached the table."""
     committed_ms: int = 0
     """The time of the last commit."""
 
 
 def table_status(broker: Broker, client: Client, topic: str) -> TableStatus | None:
-    """Return the state of a topic's table; None if the client may not see it.
+    """Return a topic's table status, or None if the client may not see it.
 
-    Also None if this broker has no catalog.
+    Also returns None if this broker has no catalog.
     """
     state = broker.log.state
     known = state.topics.get(topic)

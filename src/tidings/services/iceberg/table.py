@@ -1,17 +1,16 @@
 """The protocol by which any broker may add a topic's records to its table, at any time.
 
-1. Read the table's document. It names the newest metadata and the offsets.
-2. Read committed records from these offsets on, and store the new files.
+1. Read the table's document. It holds the current metadata file name and the offsets.
+2. Read committed records starting at these offsets, and store the new files.
 3. Save a document with the new metadata and the new offsets, if its version is unchanged.
 
-A writer that dies leaves files that nothing names, which `cleaning` deletes. One that gets no
-answer reads the document again.
+A writer that crashes leaves unreferenced files, which `cleanup` deletes. A writer whose save gets
+no response reads the document again.
 
-The document is the only truth about offsets. They only move forward, in the same save that adds the
-records before them; merging keeps them. Nothing reads offsets from a snapshot.
-
-If another writer has moved the offsets, a commit is given up, and never built again on top of the
-other one. If only the files were merged meanwhile, it is.
+The document is the single source of truth for offsets. They only move forward, in the same save
+that adds the preceding records, and merging leaves them unchanged. Offsets are never read from a
+snapshot. If another writer has advanced the offsets, the commit is abandoned and never rebased. If
+the other writer only merged files, the commit is rebased and retried.
 """
 
 from collections import deque
@@ -37,10 +36,10 @@ from tidings.services.iceberg.format import Addition, Change, Merger, TableForma
 from tidings.topics.configs import TABLE_REBUILD, TABLE_TYPES
 
 TRIES_MAX = 20
-"""The most attempts of a change while other brokers keep changing the table."""
+"""The maximum number of attempts when other brokers change the table concurrently."""
 
 OLD_METADATA_FILES_MAX = 100
-"""Replaced metadata files that are kept for readers, until `cleaning` deletes them."""
+"""The number of superseded metadata files kept for readers until `cleanup` deletes them."""
 
 
 class Known(NamedTuple):
@@ -51,7 +50,7 @@ class Known(NamedTuple):
 
 
 class Loaded(NamedTuple):
-    """A table's document, its version, and the metadata that it names."""
+    """A table's document, its version, and the metadata that it references."""
 
     document: TableDocument | None
     version: int
@@ -64,7 +63,7 @@ class Loaded(NamedTuple):
 
 
 def known_table(log: Log, topic: str, topic_id: bytes) -> Known:
-    """Return a topic's table as this node knows it, ignoring that of a deleted namesake."""
+    """Return the locally known table, ignoring one left by a deleted topic of the same name."""
     shared = log.state.shared.by_name.get(table_name(topic))
     if shared is None:
         return Known(None, 0)
@@ -73,11 +72,11 @@ def known_table(log: Log, topic: str, topic_id: bytes) -> Known:
 
 
 async def read_newest(log: Log, blobs: BlobStore, topic: str, topic_id: bytes) -> Loaded:
-    """Return a table as it is now, with its metadata.
+    """Return a table's current document and metadata.
 
     Raises:
-        Unavailable: A store gave no answer.
-        Corrupt: The metadata are lost.
+        Unavailable: A store did not respond.
+        Corrupt: The metadata file is missing.
     """
     known = known_table(log, topic, topic_id)
     for _ in range(TRIES_MAX):
@@ -118,12 +117,12 @@ class Table:
         self.topic_id = log.state.topics[topic].topic_id
 
     async def append(self) -> bool:
-        """Add committed records that the table lacks; return whether there may be more.
+        """Append newly committed records to the table, and return whether there may be more.
 
         Raises:
             UnknownTopicOrPartition: The topic was deleted.
-            Unavailable, Indeterminate: A store gave no answer.
-            Corrupt: A store holds something else than what was put there.
+            Unavailable, Indeterminate: A store did not respond.
+            Corrupt: A store returned data that differs from what was written.
         """
         await self._log.barrier()
         table = await self._load()
@@ -143,7 +142,7 @@ class Table:
         return is_full
 
     async def _add(self, table: Loaded, addition: Addition, reading: Committed) -> None:
-        """Commit new rows, unless another writer moves the offsets."""
+        """Commit new rows, unless another writer advances the offsets first."""
         offsets = table.offsets
         await self._files.store(await addition.close(await self._files.names()))
         for _ in range(TRIES_MAX):
@@ -160,7 +159,7 @@ class Table:
     def _moved(
         self, before: TableDocument | None, reading: Committed, change: Change | None = None
     ) -> TableDocument:
-        """Return the document with the offsets after the records that were read."""
+        """Return the document with its offsets advanced past the records that were read."""
         document = before or TableDocument(self.topic_id, "", [])
         document = replace(
             document,
@@ -171,7 +170,7 @@ class Table:
         return document if change is None else changed(document, change)
 
     async def merge(self) -> bool:
-        """Merge small files; return whether there were enough of them.
+        """Merge small files, and return whether there were enough to merge.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Indeterminate, Corrupt: See `append`.
@@ -204,7 +203,7 @@ class Table:
     async def rebuild(self) -> None:
         """Rewrite all rows with the topic's type hints, then clear its config `table.rebuild`.
 
-        If another broker changes the table or a user the hints meanwhile, the config stays set.
+        The config stays set if another broker changes the table, or the hints change, meanwhile.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Indeterminate, Corrupt: See `append`.
@@ -232,7 +231,7 @@ class Table:
         return TopicInfo(self._topic, self.topic_id, hints)
 
     async def drop(self, before_ms: int) -> None:
-        """Drop the data files whose records are all older than a time.
+        """Drop the data files whose records are all older than `before_ms`.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Indeterminate, Corrupt: See `append`.
@@ -261,7 +260,7 @@ class Table:
     async def _commit(
         self, table: Loaded, change: Change, document: TableDocument, *, frees_space: bool = False
     ) -> bool:
-        """Store a change's files, then the document; return False if another broker was faster."""
+        """Store a change's files, then save the document. Return False on a conflict."""
         await self._files.store(change.files, frees_space=frees_space)
         if not await self._save(table, document):
             await self._files.delete(change.metadata)
@@ -302,7 +301,7 @@ def changed(document: TableDocument, change: Change) -> TableDocument:
 
 
 async def _fill(addition: Addition, reading: Committed) -> tuple[bool, bool]:
-    """Add records while there is room. Return whether it has rows, and whether it is full."""
+    """Add records until the addition is full. Return whether it has rows and whether it is full."""
     has_rows = False
     while batches := await reading.next():
         taken = len(batches)

@@ -1,7 +1,7 @@
 """Keeps the tables of all topics with `table.enable=true` up to date, on every broker.
 
-Any broker can write any table at any time. To save work, one is preferred for each, as for groups;
-the others step in when its table stays behind.
+Any broker can write any table at any time. To avoid duplicate work, each table has a preferred
+broker, as each group has a coordinator. Other brokers take over if the table keeps lagging.
 """
 
 import asyncio
@@ -35,16 +35,16 @@ LOOK_S = 0.2
 """The interval at which this broker checks tables for new records."""
 
 LOOK_FOR_TABLES_S = 1.0
-"""The same, while there are no tables."""
+"""The polling interval while there are no tables."""
 
 STAND_IN_INTERVALS = 3
 STAND_IN_S = 30.0
-"""Another broker steps in when a table has been behind for this many intervals and seconds.
+"""Another broker takes over once a table's lag exceeds both this many intervals and seconds.
 
-The preferred one may write no tables, for example without the packages for them."""
+The preferred broker may not write tables at all, for example if it lacks the required packages."""
 
 REBUILD_STAND_IN_S = 600.0
-"""Another broker steps in when a requested rebuild has not finished after this long."""
+"""Another broker takes over when a requested rebuild has not finished after this long."""
 
 PAUSE_S = 10.0
 """The delay after a failure."""
@@ -69,7 +69,7 @@ class ClosableFormat(TableFormat, Protocol):
 
 
 class Writer:
-    """Writes the tables of one broker."""
+    """Writes tables on one broker."""
 
     def __init__(
         self,
@@ -92,8 +92,7 @@ class Writer:
         self._tables: dict[str, Table] = {}
         # The number of files of each table after the last attempt to merge.
         self._looked_at: dict[str, int] = {}
-        # When a table that failed may be tried again, and when the format was last used; both in
-        # loop time.
+        # When each failed table may be retried, and when the format was last used, in loop time.
         self._paused_until_s: dict[str, float] = {}
         self._used_s = 0.0
         self._next_drop_s = 0.0
@@ -101,7 +100,7 @@ class Writer:
         # Since when each topic has been waiting for its first commit, in loop time.
         self._without_since_s: dict[str, float] = {}
         self._rebuild_since_s: dict[str, float] = {}
-        # Topics whose last commit was full.
+        # Topics whose last commit reached the size limit.
         self._unfinished: dict[str, None] = {}
         self.failures = 0
         """The number of failed attempts to write a table."""
@@ -221,14 +220,14 @@ class Writer:
 
     async def _write(self, topic: str, known: Topic) -> None:
         table = self._table(topic, known)
-        # One commit at a time, so that a long topic does not hold up the others.
+        # One commit at a time, so that a large backlog does not hold up the others.
         if await table.append():
             self._unfinished[topic] = None
         else:
             self._unfinished.pop(topic, None)
         document = known_table(self._log, topic, known.topic_id).document
         files_now = document.files if document else 0
-        # Old ones may have been dropped.
+        # Old files may have been dropped.
         before = min(self._looked_at.get(topic, 0), files_now)
         self._looked_at[topic] = before
         if files_now - before >= MERGE_FILES:

@@ -1,4 +1,4 @@
-"""The registry over HTTP."""
+"""The registry's HTTP layer."""
 
 import logging
 import re
@@ -40,14 +40,14 @@ logger = logging.getLogger(__name__)
 
 
 class Rights(NamedTuple):
-    """What a client may do with schemas."""
+    """A client's schema permissions."""
 
     reads: bool = True
     changes: bool = True
 
 
 class Answers(Protocol):
-    """A registry: `RegistryService`, or one of another cluster."""
+    """A registry backend: `RegistryService`, or a client for another cluster's registry."""
 
     async def ask(self, request: Request, *, may_change: bool = True) -> Reply:
         """See `RegistryService`."""
@@ -105,10 +105,10 @@ def _header(notes: Sequence[str]) -> str:
 
 
 def _kind(asked: HttpRequest) -> str:
-    """Return the content type for a reply: the first that the client accepts.
+    """Return the response content type that the Accept header prefers.
 
     Raises:
-        Refused: It accepts none.
+        Refused: The client accepts none of the supported types.
     """
     accepted: dict[str, float] = {}
     for part in asked.headers.get("accept", "*/*").split(","):

@@ -1,4 +1,4 @@
-"""Schemas as clients send them."""
+"""Parses and validates the schemas in request bodies."""
 
 import msgspec
 from msgspec.structs import replace
@@ -14,11 +14,11 @@ FAULTS_MAX = 10
 """The maximum number of schema problems in an error message."""
 
 LATEST = -1
-"""The version that a reference may name."""
+"""The version number with which a reference selects the latest version."""
 
 
 class Body(msgspec.Struct, rename="camel"):
-    """A schema as clients send it; -1 and 0 stand for no id and no version."""
+    """A schema in a request body. An id or version of -1 or 0 means unspecified."""
 
     schema: str = ""
     schema_type: str | None = None
@@ -38,7 +38,7 @@ def check_name(subject: str) -> None:
 
 
 def schema_of(registry: Registry, subject: str, body: Body) -> SchemaVersion:
-    """Return the schema of a request, without a version and an id."""
+    """Return the schema in a request body, with no version or id assigned yet."""
     if not body.schema.strip():
         raise Refused(42201, "Empty schema")
     references = []
@@ -69,7 +69,7 @@ def parse(registry: Registry, schema: SchemaVersion) -> ParsedSchema:
 
 
 def check_new(parsed: ParsedSchema) -> None:
-    """Reject problems that are tolerated only in imported schemas."""
+    """Reject a schema with defects that are tolerated only on import."""
     faults = parsed.faults()
     if faults:
         raise Refused(42201, f"Invalid schema: {'; '.join(faults[:FAULTS_MAX])}")

@@ -54,9 +54,9 @@ class Findings(NamedTuple):
     """The result of comparing a schema with earlier versions."""
 
     problems: list[str]
-    """Where the schema breaks the subject's compatibility level."""
+    """Violations of the subject's compatibility level."""
     notes: list[str]
-    """Why other registries would still reject it. Set only if there are no problems."""
+    """Reasons why other registries would reject the schema. Set only if there are no problems."""
 
 
 def compare(
@@ -65,7 +65,7 @@ def compare(
     parsed: ParsedSchema,
     others: Sequence[SchemaVersion] | None = None,
 ) -> Findings:
-    """Compare a schema with the given versions, or with those that its subject's level requires."""
+    """Compare a schema with the given versions, by default those that its level requires."""
     level = registry.level(new.subject)
     if not (level.reads_old or level.is_read):
         return Findings([], [])
@@ -96,7 +96,7 @@ def compare(
 def _add(
     found: Findings, reader: ParsedSchema, writer: ParsedSchema, told: str, *, is_lenient: bool
 ) -> None:
-    """Add the reasons why one schema cannot read data that another wrote."""
+    """Add the reasons why the reader schema cannot read the writer schema's data."""
     problems = reader.misreads(writer, is_lenient=is_lenient)
     found.problems.extend(f"{told}: {problem}" for problem in problems)
     if not problems and len(found.notes) < PROBLEMS_MAX:
@@ -116,7 +116,7 @@ def _parsed(
 
 
 def _to_check(registry: Registry, new: SchemaVersion) -> Sequence[SchemaVersion]:
-    """Return the versions that a new one must be compatible with, the newest first."""
+    """Return the versions that a new schema must be compatible with, newest first."""
     live = registry.catalog.live(new.subject)[::-1]
     group = registry.setting(CONFIG, new.subject).get("compatibilityGroup")
     if group:

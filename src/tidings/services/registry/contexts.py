@@ -1,4 +1,4 @@
-"""URLs that begin with a context, for clients that set it there once, not in each subject.
+"""Rewrites URLs with a context prefix, which clients use instead of qualifying each subject.
 
 /contexts/.test/subjects/orders/versions   is   /subjects/:.test:orders/versions
 """
@@ -19,7 +19,7 @@ def subject_name(subject: str) -> str:
 
 
 def without_context(request: Request) -> Request:
-    """Return the same request with the context in its subject."""
+    """Move the context from a request's path prefix into its subject name."""
     if len(request.path) < 3 or request.path[0] != "contexts":
         return request
     _, context, *path = request.path
@@ -45,7 +45,7 @@ def without_context(request: Request) -> Request:
 
 
 def _within(prefix: str, subject: str = "", *_: str) -> str:
-    """Return the name of a subject in a context; some clients add the context themselves."""
+    """Qualify a subject name with a context, unless the client has already done so."""
     return subject if subject.startswith((":.", ":*:")) else prefix + subject
 
 

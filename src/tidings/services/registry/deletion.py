@@ -71,7 +71,7 @@ def delete_version(registry: Registry, request: Request, subject: str, version: 
 def _without(
     registry: Registry, subject: str, versions: Sequence[SchemaVersion]
 ) -> dict[Key, Json]:
-    """Return the records that remove versions; with the last one, also the subject's settings."""
+    """Return tombstones for versions, and for the subject's settings if no version remains."""
     changes: dict[Key, Json] = {Key(SCHEMA, subject, schema.version): None for schema in versions}
     if len(versions) == len(registry.catalog.subjects[subject]):
         for kind in (CONFIG, MODE):
@@ -81,7 +81,7 @@ def _without(
 
 
 def _check_unused(registry: Registry, versions: Sequence[SchemaVersion], *, for_good: bool) -> None:
-    """Reject deleting versions that others refer to, even if those are soft-deleted."""
+    """Reject deleting referenced versions. `for_good` also counts soft-deleted referrers."""
     leaving = {(schema.subject, schema.version) for schema in versions}
     for each in versions:
         for user in registry.catalog.referring(each.subject, each.version):

@@ -1,4 +1,4 @@
-"""Compatibility levels and modes, of one subject or global."""
+"""Per-subject and global compatibility levels and modes."""
 
 from collections.abc import Sequence
 from typing import Literal
@@ -20,14 +20,14 @@ from tidings.services.registry.state import (
 from tidings.types import Json
 
 _SHARED = (GLOBAL, ALL_CONTEXTS)
-"""These always have settings, at least the defaults."""
+"""The global scopes, which return the defaults if nothing is configured."""
 
 _OTHERS = ("compatibilityGroup", "compatibilityPolicy", "normalize")
 """The settings other than the compatibility level."""
 
 
 class _Config(msgspec.Struct, rename="camel", forbid_unknown_fields=True, omit_defaults=True):
-    """The settings. Rules and metadata for all schemas of a subject are not supported."""
+    """A config update. Subject-wide rules and metadata are not supported."""
 
     compatibility: str | None = None
     compatibility_level: str | None = None
@@ -50,7 +50,7 @@ def config(registry: Registry, request: Request, subject: str | None = None) -> 
 
 
 def set_config(registry: Registry, request: Request, subject: str | None = None) -> Reply:
-    """Change the settings that the request names."""
+    """Update the settings that the request specifies."""
     subject = subject or GLOBAL
     registry.check_writable(subject)
     # Clients send all fields that they know, most of them null.
@@ -77,7 +77,7 @@ def delete_config(registry: Registry, _request: Request, subject: str | None = N
 
 
 def _removing(registry: Registry, kind: str, subject: str | None) -> Sequence[Record]:
-    """Return the records that remove a setting; a subject must have it."""
+    """Return the tombstone for a setting. A missing subject-level setting is an error."""
     if subject in registry.catalog.settings[kind]:
         return registry.catalog.records({Key(kind, subject): None})
     if subject is not None:
@@ -110,7 +110,7 @@ def mode(registry: Registry, request: Request, subject: str | None = None) -> Re
 
 
 def set_mode(registry: Registry, request: Request, subject: str | None = None) -> Reply:
-    """Set a mode: whether schemas can be registered, and with which ids."""
+    """Set the mode, which controls whether schemas can be registered and who assigns ids."""
     subject = subject or GLOBAL
     wanted = str(request.read(dict).get("mode")).upper()
     if wanted not in MODES:

@@ -1,4 +1,4 @@
-"""Requests that only read schemas."""
+"""Handlers for read-only requests."""
 
 from contextlib import suppress
 
@@ -22,7 +22,7 @@ def nothing(_registry: Registry, _request: Request) -> Reply:
 
 
 def types(_registry: Registry, _request: Request) -> Reply:
-    """Return the formats of schemas."""
+    """Return the supported schema formats."""
     return Reply(list(FORMATS))
 
 
@@ -32,7 +32,7 @@ def contexts(registry: Registry, request: Request) -> Reply:
 
 
 def cluster_id(registry: Registry, _request: Request) -> Reply:
-    """Return the ids of the Kafka cluster and of the registry in it."""
+    """Return the Kafka cluster id and the registry id."""
     clusters = {"kafka-cluster": registry.cluster_id, "schema-registry-cluster": REGISTRY_ID}
     return Reply({"scope": {"path": [], "clusters": clusters}, "id": ""})
 
@@ -46,7 +46,7 @@ def server_version(_registry: Registry, _request: Request) -> Reply:
 
 
 def by_id(registry: Registry, request: Request, schema_id: str) -> Reply:
-    """Return the schema with an id. Deserializers send this request."""
+    """Return a schema by id. Deserializers send this request."""
     matching = _with_id(registry, request, schema_id)
     body = content(_rendered(registry, request, matching[0]), request)
     if request.flag("fetchMaxId"):
@@ -55,30 +55,30 @@ def by_id(registry: Registry, request: Request, schema_id: str) -> Reply:
 
 
 def text_by_id(registry: Registry, request: Request, schema_id: str) -> Reply:
-    """Return only the text of the schema of an id."""
+    """Return only the schema text for an id."""
     return Reply(_rendered(registry, request, _with_id(registry, request, schema_id)[0]).schema)
 
 
 def subjects_of_id(registry: Registry, request: Request, schema_id: str) -> Reply:
-    """Return the subjects that have an id."""
+    """Return the subjects that use a schema id."""
     matching = _shown(request, _with_id(registry, request, schema_id))
     return Reply(request.page(list(dict.fromkeys(schema.subject for schema in matching))))
 
 
 def versions_of_id(registry: Registry, request: Request, schema_id: str) -> Reply:
-    """Return the versions that have an id."""
+    """Return the subject versions that use a schema id."""
     matching = _shown(request, _with_id(registry, request, schema_id))
     places = [{"subject": schema.subject, "version": schema.version} for schema in matching]
     return Reply(request.page(places))
 
 
 def by_guid(registry: Registry, request: Request, guid: str) -> Reply:
-    """Return the schema with a GUID, which records carry in a header."""
+    """Return a schema by GUID, the identifier that records carry in a header."""
     return Reply(content(_rendered(registry, request, _with_guid(registry, guid)[0]), request))
 
 
 def ids_of_guid(registry: Registry, _request: Request, guid: str) -> Reply:
-    """Return the ids of a GUID: each context may have one."""
+    """Return the schema ids for a GUID, at most one per context."""
     ids = {context_of(schema.subject): schema.id for schema in _with_guid(registry, guid)}
     return Reply([{"context": context, "id": number} for context, number in ids.items()])
 
@@ -95,7 +95,7 @@ def _shown(request: Request, schemas: list[SchemaVersion]) -> list[SchemaVersion
 
 
 def _with_id(registry: Registry, request: Request, text: str) -> list[SchemaVersion]:
-    """Return the versions with an id, starting with those of the requested subject."""
+    """Return the versions that use a schema id, those in the requested subject first."""
     if not text.isascii() or not text.isdigit() or len(text) > len(str(VERSION_MAX)):
         raise Refused(404, f"A schema id is a number up to {VERSION_MAX}, not {text!r}")
     subject = request.text("subject")
@@ -110,7 +110,7 @@ def _with_id(registry: Registry, request: Request, text: str) -> list[SchemaVers
     for context in contexts:
         matching = registry.catalog.with_id(context, int(text))
         if matching:
-            # The first one defines the id, also for `consume --decode`.
+            # Callers use the first match. Prefer the id's owner, as `consume --decode` does.
             owner = registry.catalog.owner(context, int(text))
             return sorted(
                 matching,
@@ -162,7 +162,7 @@ def subjects(registry: Registry, request: Request) -> Reply:
 
 
 def versions(registry: Registry, request: Request, subject: str) -> Reply:
-    """Return the numbers of a subject's versions."""
+    """Return a subject's version numbers."""
     only_deleted = request.flag("deletedOnly")
     stored = registry.versions(subject, deleted=only_deleted or request.flag("deleted"))
     numbers = [schema.version for schema in stored if schema.deleted or not only_deleted]
@@ -187,7 +187,7 @@ def _version(registry: Registry, request: Request, subject: str, version: str) -
 
 
 def version_text(registry: Registry, request: Request, subject: str, version: str) -> Reply:
-    """Return only the text of the schema of a version."""
+    """Return only the schema text for a version."""
     schema = _version(registry, request, subject, version)
     return Reply(_rendered(registry, request, schema).schema)
 

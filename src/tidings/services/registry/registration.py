@@ -24,7 +24,7 @@ def register(registry: Registry, request: Request, subject: str) -> Reply:
     body = request.read(Body)
     new = schema_of(registry, subject, body)
     parsed = parse(registry, new)
-    # Serializers register even existing schemas by default, so no mode rejects a known schema.
+    # Serializers register even existing schemas by default, so every mode accepts a known one.
     known = _known(registry, new, parsed)
     if known is not None and _is_asked_for(registry, known, body):
         return Reply(_registered(request, known))
@@ -38,7 +38,7 @@ def register(registry: Registry, request: Request, subject: str) -> Reply:
         raise not_in_mode(subject, "is not in read-write mode")
     live = registry.catalog.live(subject)
     if live:
-        # A request without metadata and rules keeps them: serializers never send any.
+        # Omitted metadata and rules are inherited, because serializers never send them.
         latest = live[-1]
         new = replace(
             new,
@@ -67,7 +67,7 @@ def register(registry: Registry, request: Request, subject: str) -> Reply:
 
 
 def _is_asked_for(registry: Registry, known: SchemaVersion, body: Body) -> bool:
-    """Return whether a known version has the id and version that a request names, if any."""
+    """Return whether an existing version matches the requested id and version, if specified."""
     id_, version = body.id or 0, body.version or 0
     if version == LATEST and known != registry.catalog.live(known.subject)[-1]:
         return False
@@ -90,7 +90,7 @@ def _id_of(registry: Registry, new: SchemaVersion, parsed: ParsedSchema) -> int:
 
 
 def _import(registry: Registry, request: Request, new: SchemaVersion, body: Body) -> Reply:
-    """Register a schema with the id that it has in another registry, unchecked."""
+    """Register a schema under its id from another registry, without compatibility checks."""
     if max(body.id or 0, body.version or 0) > VERSION_MAX:
         raise Refused(42205, f"Ids and versions go up to {VERSION_MAX}")
     new = replace(
@@ -122,13 +122,13 @@ def _stored(registry: Registry, request: Request, new: SchemaVersion) -> Reply:
 
 
 def _registered(request: Request, schema: SchemaVersion) -> dict[str, Json]:
-    # Without the text: clients would cache it, but some need another format to read.
+    # Omit the schema text: clients would cache it, but some need it in a different format.
     more = {"version": schema.version, "guid": guid_of(schema)} if request.knows_guids else {}
     return {"id": schema.id, **more}
 
 
 def look_up(registry: Registry, request: Request, subject: str) -> Reply:
-    """Return the version of a subject that has a schema."""
+    """Return the subject version that matches the schema in the request."""
     is_deleted = request.flag("deleted")
     body = request.read(Body)
     for name in registry.names(subject):
@@ -156,7 +156,7 @@ def _is_normalized(registry: Registry, request: Request, subject: str) -> bool:
 def _known(
     registry: Registry, schema: SchemaVersion, parsed: ParsedSchema, *, deleted: bool = False
 ) -> SchemaVersion | None:
-    """Return the newest version of a subject with the same content; live ones come first."""
+    """Return the subject's newest version with the same content, preferring live versions."""
     versions = [
         version
         for version in reversed(registry.catalog.subjects.get(schema.subject, {}).values())

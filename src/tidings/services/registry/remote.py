@@ -1,4 +1,4 @@
-"""Clients for the registries of other clusters: read-only through their topic, or over HTTP."""
+"""Clients for other clusters' registries, over HTTP or read-only through the schemas topic."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -38,7 +38,7 @@ RESPONSE_BYTES_MAX = 64 * 1024 * 1024
 
 
 def remote_registry(connect: Callable[[], Awaitable[Cluster]], url: str | None) -> ASGIApp:
-    """Return the registry at a URL; without one, the registry that reads the cluster's topic."""
+    """Return a proxy for the registry at `url`, or else a read-only view of the schemas topic."""
     registry: Answers = TopicRegistry(connect) if url is None else UrlRegistry(url)
     return registry_application(lambda: registry)
 
@@ -77,7 +77,7 @@ class UrlRegistry:
     """Forwards requests to a registry."""
 
     def __init__(self, url: str, security: ClientSecurity = OPEN) -> None:
-        """Use the registry at a URL. A login in the URL takes precedence over `security`."""
+        """Use the registry at a URL. Credentials in the URL take precedence over `security`."""
         parts = urlsplit(url)
         self._url = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl().rstrip("/")
         self._token: str | None = None
@@ -129,7 +129,7 @@ class UrlRegistry:
 
 
 def _refused(error: HTTPError) -> Refused:
-    """Return the error of a registry."""
+    """Convert a registry's HTTP error response to `Refused`."""
     try:
         body = msgspec.json.decode(error.read(RESPONSE_BYTES_MAX), type=_ErrorBody)
     except (OSError, HTTPException, ValueError, RecursionError):

@@ -1,4 +1,4 @@
-"""Requests to a registry and its replies, without HTTP."""
+"""Registry requests and replies, independent of the HTTP layer."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -30,22 +30,22 @@ class Refused(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """A reply, sent once the records are in the topic."""
+    """A reply, sent after its records have been appended to the topic."""
 
     body: Json
-    """A string is sent as it is, everything else as JSON."""
+    """A string is sent verbatim, everything else as JSON."""
     records: Sequence[Record] = ()
     notes: Sequence[str] = ()
-    """Warnings for the client's user."""
+    """Warnings to show to the user."""
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A request of a client."""
+    """A client request."""
 
     method: str
     path: Sequence[str]
-    """The parts of the path, decoded."""
+    """The decoded path segments."""
     query: Mapping[str, Sequence[str]] = field(default_factory=dict)
     body: bytes = b""
     knows_guids: bool = False
@@ -57,14 +57,14 @@ class Request:
         return tuple(self.path[-3:-1]) == ("schemas", "ids")
 
     def flag(self, name: str) -> bool:
-        """Return whether a parameter of the query is true; Python's clients write it `True`."""
+        """Return a boolean query parameter, ignoring case because Python clients send `True`."""
         word = self.text(name).lower()
         if word not in ("true", "false", ""):
             raise Refused(400, f"{name} must be true or false, not {self.text(name)!r}")
         return word == "true"
 
     def text(self, name: str) -> str:
-        """Return a parameter of the query; "" if it is not there."""
+        """Return a query parameter, or an empty string if it is missing."""
         return self.query[name][0] if self.query.get(name) else ""
 
     def number(self, name: str, default: int) -> int:
@@ -75,12 +75,12 @@ class Request:
             raise Refused(400, f"{name} must be an integer, not {self.text(name)!r}") from error
 
     def page(self, items: Sequence[T]) -> list[T]:
-        """Return the part of a list that `offset` and `limit` name."""
+        """Return the slice of a list that the `offset` and `limit` parameters select."""
         offset, limit = max(self.number("offset", 0), 0), self.number("limit", -1)
         return list(items[offset : offset + limit] if limit >= 0 else items[offset:])
 
     def read(self, kind: type[T]) -> T:
-        """Return the body; refuse the request if it is missing or malformed."""
+        """Parse the JSON body. Raises Refused if the body is missing or malformed."""
         if not self.body:
             raise Refused(422, "The request has no body")
         try:
@@ -90,7 +90,7 @@ class Request:
 
 
 def version_number(text: str) -> int | None:
-    """Return the number of a version; None for the latest."""
+    """Parse a version number. Returns None for the latest version."""
     try:
         number = -1 if text.strip().lower() == "latest" else int(text)
     except ValueError:

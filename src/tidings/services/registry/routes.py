@@ -1,6 +1,6 @@
 """The routes of the registry. Any other path gets a 404.
 
-Recent clients probe `/associations/…` first, and take only a 404 to mean that it is unsupported.
+Recent clients probe `/associations/…` first, and treat it as unsupported only if they get a 404.
 """
 
 from collections.abc import Callable
@@ -60,7 +60,7 @@ ROUTES: dict[str, dict[str, Handler]] = {
     "v1/metadata/id": {"GET": reading.cluster_id},
     "v1/metadata/version": {"GET": reading.server_version},
 }
-"""The handlers of each path, by method. Handlers get the parts in braces as arguments."""
+"""The handlers of each path, by method. Path parameters in braces are passed as arguments."""
 
 
 def handle(registry: Registry, request: Request) -> Reply:

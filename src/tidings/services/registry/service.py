@@ -1,8 +1,8 @@
-"""The registry on a broker's log: reads its topic, handles requests and appends records.
+"""The broker's registry service: reads the schemas topic, handles requests and appends records.
 
-I4  A request is decided on all records of the topic up to an offset, and its changes are appended
-at exactly that offset of the same topic, or not at all. So two brokers never assign the same id or
-version.
+I4  A request is evaluated against all of the topic's records up to an offset, and its changes are
+appended to the same topic at exactly that offset, or not at all. Two brokers therefore never assign
+the same id or version.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ PATIENCE_S = 30.0
 """The timeout of a request."""
 
 RECORDS_AT_ONCE = 1000
-"""The number of records that are read before they are applied."""
+"""The number of records to read and apply per batch."""
 
 _POLICY = "cleanup.policy"
 _PARTITION = TopicPartition(TOPIC, 0)
@@ -40,12 +40,12 @@ T = TypeVar("T")
 
 
 class _Seen(NamedTuple):
-    """The records of the topic that a request is decided on."""
+    """The topic state against which a request is evaluated."""
 
     end: int
-    """The offset up to which they were read."""
+    """The offset up to which the topic was read."""
     is_whole: bool
-    """Whether that was the topic's end."""
+    """Whether `end` was the topic's end offset."""
     topic_id: bytes
     """Empty if there is no topic."""
     registry: Registry
@@ -55,7 +55,7 @@ class RegistryService:
     """A schema registry for the clients of one broker."""
 
     def __init__(self, log: Log, clock: Clock, cluster_id: str = "") -> None:
-        """Serve the schemas that are in a log of a Kafka cluster with this id."""
+        """Serve the schemas stored in `log`. `cluster_id` is the Kafka cluster id."""
         self._cluster_id = cluster_id
         self._engine = log
         self._log = EmbeddedLog(log, clock, Lifetime())
@@ -63,7 +63,7 @@ class RegistryService:
         # Only this thread uses the registry.
         self._thread = ThreadPoolExecutor(1, "schema registry")
         self._registry = Registry(cluster_id=cluster_id)
-        # The topic that was read, by its id, and the next offset to read.
+        # The id of the topic that was read, and the next offset to read.
         self._topic_id = b""
         self._next = 0
         self._reading = asyncio.Lock()
@@ -73,7 +73,7 @@ class RegistryService:
     async def ask(self, request: Request, *, may_change: bool = True) -> Reply:
         """Handle a request. Its changes are durable when this returns.
 
-        Without `may_change`, requests that change something are rejected.
+        If `may_change` is false, requests that would modify the registry are rejected.
 
         Raises:
             Refused: The response is an error.
@@ -87,7 +87,7 @@ class RegistryService:
             raise Indeterminate(f"the broker's log did not answer in {PATIENCE_S:g} s") from error
 
     def close(self) -> None:
-        """End the thread after its current work."""
+        """Shut down the worker thread once its pending work is done."""
         self._thread.shutdown(wait=False)
 
     async def _answer(self, request: Request, *, may_change: bool) -> Reply:
@@ -120,7 +120,7 @@ class RegistryService:
                     [NewRecord(value, key) for key, value in reply.records],
                     partition=0,
                     expected_offset=seen.end,
-                    # Another topic of this name has other schemas, or none.
+                    # A recreated topic would have different schemas, or none.
                     topic_id=seen.topic_id,
                 )
             except (Conflict, UnknownTopicOrPartition):
@@ -136,7 +136,7 @@ class RegistryService:
         return b"" if topic is None else topic.topic_id
 
     async def _compact_topic(self) -> None:
-        """Set the topic's cleanup policy if it is empty."""
+        """Enable compaction on an empty topic. Reject a non-empty topic that is not compacted."""
         topic = self._engine.state.topics.get(TOPIC)
         if topic is not None and topic.configs.get(_POLICY) != "compact":
             if self._next:
@@ -158,7 +158,7 @@ class RegistryService:
             topic = self._engine.state.topics.get(TOPIC)
             topic_id = b"" if topic is None else topic.topic_id
             if topic_id != self._topic_id:
-                # It was deleted, or created again.
+                # The topic was created, deleted or recreated.
                 self._topic_id, self._next = topic_id, 0
                 self._registry = Registry(cluster_id=self._cluster_id)
             if topic is None:

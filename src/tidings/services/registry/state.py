@@ -1,4 +1,4 @@
-"""The state of a registry that its handlers use: subjects, levels and modes."""
+"""The registry state that handlers use: subjects, levels and modes."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -45,7 +45,7 @@ ALL_CONTEXTS = ":.__GLOBAL:"
 
 
 class Registry:
-    """A catalog, with defaults and checks."""
+    """Wraps a schema catalog with default settings and request validation."""
 
     def __init__(self, catalog: Catalog | None = None, cluster_id: str = "") -> None:
         self.catalog = catalog or Catalog()
@@ -67,7 +67,7 @@ class Registry:
         """Return the requested version of a subject. `deleted` includes soft-deleted ones.
 
         Raises:
-            Refused: There is none.
+            Refused: The subject or version does not exist.
         """
         number = version_number(text)
         versions = self.versions(subject, deleted=deleted)
@@ -85,7 +85,7 @@ class Registry:
         """Return the versions of a subject.
 
         Raises:
-            Refused: There are none.
+            Refused: The subject has no versions.
         """
         versions = self.catalog.live(subject)
         if deleted:
@@ -97,7 +97,7 @@ class Registry:
     def setting(self, kind: str, subject: str | None) -> dict[str, Json]:
         """Return the effective settings of a subject.
 
-        Its own take precedence, then those of its context, then the global ones.
+        Subject-level settings take precedence, then context-level settings, then global ones.
         """
         known = self.catalog.settings[kind]
         context = context_of(subject)
@@ -140,7 +140,7 @@ def not_in_mode(subject: str | None, why: str) -> Refused:
 
 
 def told(schema: SchemaVersion, request: Request) -> dict[str, Json]:
-    """Return a version in the form that responses have."""
+    """Format a schema version for a response."""
     fields: dict[str, Json] = {
         "subject": schema.subject,
         "version": schema.version,

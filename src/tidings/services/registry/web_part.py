@@ -1,4 +1,4 @@
-"""The registry as a part of a broker. Its packages are imported on the first request."""
+"""Integrates the registry into a broker. Its dependencies are imported on the first request."""
 
 from functools import partial
 from threading import Lock
@@ -19,11 +19,11 @@ PORT = 8081
 NAME = "schema registry"
 
 BODY_BYTES_MAX = 4 * 1024 * 1024
-"""The maximum size of a request body. Schemas are strings inside JSON, so quotes take two bytes."""
+"""The maximum size of a request body. Schemas are JSON strings, so escaping adds to their size."""
 
 
 class BrokerRegistry:
-    """The registry of a broker, for the registry port and the console.
+    """A broker's registry, shared by the registry port and the console.
 
     It is created on the first request.
     """
@@ -43,7 +43,7 @@ class BrokerRegistry:
 def registry_part(
     registry: BrokerRegistry, host: str, port: int, *, option: str, takes_any_port: bool
 ) -> WebPart:
-    """Return the registry, to be served by a broker."""
+    """Return the `WebPart` with which a broker serves the registry."""
     return WebPart(
         NAME,
         host,
@@ -65,7 +65,7 @@ def _application(broker: Broker) -> "ASGIApp":
         # Schemas are records of a topic, and its ACLs apply to them.
         return Rights(
             broker.authorizer.allows(client, READ_TOPIC, TOPIC),
-            # Most requests only read, and need no line in the log.
+            # Most requests only read, so a missing write permission is not logged.
             broker.authorizer.shows(client, WRITE_TOPIC, TOPIC),
         )
 

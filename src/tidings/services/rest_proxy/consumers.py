@@ -1,4 +1,4 @@
-"""Consumer instances: group members that stay alive between the requests of their clients."""
+"""Consumer instances: group members that stay alive between HTTP requests."""
 
 import asyncio
 import logging
@@ -22,14 +22,14 @@ from tidings.services.visitors import Visitor, visitor
 logger = logging.getLogger(__name__)
 
 INSTANCE = "/consumers/{group}/instances/{instance}"
-"""The path of an instance."""
+"""The URL path of an instance."""
 
 SHARED_INSTANCES = 1000
-"""The number of instances up to which anyone may create more."""
+"""The size of the shared pool, in which any owner may create instances."""
 
 RESERVED_INSTANCES = 1000
 RESERVED_PER_OWNER = 10
-"""A reserve for owners who have fewer instances than this, so that one cannot lock out the rest."""
+"""Owners with fewer instances than this may use the reserve, so no owner can lock out the rest."""
 
 IDLE_S_MAX = 300.0
 """An instance is deleted after this long without a request."""
@@ -38,7 +38,7 @@ HEARTBEAT_S = 3.0
 """The heartbeat interval. Kafka's default session timeout is 45 seconds."""
 
 FETCH_WAIT_S = 0.5
-"""The longest wait of one fetch, after which a poll checks that its client is still there."""
+"""The maximum wait per fetch. Between fetches, a poll checks that its client is connected."""
 
 _PAUSE_S = 0.1
 _NAME_BITS = 128
@@ -58,7 +58,7 @@ class Settings(NamedTuple):
 
 
 class Instance:
-    """A consumer instance. Its position moves only when records have reached the client."""
+    """A consumer instance. Its position advances only after records have reached the client."""
 
     def __init__(self, reader: GroupReader, settings: Settings) -> None:
         self.reader = reader
@@ -85,8 +85,8 @@ class Instance:
     ) -> AsyncIterator[Poll]:
         """Wait for records, and hold the lock while the caller delivers them and calls `advance`.
 
-        A newer poll ends this one without records: its client has probably given up, even if a
-        reverse proxy still keeps the connection open.
+        If a newer poll starts, this one ends without records: the client has probably abandoned
+        it, even if a reverse proxy still keeps the connection open.
 
         Raises:
             BrokerRefused: The client is not authorized.
@@ -112,11 +112,11 @@ class Instance:
                     return
                 if not poll.records:
                     self.advance(poll.positions)  # past transaction markers
-            # Unless the fetch had partitions and no records, it returned without waiting.
+            # A fetch waits only if it has partitions but no records. Otherwise, pause here.
             await asyncio.sleep(_PAUSE_S if poll.records or not self.reader.positions else 0)
 
     def advance(self, positions: Mapping[Place, int]) -> None:
-        """Move to new positions, which the next automatic commit stores."""
+        """Seek to new positions, and include them in the next automatic commit."""
         self.reader.seek(positions)
         self._uncommitted.update(positions)
 
@@ -146,7 +146,7 @@ class Instance:
             self._uncommitted.pop(place, None)
 
     async def close(self) -> None:
-        """Commit if that is automatic, and leave the group."""
+        """Commit offsets if automatic commits are enabled, and leave the group."""
         self._is_closed = True
         async with self.lock:
             try:
@@ -177,7 +177,7 @@ class _Key(NamedTuple):
 
 
 class Consumers:
-    """The instances on one broker."""
+    """The consumer instances on one broker."""
 
     def __init__(self, reach: Reach, rng: Random) -> None:
         self._reach = reach
@@ -218,7 +218,7 @@ class Consumers:
             )
 
     def of(self, request: Request) -> Instance:
-        """Return the instance in the path of a request.
+        """Return the instance that the request path identifies.
 
         Raises:
             Failure: It does not exist, or belongs to someone else.
@@ -230,7 +230,7 @@ class Consumers:
         return instance
 
     async def delete(self, request: Request) -> None:
-        """Delete the instance in the path of a request; see `of`."""
+        """Delete the instance that the request path identifies; see `of`."""
         instance = self.of(request)
         del self._instances[_key_of(request)]
         await instance.close()
@@ -257,5 +257,5 @@ def _key_of(request: Request) -> _Key:
 
 
 def _owner(key: _Key) -> str:
-    """Return the user who created an instance, or the address if there are no logins."""
+    """Return the user who created an instance, or the client address if logins are disabled."""
     return key.visitor.host if key.visitor.user is None else key.visitor.user.name

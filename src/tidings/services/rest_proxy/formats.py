@@ -1,4 +1,4 @@
-"""The embedded formats of keys and values, which the media type of a request selects."""
+"""Embedded key and value formats, selected by a request's media type."""
 
 import re
 from base64 import b64decode, b64encode
@@ -25,7 +25,7 @@ _GENERIC = (
     "application/json",
     "application/octet-stream",
 )
-"""Media types that name no format."""
+"""Media types that do not specify an embedded format."""
 
 _WILDCARDS = ("", "*/*", "application/*")
 _SPECIFIC = re.compile(r"application/vnd\.kafka\.([a-z]+)(?:\.v2)?\+json")
@@ -52,7 +52,7 @@ def accepted_format(accept: str) -> Format:
     """Return the first format that an Accept header names, or else `binary`.
 
     Raises:
-        Failure: It accepts no format.
+        Failure: The header accepts no supported format.
     """
     for media_type in map(_without_parameters, accept.split(",")):
         if form := _named_format(media_type):
@@ -62,7 +62,7 @@ def accepted_format(accept: str) -> Format:
 
 
 def check_accepted(form: Format, accept: str) -> None:
-    """Raise Failure unless an Accept header allows records in a format."""
+    """Raise Failure unless an Accept header allows the given format."""
     for media_type in map(_without_parameters, accept.split(",")):
         if media_type in _GENERIC + _WILDCARDS or _named_format(media_type) == form:
             return
@@ -75,9 +75,9 @@ def media_type_of(form: Format) -> str:
 
 
 def to_bytes(form: Format, document: bytes) -> bytes:
-    """Convert a key or value in a format without schemas, or raise ValueError."""
+    """Serialize a `binary` or `json` key or value. Raises ValueError on invalid input."""
     if form == "json":
-        document.decode()  # The JSON parser does not look inside the strings that it skips.
+        document.decode()  # The JSON parser does not validate the strings that it skips.
         return document
     try:
         return b64decode(msgspec.json.decode(document, type=str), validate=True)
@@ -89,10 +89,10 @@ def to_bytes(form: Format, document: bytes) -> bytes:
 
 
 def from_bytes(form: Format, data: bytes | None) -> Json:
-    """Convert a key or value to a format without schemas.
+    """Deserialize a key or value in the `binary` or `json` format.
 
     Raises:
-        Failure: The format is `json`, and the bytes are not.
+        Failure: The format is `json`, but the data is not valid JSON.
     """
     if data is None:
         return None

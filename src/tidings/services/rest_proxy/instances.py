@@ -28,11 +28,11 @@ WAIT_MS = 1000
 ALREADY_SUBSCRIBED = 40901
 
 _Config = dict[str, str | int | bool | None]
-"""The body that creates an instance. Clients send most values as strings."""
+"""The request body for creating an instance. Clients send most values as strings."""
 
 _NAMES = (
     "name",
-    "id",  # an older name of the same
+    "id",  # an older alias of "name"
     "format",
     "auto.offset.reset",
     "auto.commit.enable",
@@ -44,7 +44,7 @@ T = TypeVar("T")
 
 
 class Subscription(msgspec.Struct, forbid_unknown_fields=True):
-    """Topics, or a regular expression that matches whole topic names."""
+    """A list of topics, or a regular expression that matches whole topic names."""
 
     topics: list[TopicName] | None = None
     topic_pattern: str | None = None

@@ -56,14 +56,14 @@ class Failure(Exception):
     """An error response."""
 
     def __init__(self, code: int, text: str) -> None:
-        """`code` is an HTTP status, or an error code of the API that starts with one."""
+        """`code` is an HTTP status, or an API error code that starts with the status."""
         self.code = code
         self.text = text
         super().__init__(text)
 
     @property
     def status(self) -> int:
-        """The HTTP status. Temporary errors keep Confluent's code, but are a 503."""
+        """The HTTP status. Retriable errors keep Confluent's error code but use status 503."""
         return 503 if self.code == RETRIABLE else int(str(self.code)[:3])
 
 
@@ -81,7 +81,7 @@ async def body_of(request: Request, kind: type[T]) -> T:
     """Parse the body of a request. An empty body stands for `{}`.
 
     Raises:
-        Failure: It is invalid.
+        Failure: The body is invalid.
     """
     try:
         return msgspec.json.decode((await request.body()).strip() or b"{}", type=kind)
@@ -109,7 +109,7 @@ def query_integers(request: Request, *names: str) -> Mapping[str, int]:
 
 
 def failure_of(error: BaseException) -> Failure:
-    """Translate an error for the client. Unexpected errors are raised again."""
+    """Convert an exception to an API error. Unexpected exceptions are re-raised."""
     match error:
         case Failure():
             return error

@@ -42,7 +42,7 @@ class Offset(Partition):
 
 
 class Timestamp(Partition):
-    """A time in a partition: ISO 8601, or milliseconds since the epoch."""
+    """A timestamp in a partition: ISO 8601, or milliseconds since the epoch."""
 
     timestamp: str | Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
     metadata: str | None = None
@@ -55,19 +55,19 @@ class Partitions(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Seek(msgspec.Struct, forbid_unknown_fields=True):
-    """New positions."""
+    """The positions to seek to, as offsets or timestamps."""
 
     offsets: list[Offset] | None = None
     timestamps: list[Timestamp] | None = None
 
 
 class Commit(msgspec.Struct, forbid_unknown_fields=True):
-    """Offsets to commit. Without either list, the current positions are committed."""
+    """Offsets to commit. If both lists are omitted, the current positions are committed."""
 
     offsets: list[Offset] | None = None
-    """Confluent's form: the last record that was processed in each partition."""
+    """Confluent's form: the offset of the last processed record in each partition."""
     partitions: list[Offset] | None = None
-    """Redpanda's form: the offset at which the group continues."""
+    """Redpanda's form: the next offset that the group should read."""
 
 
 _P = TypeVar("_P", bound=Partition)
@@ -149,7 +149,7 @@ class _Handlers:
                 offsets = dict(instance.reader.positions)
             await instance.reader.check_exist(offsets)
             await instance.commit(offsets, metadata)
-        # The clients of each vendor expect that vendor's status.
+        # Confluent's clients expect status 200, and Redpanda's expect 204.
         return json_response([]) if body.partitions is None else no_content()
 
     async def committed(self, request: Request) -> Response:
@@ -180,7 +180,7 @@ def _places(partitions: Sequence[Partition]) -> list[Place]:
 def _by_place(items: Iterable[_P]) -> dict[Place, _P]:
     """Index items by partition. A partition may repeat only with ascending offsets.
 
-    Clients commit by listing all the records that they received, and the last one counts.
+    Some clients list every record that they received in a commit. The last entry wins.
     """
     by_place: dict[Place, _P] = {}
     for item in items:

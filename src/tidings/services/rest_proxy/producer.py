@@ -1,4 +1,4 @@
-"""Produces the records of a request."""
+"""Handles requests that produce records."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -34,7 +34,7 @@ from tidings.services.rest_proxy.schemas import ProxySchemas
 from tidings.types import Json
 
 _Serialize = Callable[[bytes], bytes]
-"""Converts a key or value from JSON. Raises ValueError if it does not fit."""
+"""Serializes a key or value from JSON. Raises ValueError on invalid input."""
 
 
 class NewRecord(msgspec.Struct, forbid_unknown_fields=True):

@@ -1,4 +1,4 @@
-"""Returns records: the next ones of a consumer instance, or those at an offset of a partition."""
+"""Fetches records, through a consumer instance or directly from a partition offset."""
 
 import asyncio
 from collections.abc import Sequence
@@ -33,10 +33,10 @@ from tidings.web.guard import CROSS_SITE, is_cross_site
 
 WAIT_MS_MAX = 60_000
 BYTES_MAX = 8 * 1024 * 1024
-"""The limit for the keys and values in a response. The first record is always included."""
+"""The maximum total size of keys and values per response. The first record is always included."""
 
 _RECORDS_PER_TURN = 200
-"""The number of records that are converted before other tasks get a turn."""
+"""The number of records to convert before yielding to the event loop."""
 
 
 def routes(access: Access, consumers: Consumers, schemas: ProxySchemas) -> list[Route]:
@@ -55,7 +55,7 @@ class _Handlers:
     schemas: ProxySchemas
 
     async def of_instance(self, request: Request) -> ASGIApp:
-        # This GET consumes records, so it needs the protection that other methods have.
+        # This GET consumes records, so it needs the same cross-site protection as a POST.
         if is_cross_site(request.headers):
             raise Failure(403, CROSS_SITE)
         if request.method == "HEAD":
@@ -105,7 +105,7 @@ class _Handlers:
         return _response(form, await self.convert(form, poll.records))
 
     async def convert(self, form: Format, records: Sequence[Read]) -> list[bytes]:
-        """Return records as JSON, up to one that does not fit the format. The first must fit."""
+        """Convert records to JSON, stopping at the first failure. Raise if none was converted."""
         documents: list[bytes] = []
         try:
             for read in records:
@@ -134,7 +134,7 @@ class _Handlers:
 
 
 async def _offset_at(cluster: Cluster, topic: str, leaders: dict[int, int], time_ms: int) -> int:
-    """Return the first offset at or after a time, or else the end of the partition."""
+    """Return the first offset at or after a timestamp, or the end offset if there is none."""
     (end,) = (await admin.offsets(cluster, topic, leaders, admin.LATEST)).values()
     (offset,) = (await admin.offsets(cluster, topic, leaders, time_ms)).values()
     return end if offset < 0 else offset
@@ -152,10 +152,10 @@ async def _deliver(request: Request, send: Send, response: Response) -> bool:
     """Send a response, and return whether the client was still connected for its last byte.
 
     A client may close the connection as soon as it has the whole body, so the check must come
-    before that byte.
+    before the last byte is sent.
     """
     await send({"type": "http.response.start", "status": 200, "headers": response.raw_headers})
-    # The server returns from a call once the data of the previous call has left its buffer.
+    # `send` returns once the data from the previous call has left the server's buffer.
     for part in response.body[:-1], b"":
         await send({"type": "http.response.body", "body": part, "more_body": True})
     is_connected = not await request.is_disconnected()

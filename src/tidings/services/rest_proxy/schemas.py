@@ -1,4 +1,4 @@
-"""Keys and values that have a schema in the cluster's registry.
+"""Serializes and deserializes keys and values with the cluster's schema registry.
 
 Avro uses the JSON encoding of the Avro specification, as Confluent's proxy does.
 """
@@ -34,14 +34,14 @@ class Serializer(NamedTuple):
 
     schema_id: int
     serialize: Callable[[bytes], bytes]
-    """Converts JSON, and raises ValueError if it does not fit. Call it in a thread."""
+    """Serializes JSON. Raises ValueError on a schema mismatch. Call it in a thread."""
 
 
 class ProxySchemas:
     """Serializes and deserializes with schemas. Without a registry, both fail."""
 
     def __init__(self, registry: ASGIApp | None) -> None:
-        """Use the registry of the same broker."""
+        """Use the registry that runs on the same broker as the proxy."""
         self._registry = registry
         self._schemas = RegisteredSchemas()
 
@@ -54,10 +54,10 @@ class ProxySchemas:
         text: str | None,
         schema_id: int | None,
     ) -> Serializer | None:
-        """Return the serializer for a schema or its id, if any. A new schema is registered.
+        """Return the serializer for a schema or id, if either is given. Registers new schemas.
 
         Raises:
-            Failure: The schema is invalid, unknown, or of another format.
+            Failure: The schema is invalid, unknown, or in a different format.
         """
         if text is not None:
             body = {"schema": text, "schemaType": SCHEMA_TYPES[form]}
@@ -67,7 +67,7 @@ class ProxySchemas:
             schema_id = registered["id"]
         if schema_id is None:
             return None
-        # This checks the id with the rights of the sender.
+        # Verify the id with the sender's permissions.
         await self._ask(request, "GET", ["schemas", "ids", str(schema_id), "versions"])
         prefix = b"\0" + schema_id.to_bytes(4)
         if self._schemas.schema_of(prefix) is None:
@@ -80,10 +80,10 @@ class ProxySchemas:
         return Serializer(schema_id, lambda document: prefix + encode(document.decode()))
 
     async def decode(self, cluster: Cluster, record: RecordFields, part: str) -> Json:
-        """Return the `key` or `value` of a record for a response.
+        """Deserialize a record's `key` or `value` to JSON.
 
         Raises:
-            Failure: It has no registered schema, or does not fit its schema.
+            Failure: The data has no registered schema, or does not match its schema.
         """
         data = record.key if part == "key" else record.value
         if data is None:
@@ -114,7 +114,7 @@ class ProxySchemas:
     async def _ask(
         self, request: Request, method: str, path: Sequence[str], body: Json = None
     ) -> Json:
-        """Call the registry with the rights of the sender of a request."""
+        """Call the registry with the permissions of the request's sender."""
         registry = self._require_registry()
         sent = b"" if body is None else msgspec.json.encode(body)
         status = 0

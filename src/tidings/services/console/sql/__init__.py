@@ -1,1 +1,1 @@
-"""Queries of visitors: `queries` answers them. The page is in `page/sql/`."""
+"""The console's SQL feature. `queries` has the handlers, and `page/sql/` the front end."""

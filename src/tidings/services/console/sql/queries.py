@@ -1,4 +1,4 @@
-"""Answers queries on topics, with the rights of who asks."""
+"""Runs SQL queries on topics with the visitor's permissions."""
 
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
@@ -20,10 +20,10 @@ from tidings.web.guard import OWN_PAGE_HEADER
 
 
 def routes(access: Access, queries: Queries) -> list[Route]:
-    """Return the routes of this module. `queries` has to be closed at the end."""
+    """Return the routes of this module. The caller must close `queries` on shutdown."""
 
     async def topics(_request: Request) -> Response:
-        """Return the topics that the visitor may read, and get ready for a query."""
+        """Return the topics that the visitor may read, and prepare to run a query."""
         extras.SQL.require("SQL")
         async with access.cluster() as cluster:
             names = await ClusterSource(cluster).topics()
@@ -42,10 +42,10 @@ def routes(access: Access, queries: Queries) -> list[Route]:
         return Response(last.answer, media_type="application/json")
 
     async def answer(request: Request) -> Response:
-        """Send how far a query is, and its answer, as lines of JSON."""
+        """Stream a query's progress and result as JSON Lines."""
         extras.SQL.require("SQL")
         if OWN_PAGE_HEADER not in request.headers:
-            # A link on another site must not keep this machine busy.
+            # A cross-site link must not be able to start an expensive query.
             raise HTTPException(403, f"A query needs the header {OWN_PAGE_HEADER}.")
         parameters = request.query_params
         download = parameters.get("download", "")

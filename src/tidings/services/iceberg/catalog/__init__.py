@@ -1,6 +1,6 @@
-"""The HTTP interface for readers of tables.
+"""The HTTP interface for table readers.
 
 `application` routes requests. `tables` implements Iceberg's REST catalog. `objects` serves the
-files as S3 does, to requests that are signed with one of the catalog's `keys`; `signatures`
-verifies them. `visitors` authenticates users, and `part` adds the catalog to a broker.
+files over the S3 protocol. Requests must be signed with a key from `keys`, which `signatures`
+verifies. `visitors` authenticates users, and `part` adds the catalog to a broker.
 """

@@ -33,10 +33,10 @@ logger = logging.getLogger(__name__)
 def catalog_application(
     broker: Broker, prefix: str, suffix: str, *, direct: Mapping[str, str] | None = None
 ) -> Starlette:
-    """Return the catalog of a broker; `prefix` and `suffix` make an address of a file's name.
+    """Return a broker's catalog. A file's address is `prefix`, its name, and `suffix`.
 
-    With `direct`, readers get files from that address with credentials of their own, and these
-    properties.
+    If `direct` is given, readers fetch files straight from that address with their own
+    credentials, and `direct` holds the client properties that they need.
     """
     keys = Keys(broker.log, broker.clock, broker.rng)
     visitors = Visitors(keys)
@@ -85,7 +85,7 @@ def catalog_application(
         return _found(request, await load(request))
 
     async def credentials(request: Request) -> Response:
-        # Iceberg's Java library accepts exactly one, and uses it for all files of the table.
+        # Iceberg's Java library accepts exactly one credential and uses it for all files.
         return _json({"storage-credentials": (await load(request)).storage_credentials[:1]})
 
     async def reported(request: Request) -> Response:

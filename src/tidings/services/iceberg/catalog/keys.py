@@ -1,6 +1,6 @@
 """Temporary keys, which every broker of the cluster can verify without storing them.
 
-A key is an id that encodes its purpose, and a secret that only the brokers can derive from the id.
+A key consists of an id that encodes its purpose and a secret that only brokers can derive from it.
 """
 
 import hmac
@@ -46,7 +46,7 @@ T = TypeVar("T", UserKey, TableKey)
 
 
 class Key(msgspec.Struct, frozen=True):
-    """A key as it is issued."""
+    """An issued key."""
 
     key_id: str
     secret: str
@@ -65,7 +65,7 @@ class Keys:
         """Return a new key.
 
         Raises:
-            Unavailable, Indeterminate: The brokers have no secret yet, and it could not be stored.
+            Unavailable, Indeterminate: The brokers have no secret yet, and storing one failed.
         """
         purpose = use(self._clock.now_ms() + KEY_MS, *parts)  # type: ignore[arg-type]  # by position
         key_id = urlsafe_b64encode(msgspec.msgpack.encode(purpose)).decode().rstrip("=")

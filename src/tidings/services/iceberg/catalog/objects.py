@@ -1,7 +1,7 @@
-"""Serves table files as S3 does: GET and HEAD, with ranges.
+"""Serves table files over the S3 protocol: GET and HEAD, with range requests.
 
-The end of a path identifies the file, whatever bucket and folder precede it. So an address stays
-valid when the files move to another store.
+The path suffix identifies the file, regardless of bucket and folder, so an address stays valid
+when the files move to another store.
 """
 
 import asyncio
@@ -23,10 +23,10 @@ from tidings.services.iceberg.catalog.keys import Keys, TableKey
 from tidings.services.iceberg.catalog.signatures import Signed, is_right, signature_of
 
 CACHE_BYTES_MAX = 64 * 1024 * 1024
-"""Readers request a file in many ranges, so whole files are cached, up to this size."""
+"""The total cache size. Whole files are cached because readers request many ranges of each."""
 
 READS_MAX = 4
-"""The most files that are read at a time. Readers request all files of a table at once."""
+"""The maximum number of concurrent file reads. Readers request all of a table's files at once."""
 
 _RANGE = re.compile(r"bytes=(\d{0,18})-(\d{0,18})")
 
@@ -44,7 +44,7 @@ class _Refused(Exception):
 
 
 class Objects:
-    """The files of all tables."""
+    """Serves the files of all tables."""
 
     def __init__(self, broker: Broker, keys: Keys) -> None:
         self._broker = broker

@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 NAME = "Iceberg catalog"
 
 LOOK_S = 1.0
-"""The interval at which a broker without tables checks for one."""
+"""The interval at which a broker without tables checks for its first table."""
 
 DOCUMENTS = "table"
-"""The common prefix of all documents about tables."""
+"""The common prefix of all table-related document names."""
 
 
 def catalog_part(
@@ -34,10 +34,10 @@ def catalog_part(
     around: tuple[str, str],
     direct: Mapping[str, str] | None,
 ) -> WebPart:
-    """Return the catalog, to be served by a broker.
+    """Return the `WebPart` with which a broker serves the catalog.
 
-    `around` is what stands around the name of a file in its address. With `direct`, readers
-    get files there with credentials of their own, and these properties.
+    `around` is the prefix and suffix of file addresses. If `direct` is given, readers fetch files
+    straight from the store with their own credentials and the client properties in `direct`.
     """
 
     def application(broker: Broker) -> "ASGIApp":
@@ -81,7 +81,7 @@ async def _write(around: tuple[str, str], broker: Broker, address: WebAddress) -
 
 
 async def _first_table(broker: Broker) -> None:
-    """Return once there are tables."""
+    """Wait until the broker has a table."""
     await broker.log.wait_until_recovered()
     while True:
         if _has_tables(broker):
@@ -90,7 +90,7 @@ async def _first_table(broker: Broker) -> None:
 
 
 def _has_tables(broker: Broker) -> bool:
-    """Whether there are tables to write, or files of earlier ones to delete."""
+    """Whether there are tables to write, or files of deleted tables to clean up."""
     state = broker.log.state
     return any(topic.configs.get(TABLE_ENABLE) == "true" for topic in state.topics.values()) or any(
         name.startswith(DOCUMENTS) for name in state.shared.by_name

@@ -1,6 +1,6 @@
 """Verifies AWS Signature Version 4.
 
-A client signs a text made of the request with a secret that it never sends.
+The client signs a canonical form of the request with a secret that it never sends.
 """
 
 import hmac
@@ -11,7 +11,7 @@ from hashlib import sha256
 from typing import NamedTuple
 
 SKEW_MS_MAX = 15 * 60 * 1000
-"""The most that the clocks of a client and a broker may differ."""
+"""The maximum clock skew between a client and a broker."""
 
 _ALGORITHM = "AWS4-HMAC-SHA256"
 
@@ -28,9 +28,9 @@ class Signature(NamedTuple):
 
     key_id: str
     scope: str
-    """The day, region and service."""
+    """The date, region and service."""
     headers: Sequence[str]
-    """The names of the headers that are signed."""
+    """The names of the signed headers."""
     value: str
 
 
@@ -46,7 +46,7 @@ class Signed(NamedTuple):
 
 
 def signature_of(authorization: str) -> Signature | None:
-    """Return the signature in a header; None if it has none."""
+    """Parse an Authorization header. Returns None if it contains no signature."""
     match = _AUTHORIZATION.fullmatch(authorization.strip())
     if match is None:
         return None
@@ -55,7 +55,7 @@ def signature_of(authorization: str) -> Signature | None:
 
 
 def is_right(signature: Signature, request: Signed, secret: str, now_ms: int) -> bool:
-    """Return whether a request was signed with this secret, recently and for this host."""
+    """Return whether a signature matches the secret, is recent, and covers the Host header."""
     signed_at = request.headers.get("x-amz-date", "")
     try:
         signed_ms = datetime.strptime(signed_at, _TIME).replace(tzinfo=UTC).timestamp() * 1000

@@ -1,6 +1,6 @@
 """Iceberg's REST catalog, read-only.
 
-It has the one namespace `topics`, with the tables of topics.
+All tables are in a single namespace, `topics`.
 """
 
 from collections.abc import Mapping
@@ -31,10 +31,10 @@ ENDPOINTS = (
 """The supported endpoints. Readers that honor this list request no others."""
 
 REGION = "us-east-1"
-"""Readers require a region; nothing depends on it."""
+"""A dummy region. Readers require one, but its value has no effect."""
 
 PREFIXES_MAX = 500
-"""The most origins that get credentials of their own. Beyond that, their whole folder does."""
+"""The maximum number of per-origin credentials. Beyond that, one covers the whole folder."""
 
 
 class Refused(Exception):
@@ -47,14 +47,14 @@ class Refused(Exception):
 
 
 class Credential(msgspec.Struct):
-    """The keys for all files whose address begins with a prefix."""
+    """Storage credentials for all files whose address begins with a prefix."""
 
     prefix: str
     config: Mapping[str, str]
 
 
 class LoadedTable(msgspec.Struct, rename="kebab"):
-    """A table, as readers load it."""
+    """The response to a request to load a table."""
 
     metadata_location: str
     metadata: msgspec.Raw
@@ -80,7 +80,7 @@ class Tables:
         self._is_direct = is_direct
 
     async def names(self, client: Client) -> list[str]:
-        """Return the names of all tables, in order."""
+        """Return the sorted names of the tables that the client may read."""
         await self._broker.catch_up()
         state = self._broker.log.state
         return [
@@ -92,7 +92,7 @@ class Tables:
         ]
 
     def _topic_id(self, name: str) -> bytes | None:
-        """Return the id of a topic that has a table."""
+        """Return a topic's id, or None if the topic has no table."""
         topic = self._broker.log.state.topics.get(name)
         if topic is None:
             return None
@@ -100,7 +100,7 @@ class Tables:
         return None if known.document is None else topic.topic_id
 
     async def load(self, client: Client, name: str, endpoint: str) -> LoadedTable:
-        """Return a table, and how to read its files from this broker.
+        """Return a table's metadata, and the config for reading its files from this broker.
 
         Raises:
             Refused: There is no such table, or the client may not read it.
@@ -129,7 +129,7 @@ class Tables:
         )
 
     def _prefixes(self, addresses: Addresses, topic_id: bytes) -> list[str]:
-        """Return prefixes that cover the addresses of a table's files, and of no other table's."""
+        """Return address prefixes that match this table's files and no other table's."""
         tag, reserved = origin_tag(topic_id), reserved_name(topic_id, "")
         # Earlier versions reserve origins without the tag, in the shared folder of their store.
         untagged = [
@@ -148,14 +148,14 @@ class Tables:
     async def _access(
         self, client: Client, name: str, topic_id: bytes, endpoint: str
     ) -> dict[str, str]:
-        """Return the properties with which a client gets the files of a table from this broker."""
+        """Return the S3 properties that a client needs to fetch a table's files from here."""
         key = await self._keys.make(TableKey, topic_id, client.principal)
         return {
             "s3.endpoint": endpoint,
             "s3.path-style-access": "true",
             "s3.access-key-id": key.key_id,
             "s3.secret-access-key": key.secret,
-            # It is never checked, but Trino accepts no keys without one.
+            # The token is never checked, but Trino rejects keys without one.
             "s3.session-token": "none",
             "s3.session-token-expires-at-ms": str(key.expires_ms),
             "client.refresh-credentials-endpoint": (

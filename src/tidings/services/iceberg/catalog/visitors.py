@@ -1,4 +1,4 @@
-"""Authenticates users of the catalog, by password or by a token that was issued for one."""
+"""Authenticates catalog users by password, or by a token obtained with a password."""
 
 from hmac import compare_digest
 from urllib.parse import parse_qsl
@@ -15,16 +15,16 @@ BEARER = "bearer "
 
 
 class NoUser(Exception):
-    """A request is not authenticated. The message says what to do."""
+    """A request is not authenticated. The message explains how to log in."""
 
 
 class Token(msgspec.Struct):
     """An OAuth 2 token response."""
 
     access_token: str
-    token_type: str = "bearer"  # noqa: S105 -- a word of OAuth
+    token_type: str = "bearer"  # noqa: S105 -- an OAuth token type
     expires_in: int = KEY_MS // 1000
-    issued_token_type: str = "urn:ietf:params:oauth:token-type:access_token"  # noqa: S105 -- and this
+    issued_token_type: str = "urn:ietf:params:oauth:token-type:access_token"  # noqa: S105 -- likewise
 
 
 class Visitors:
@@ -34,10 +34,10 @@ class Visitors:
         self._keys = keys
 
     async def client_of(self, request: Request) -> Client:
-        """Return the client of a request, for ACLs.
+        """Authenticate a request, and return its client identity for ACL checks.
 
         Raises:
-            NoUser: The broker's clients have to log in, and this one did not.
+            NoUser: The broker requires a login, and the request has no valid credentials.
         """
         host = _host(request)
         if check_of(request.scope) is None:
@@ -55,7 +55,7 @@ class Visitors:
         """Issue a token for the user name and password in a form or a header.
 
         Raises:
-            NoUser: They are wrong.
+            NoUser: The credentials are missing or invalid.
         """
         name = "anybody"
         if check_of(request.scope) is not None:

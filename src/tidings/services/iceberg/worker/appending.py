@@ -24,14 +24,14 @@ from tidings.services.iceberg.worker.types import INT, columns_of, evolved
 
 ROWS_MAX = 1_000_000
 ROWS_BYTES_MAX = 64 * 1024 * 1024
-"""The most that one commit adds. The records are held in memory, uncompressed."""
+"""The row and size limits per commit. The records are held in memory, uncompressed."""
 
 RETYPED_BYTES_MAX = 32 * 1024 * 1024
-"""A table up to this size is rewritten when a list or object that was always empty gets values.
-In a larger one, such values are stored as JSON."""
+"""The maximum size of a table that is rewritten when an always-empty list or object gets values.
+Larger tables store those values as JSON instead."""
 
 OFFSETS_LISTED_MAX = 100
-"""A snapshot's summary lists the offsets, for people, unless there are more partitions."""
+"""The maximum number of partitions whose offsets a snapshot summary lists, for information."""
 
 _FIXED: Mapping[str, Type] = {
     "partition": INT,
@@ -54,7 +54,7 @@ class FileWriter:
         self.last_column_id = last_column_id
 
     def evolve(self, converter: Converter) -> Schema:
-        """Add the columns of a converter to the schema, and return it."""
+        """Add a converter's columns to the schema, and return the new schema."""
         self.schema, self.last_column_id = self._evolved(converter)
         return self.schema
 
@@ -69,7 +69,7 @@ class FileWriter:
         rows: Callable[[], Iterator[pa.RecordBatch]],
         new_io: Callable[[], TableIO],
     ) -> tuple[DataFile, dict[str, bytes]]:
-        """Write rows from the converter to one file. Return its entry, and its content by name."""
+        """Write rows to one file. Return its `DataFile`, and its content keyed by name."""
 
         def attempt() -> tuple[DataFile, dict[str, bytes]]:
             io = new_io()
@@ -95,7 +95,7 @@ class Addition:
         self._batches: list[pa.RecordBatch] = []
         self._row_count = self._size_bytes = 0
         self._files: list[DataFile] = []
-        # The table's earlier rows, if a placeholder has got a type.
+        # The table's earlier rows, rewritten because a placeholder was given a type.
         self._retyped: DataFile | None = None
 
     def _decode(self, base: bytes | None, now_ms: int) -> Metadata:
@@ -105,7 +105,7 @@ class Addition:
         return Metadata.new(self._topic.name, self._topic.topic_id, location, now_ms)
 
     def add(self, batches: Sequence[StoredBatch]) -> int:
-        """Add records, and return how many of the batches there was room for."""
+        """Add records, and return the number of batches accepted before the addition was full."""
         if self._is_full():
             return 0
         for taken, rows in rows_of(batches):
@@ -163,7 +163,7 @@ class Addition:
     def onto(
         self, base: bytes | None, names: Names, offsets: Sequence[int], now_ms: int
     ) -> Change | None:
-        """Return the table with these rows. None if its schema has changed meanwhile."""
+        """Return the change that appends these rows, or None if the table changed incompatibly."""
         metadata = self._decode(base, now_ms)
         if metadata.schema != self._metadata.schema:
             return None

@@ -26,7 +26,7 @@ from tidings.services.iceberg.format import (
 from tidings.services.iceberg.worker import messages
 
 TIMEOUT_S = 1800.0
-"""The time limit for a response. A million records with a thousand fields take minutes, and the
+"""The response timeout. A million records with a thousand fields take minutes, and the
 process has a low priority.
 """
 
@@ -35,7 +35,7 @@ _MODULE = "tidings.services.iceberg.worker.process"
 T = TypeVar("T")
 
 ReadFile = Callable[[str], Awaitable[bytes | None]]
-"""Returns a file by its name, or None."""
+"""Returns a file's contents by name, or None if it does not exist."""
 
 _MESSAGES: msgspec.msgpack.Decoder[messages.WorkerMessage] = msgspec.msgpack.Decoder(
     messages.WorkerMessage
@@ -48,7 +48,7 @@ class WorkerProcess:
     """Creates table files in a child process, one table at a time."""
 
     def __init__(self, log: Log, read: ReadFile, clock: Clock, around: tuple[str, str]) -> None:
-        """`around` is the prefix and suffix of the addresses of files. Call `close` at the end."""
+        """`around` is the prefix and suffix of file addresses. Call `close` when finished."""
         self._log = log
         self._read = read
         self._clock = clock
@@ -140,7 +140,7 @@ class WorkerProcess:
             reason = str(error) or ("it timed out" if isinstance(error, OSError) else "it died")
             raise Unavailable(f"the table worker process failed: {reason}") from error
         except BaseException:
-            # The response would arrive for another request.
+            # A late response would be mistaken for the response to the next request.
             await self.close()
             raise
         if isinstance(response, messages.Failed):
@@ -167,7 +167,7 @@ class WorkerProcess:
             await self.close()
 
     async def close(self) -> None:
-        """Stop the process, if it runs. The next request starts another one."""
+        """Stop the process if it is running. The next request starts a new one."""
         child, self._child = self._child, None
         self._schema_offsets = ()
         if child is not None:

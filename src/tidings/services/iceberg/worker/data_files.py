@@ -22,7 +22,7 @@ from tidings.services.iceberg.worker.types import arrow_schema, columns_of, fiel
 
 GROUP_ROWS = 256 * 1024
 GROUP_BYTES = 32 * 1024 * 1024
-"""The size of a row group, which is sorted in memory."""
+"""The row and size limits of a row group, which is sorted in memory."""
 
 ORDER = [("partition", "ascending"), ("offset", "ascending")]
 
@@ -38,7 +38,7 @@ def read_rows(file: bytes, schema: Schema) -> Iterator[pa.RecordBatch]:
 
 
 def without_placeholders(rows: pa.RecordBatch, schema: Schema) -> pa.RecordBatch:
-    """Return rows of a table in a form that converts to any type that its placeholders may get."""
+    """Reset placeholder fields so that the rows can be converted to any type assigned later."""
     types = columns_of(schema)
     return _conformed(
         rows,

@@ -31,7 +31,7 @@ def manifests_of(metadata: Metadata, io: TableIO) -> list[ManifestFile]:
 
 
 def entries_of(manifest: ManifestFile, io: TableIO) -> list[ManifestEntry]:
-    """Return the data files that a manifest lists, without those that were removed."""
+    """Return a manifest's entries, excluding deleted files."""
     return manifest.fetch_manifest_entry(io)
 
 
@@ -57,7 +57,7 @@ def without(
     schema: Schema,
     io: TableIO,
 ) -> tuple[list[ManifestFile], list[DataFile]]:
-    """Return the manifests with some files marked as deleted, and those files."""
+    """Mark the selected files as deleted. Return the new manifests and the removed files."""
     kept: list[ManifestFile] = []
     stay: list[ManifestEntry] = []
     gone: list[ManifestEntry] = []
@@ -108,7 +108,7 @@ def _write(
 def write_list(
     manifests: Sequence[ManifestFile], snapshot_id: int, metadata: Metadata, io: TableIO
 ) -> str:
-    """Write the list of a new snapshot's manifests, and return its address."""
+    """Write a new snapshot's manifest list, and return its address."""
     before = metadata.snapshot
     parent_id = before["snapshot-id"] if before else None
     output = io.next_output()

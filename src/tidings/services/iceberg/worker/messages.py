@@ -12,11 +12,11 @@ import msgspec
 from tidings.services.iceberg.format import Names, StoredBatch, TopicInfo
 
 MESSAGE_BYTES_MAX = 1024 * 1024 * 1024
-"""Far more than a commit or a merged file."""
+"""The message size limit, far above the size of any commit or merged file."""
 
 
 class _Message(msgspec.Struct, frozen=True, array_like=True, tag=True, gc=False):
-    """A message."""
+    """The base class of all messages."""
 
 
 class Learn(_Message, frozen=True):
@@ -26,26 +26,26 @@ class Learn(_Message, frozen=True):
 
 
 class Begin(_Message, frozen=True):
-    """Begin to add rows to a table."""
+    """Start adding rows to a table."""
 
     topic: TopicInfo
     base: bytes | None
 
 
 class Add(_Message, frozen=True):
-    """Add records to these rows."""
+    """Add records to the current addition."""
 
     batches: Sequence[StoredBatch]
 
 
 class Close(_Message, frozen=True):
-    """Write the rows into files."""
+    """Write the current addition's rows to data files."""
 
     names: Names
 
 
 class Append(_Message, frozen=True):
-    """Return the table with these rows."""
+    """Return the change that appends the current addition to the table."""
 
     base: bytes | None
     names: Names
@@ -61,7 +61,7 @@ class Merge(_Message, frozen=True):
 
 
 class Replace(_Message, frozen=True):
-    """Return the table with the merged or rewritten files."""
+    """Return the change that swaps in the merged or rewritten files."""
 
     base: bytes
     names: Names
@@ -69,20 +69,20 @@ class Replace(_Message, frozen=True):
 
 
 class BeginRebuild(_Message, frozen=True):
-    """Begin to rewrite a table."""
+    """Start rewriting a table."""
 
     topic: TopicInfo
     base: bytes
 
 
 class RewriteFile(_Message, frozen=True):
-    """Rewrite its next data file."""
+    """Rewrite the next data file of the current rebuild."""
 
     names: Names
 
 
 class Drop(_Message, frozen=True):
-    """Return the table without files whose records are all older than a time."""
+    """Return the change that drops files whose records are all older than `before_ms`."""
 
     base: bytes
     names: Names
@@ -138,7 +138,7 @@ class Done(_Message, frozen=True):
 
 
 class Failed(_Message, frozen=True):
-    """The error of a request."""
+    """The error from a failed request."""
 
     reason: str
 

@@ -1,7 +1,7 @@
 """A table's metadata: Iceberg's JSON, format version 2.
 
-Only brokers write it. Old snapshots go when a new one comes, and with them the schemas that only
-they had.
+Only brokers write it. Adding a snapshot expires old snapshots, and removes the schemas that only
+the expired snapshots used.
 """
 
 from collections.abc import Mapping
@@ -14,7 +14,7 @@ from pyiceberg.schema import Schema
 
 SNAPSHOTS_MAX = 100
 SNAPSHOT_MS_MAX = 24 * 60 * 60 * 1000
-"""The most snapshots that are kept, and their greatest age."""
+"""The maximum number and age of retained snapshots."""
 
 TOTALS = ("total-records", "total-files-size", "total-data-files")
 
@@ -59,7 +59,7 @@ class Metadata:
 
     @classmethod
     def decode(cls, data: bytes) -> "Metadata":
-        """Return the metadata in a file."""
+        """Parse the contents of a metadata file."""
         return cls(msgspec.json.decode(data))
 
     def encode(self) -> bytes:
@@ -79,14 +79,14 @@ class Metadata:
 
     @cached_property
     def schema(self) -> Schema | None:
-        """The current schema; None if there never was one."""
+        """The current schema, or None if none has been set yet."""
         current = self._fields["current-schema-id"]
         matches = [schema for schema in self._fields["schemas"] if schema["schema-id"] == current]
         return Schema.model_validate(matches[0]) if matches else None
 
     @property
     def last_column_id(self) -> int:
-        """The highest id that a field ever had."""
+        """The highest field id ever assigned."""
         return int(self._fields["last-column-id"])
 
     @property
@@ -105,16 +105,16 @@ class Metadata:
 
     @property
     def manifest_lists(self) -> list[str]:
-        """The address of each snapshot's list of manifests."""
+        """The address of each snapshot's manifest list."""
         return [snapshot["manifest-list"] for snapshot in self._fields["snapshots"]]
 
     def total(self, name: str) -> int:
-        """Return one of `TOTALS` of the current snapshot."""
+        """Return one of the `TOTALS` from the current snapshot's summary."""
         snapshot = self.snapshot
         return int(snapshot["summary"][name]) if snapshot else 0
 
     def set_schema(self, schema: Schema, last_column_id: int) -> None:
-        """Make a schema the current one, with a new id unless it is that already."""
+        """Set the current schema, assigning a new schema id if it has changed."""
         if schema != self.schema:
             schemas = self._fields["schemas"]
             schema_id = 1 + max((known["schema-id"] for known in schemas), default=-1)
@@ -126,7 +126,7 @@ class Metadata:
     def add_snapshot(
         self, snapshot_id: int, manifest_list: str, summary: Mapping[str, str], now_ms: int
     ) -> None:
-        """Make a new snapshot the current one, and drop old ones."""
+        """Add a snapshot, make it current, and expire old snapshots."""
         before = self.snapshot
         # Readers expect timestamps that never decrease.
         now_ms = max(now_ms, self._fields["last-updated-ms"])

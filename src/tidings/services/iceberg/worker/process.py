@@ -1,6 +1,6 @@
 """The child process, which executes the broker's requests until the broker exits.
 
-Its arguments are the prefix and suffix of the addresses of files.
+Its arguments are the prefix and suffix of file addresses.
 """
 
 import logging
@@ -26,7 +26,7 @@ from tidings.services.iceberg.worker.table_io import Store
 from tidings.services.iceberg.worker.upkeep import Merger, files_of, without_old
 
 NICENESS = 10
-"""When cores are scarce, the broker has priority."""
+"""Lowers the worker's CPU priority, so that the broker comes first under load."""
 
 _REQUESTS: msgspec.msgpack.Decoder[messages.Request] = msgspec.msgpack.Decoder(messages.Request)
 
@@ -34,7 +34,7 @@ logger = logging.getLogger(__name__)
 
 
 class Worker:
-    """Responds to the broker."""
+    """Handles the broker's requests."""
 
     def __init__(self, channel: Channel, addresses: Addresses) -> None:
         self._channel = channel
@@ -44,7 +44,7 @@ class Worker:
         self._job: Addition | Merger | Rebuild | None = None
 
     def run(self) -> None:
-        """Respond until the broker exits."""
+        """Handle requests until the broker exits."""
         with suppress(ChildExited):
             while True:
                 self._channel.send(self._respond(self._channel.receive(_REQUESTS)))

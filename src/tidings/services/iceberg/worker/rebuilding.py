@@ -1,4 +1,4 @@
-"""Rewrites a table with the types of its hints, from its own rows and their originals in `raw`.
+"""Rewrites a table with its hinted types, using its rows and the original bytes in `raw`.
 
 The topic is not read, because it may no longer have the records.
 """
@@ -42,11 +42,11 @@ from tidings.services.iceberg.worker.table_io import Store
 from tidings.services.iceberg.worker.types import columns_of
 
 SAMPLED_ROWS = 1000
-"""The rows of each batch from which types are inferred before the first file is written."""
+"""The number of rows per batch sampled to infer types before the first file is written."""
 
 
 class Rebuild:
-    """New files for all rows of a table."""
+    """A rewrite of all of a table's data files."""
 
     def __init__(self, topic: TopicInfo, base: bytes, schemas: Schemas, store: Store) -> None:
         """`base` is the table's current metadata."""
@@ -71,7 +71,7 @@ class Rebuild:
         return Converter(self._schemas, Target.TABLE, self._topic.hints, self._types)
 
     def next_file(self, names: Names) -> dict[str, bytes]:
-        """Rewrite one more data file, and return it by its name. Return nothing at the end."""
+        """Rewrite the next data file and return it, keyed by name. Empty when all are done."""
         converter = self._converter()
         if not self._new:
             self._learn(converter)
@@ -89,7 +89,7 @@ class Rebuild:
         return written
 
     def _learn(self, converter: Converter) -> None:
-        """Infer the types that are open from a sample of every file."""
+        """Infer the undetermined types from a sample of every file."""
         for address in self._old:
             for rows in read_rows(self._store.read(name_in(address)), self._old_schema):
                 for column in converter.columns:
@@ -135,7 +135,7 @@ class Rebuild:
         return records
 
     def onto(self, base: bytes, names: Names, now_ms: int) -> Change | None:
-        """Return the table with the new files, or None if it has changed meanwhile."""
+        """Return the change that swaps in the new files, or None if the table has changed."""
         metadata = Metadata.decode(base)
         if metadata.snapshot != self._metadata.snapshot:
             return None
@@ -150,7 +150,7 @@ class Rebuild:
 
 
 def _overridden(stored: Type, hint: Type) -> Type:
-    """Apply hints to a type. The items of a `list` or `map` without a type are inferred anew."""
+    """Apply hints to a type. An untyped `list` or `map` hint has its item type inferred again."""
     match stored, hint:
         case Struct(fields), Struct(hints):
             return Struct(
@@ -167,7 +167,7 @@ def _cells(rows: pa.RecordBatch, name: str) -> list[Any]:
 
 
 def _restored(value: Any, old: Type, new: Type) -> Any:  # noqa: ANN401 -- any value of a column
-    """Return a value of the type `old` as a decoder would return it, for the type `new`."""
+    """Restore a stored value of type `old` to its decoded form, for conversion to type `new`."""
     if value is None:
         return None
     item = new.item if isinstance(new, List | Map) else None
@@ -192,7 +192,7 @@ def _restored(value: Any, old: Type, new: Type) -> Any:  # noqa: ANN401 -- any v
 
 
 def _encoded(record: Decoded | None) -> bytes | None:
-    """Return the original of a row that had none, because it fit its former type."""
+    """Return the bytes for `raw` when a row fit its former type and so has no stored original."""
     if record is None:
         return None
     return to_json(record.value, []).encode() if record.data is None else record.data

@@ -39,7 +39,7 @@ class Snapshot:
             self._manifests.append(manifests.added(files, self._id, self._schema, self._io))
 
     def remove(self, is_removed: Callable[[DataFile], bool]) -> int:
-        """Remove data files, and return their number. Call this once."""
+        """Remove data files, and return how many were removed. Call this once."""
         self._manifests, self._removed = manifests.without(
             self._manifests, is_removed, self._id, self._schema, self._io
         )
@@ -72,6 +72,6 @@ def change_of(metadata: Metadata, io: TableIO) -> Change:
 
 
 def _measures(files: Sequence[DataFile]) -> tuple[int, int, int]:
-    """Return the records, bytes and number of files."""
+    """Return the total record count, size in bytes and file count."""
     records = sum(file.record_count for file in files)
     return records, sum(file.file_size_in_bytes for file in files), len(files)

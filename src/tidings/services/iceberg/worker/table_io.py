@@ -11,19 +11,19 @@ from tidings.services.iceberg.format import Names
 
 
 class Store(NamedTuple):
-    """The files of all tables."""
+    """Provides access to the files of all tables."""
 
     addresses: Addresses
     read: Callable[[str], bytes]
-    """Returns a file by its name."""
+    """Returns a file's contents by name."""
 
     def open(self, location: str, names: Names) -> "TableIO":
-        """Return the files of the table at a location. New ones get these names."""
+        """Return a `TableIO` for the table at `location`. New files are named from `names`."""
         return TableIO(self.addresses.at(location), self.read, names)
 
 
 class TableIO(FileIO):
-    """Reads files with a function, and collects new ones."""
+    """Reads existing files through a callback, and collects new files in memory."""
 
     def __init__(self, addresses: Addresses, read: Callable[[str], bytes], names: Names) -> None:
         """New files get consecutive names from `names`."""
@@ -35,7 +35,7 @@ class TableIO(FileIO):
         """The new files, by name."""
 
     def read(self, name: str) -> bytes:
-        """Return a file."""
+        """Return a file's contents."""
         return self.written[name] if name in self.written else self._read(name)
 
     def write(self, data: bytes) -> str:
@@ -48,7 +48,7 @@ class TableIO(FileIO):
         return f"{self._names.origin}{self._names.first + len(self.written)}"
 
     def next_output(self) -> OutputFile:
-        """Return the next new file."""
+        """Return an output file with the next unused name."""
         name = self._next_name()
         self.written[name] = b""
         return _Output(self, name, self._addresses.address(name))

@@ -1,4 +1,4 @@
-"""Maps column types to Iceberg schemas, and these to the schemas of data files."""
+"""Maps column types to Iceberg schemas, and Iceberg schemas to data file schemas."""
 
 import itertools
 import re
@@ -14,7 +14,7 @@ from tidings.data.columns.arrays import arrow_type
 from tidings.data.columns.types import List, Map, Scalar, Struct, Type
 
 INT = Scalar("int")
-"""The type of the column `partition`, and of no other."""
+"""The type of the `partition` column. No other column uses it."""
 
 _PRIMITIVES: Mapping[Type, IcebergType] = {
     INT: iceberg.IntegerType(),
@@ -33,7 +33,7 @@ _DOCS: Mapping[Type, str] = {
     types.UNTYPED: "No type yet: only nulls or empty lists so far",
     types.EMPTY: "No type yet: only empty objects so far",
 }
-"""The doc of a field says what the strings in it stand for. These texts are stored."""
+"""Field docs that mark what a string field represents. They are persisted in table schemas."""
 
 _DOCUMENTED = {doc: type_ for type_, doc in _DOCS.items()}
 
@@ -71,7 +71,7 @@ def evolved(columns: Mapping[str, Type], before: Schema | None, last_id: int) ->
     """Return a schema with these columns, and the highest field id that was ever assigned.
 
     The fields of `before` keep their ids, unless they were placeholders for another type.
-    The caller assigns the id of the schema.
+    The caller assigns the schema id.
     """
     ids = itertools.count(last_id + 1)
     struct = _iceberg_type(Struct(columns), before.as_struct() if before else None, ids)
@@ -113,7 +113,7 @@ def _doc(type_: Type) -> str | None:
 
 
 def _is_retyped(field: NestedField, new: Type) -> bool:
-    """Whether a placeholder gets a type that is not stored as it is. It is a new field then."""
+    """Whether a placeholder is assigned a non-string type, which requires a new field id."""
     old = _type_of(field.field_type, field.doc)
     while isinstance(old, List | Map) and isinstance(new, List | Map):
         old, new = old.item, new.item
@@ -122,7 +122,7 @@ def _is_retyped(field: NestedField, new: Type) -> bool:
 
 
 def file_schema(schema: Schema) -> Schema:
-    """Return the schema with the names that data files use, as some readers accept no others."""
+    """Return the schema with the sanitized field names that some readers require in data files."""
     return Schema(*_sanitized_fields(schema.fields))
 
 
@@ -177,5 +177,5 @@ def _arrow_field(field: NestedField) -> pa.Field:
 
 
 def field_id(field: pa.Field) -> object:
-    """Return the id of a field of `arrow_schema`, or of a data file."""
+    """Return the Iceberg field id of an Arrow field from `arrow_schema` or a data file."""
     return field.metadata[_FIELD_ID]

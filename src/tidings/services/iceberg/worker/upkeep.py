@@ -1,4 +1,4 @@
-"""Merges the small files of a table, drops old ones, and lists those that are still needed."""
+"""Merges a table's small files, drops old files, and lists the files that are still needed."""
 
 from collections.abc import Iterable, Mapping
 from itertools import groupby
@@ -16,7 +16,7 @@ from tidings.services.iceberg.worker.snapshots import Snapshot, change_of, data_
 from tidings.services.iceberg.worker.table_io import Store
 
 MERGED_FILES_MIN = 16
-"""This many files of a similar size are merged into one."""
+"""The number of similarly sized files that triggers a merge."""
 
 FILE_BYTES_MAX = 32 * 1024 * 1024
 """Files are merged up to this size, which every blob store accepts in one piece."""
@@ -26,7 +26,7 @@ class Merger:
     """A larger file that replaces small ones."""
 
     def __init__(self, base: bytes, names: Names, store: Store) -> None:
-        """Merge some files of the table with this metadata."""
+        """Merge one set of small files from the table whose metadata is `base`."""
         self._store = store
         metadata = Metadata.decode(base)
         io = store.open(metadata.location, names)
@@ -37,10 +37,10 @@ class Merger:
             rows = (batch for file in files for batch in read_rows(file, schema))
             self._new = write_rows(rows, schema, io)
         self.files: Mapping[str, bytes] = io.written
-        """The new file by its name, or nothing if there were too few to merge."""
+        """The new file keyed by name, or empty if there were too few files to merge."""
 
     def onto(self, base: bytes, names: Names, now_ms: int) -> Change | None:
-        """Return the table with the new file, or None if one of the old files is gone."""
+        """Return the change that swaps in the new file, or None if an old file is gone."""
         metadata = Metadata.decode(base)
         io = self._store.open(metadata.location, names)
         snapshot = Snapshot(metadata, io)
@@ -55,7 +55,7 @@ class Merger:
 def without_old(
     base: bytes, names: Names, before_ms: int, now_ms: int, store: Store
 ) -> Change | None:
-    """Return the table without the files whose records are all older, or None if it has none."""
+    """Return a change that drops files entirely older than `before_ms`, or None if none is."""
     metadata = Metadata.decode(base)
     schema = metadata.schema
     assert schema is not None, "a table has columns from its first commit on"
@@ -70,14 +70,14 @@ def without_old(
         return None
     snapshot = Snapshot(metadata, io)
     snapshot.remove(is_old)
-    # Earlier versions run queries on the files of a table, unless it has this property.
+    # Earlier Tidings versions query a table's files unless this property is set.
     metadata.properties["tidings.dropped"] = "true"
     snapshot.finish("delete", now_ms)
     return change_of(metadata, io)
 
 
 def files_of(base: bytes, store: Store) -> list[str]:
-    """Return the names of all files that the snapshots of a table need."""
+    """Return the names of all files that a table's snapshots reference."""
     metadata = Metadata.decode(base)
     addresses = manifests.files_of(metadata, store.open(metadata.location, Names("", 0)))
     return list(dict.fromkeys(map(name_in, addresses)))
@@ -86,7 +86,7 @@ def files_of(base: bytes, store: Store) -> list[str]:
 def _to_merge(files: Iterable[DataFile]) -> list[DataFile]:
     """Return files of a similar size to merge, or none if there are too few.
 
-    So a row is rewritten only as often as its file can grow by a factor of `MERGED_FILES_MIN`.
+    This way, a row is rewritten only once each time its file grows `MERGED_FILES_MIN`-fold.
     """
     small = [file for file in files if file.file_size_in_bytes < FILE_BYTES_MAX // 2]
     small.sort(key=_size_class)
@@ -104,5 +104,5 @@ def _to_merge(files: Iterable[DataFile]) -> list[DataFile]:
 
 
 def _size_class(file: DataFile) -> int:
-    """Return the logarithm of a file's size to the base 16."""
+    """Return the base-16 logarithm of a file's size, rounded down."""
     return (file.file_size_in_bytes.bit_length() - 1) // 4
