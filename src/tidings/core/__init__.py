@@ -2,24 +2,24 @@
 
 Nothing here awaits, logs, reads a clock, draws a random number or does I/O.
 
-An append reaches `state`, which folds the next `entry`. `limits` checks the operation, `producers`
-drops repeats, and `partition` assigns offsets and indexes the batch. `results` has the outcomes.
-`usual_appends` does the same for most batches in compiled code, `_fold.c`. `idle_producers` finds
-the producers that can be forgotten.
+`state` folds one `entry` at a time. For an append, `limits` validates the operation, `producers`
+drops duplicates, and `partition` assigns offsets and indexes the batch. `results` defines the
+outcomes. `usual_appends` does the same for most batches in compiled code, `_fold.c`.
+`idle_producers` finds the producers that can be forgotten.
 
-- `transactions` holds transactional ids and their open transactions; `isolation` knows which
+- `transactions` holds transactional ids and their open transactions; `isolation` tracks which
   records are committed.
 - `topics` and `groups` hold topics, committed offsets and the documents of consumer groups.
-- `shared_documents` holds users, ACLs, configs of groups, and whatever else all nodes must know.
-  `table_documents` are those about Iceberg tables.
-- `membership` has the state machines of groups, and `sharing` the one of a partition in a share
-  group.
+- `shared_documents` holds users, ACLs, group configs and other cluster-wide state.
+  `table_documents` defines the shared documents for Iceberg tables.
+- `membership` has the group state machines, and `sharing` has the share partition state machine.
 - `name_pattern` matches names with regular expressions.
-- `pages` is the index that is stored; `segments` says where its inline records go.
+- `pages` defines the stored index; `segments` moves a page's inline records to a blob.
 - `extents` are the compacted part of a partition.
-- `salvage` reads entries that have values of wrong types.
+- `salvage` decodes entries that contain values of the wrong type.
 - `checkpoint` stores the whole state, and `documents` frames and checks everything that is stored.
-- `levels` numbers the rules by which neighboring versions fold the same journal, and
-  `needed_levels` finds the level that an operation requires. `space` classifies its disk usage.
-- `collection`, `rewriting` and `blob_numbers` know which stored data is garbage.
+- `levels` defines the format levels that let adjacent versions fold the same journal, and
+  `needed_levels` finds the level that an operation requires. `space` classifies operations by disk
+  usage.
+- `collection`, `rewriting` and `blob_numbers` track which stored data is garbage.
 """

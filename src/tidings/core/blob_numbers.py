@@ -1,20 +1,21 @@
-"""Tracks the data blobs that may exist although no entry names them.
+"""Tracks the data blobs that may exist although no entry refers to them.
 
-A blob is stored BEFORE the submission that names it, so some are never named: their writer died, or
-gave up. Stores cannot list their blobs. So an origin reserves numbers before it stores blobs under
+A blob is stored BEFORE the submission that names it, so a blob is orphaned if its writer crashes or
+gives up. Stores cannot list their blobs, so an origin reserves numbers before it stores blobs under
 them, and the state tracks each number:
 
     reserved ──► named by a submission: from then on it belongs to a page, see `collection`
         │
         └──────► doomed: no entry may name it ──► its blob is deleted ──► forgotten
 
-An origin's numbers go up: naming one, or reserving more, dooms earlier numbers without a name. Any
-node may doom numbers that were reserved long ago. If their writer was only slow, its submission is
-refused (X1), and it stores the same bytes under another number.
+An origin's numbers only increase: using one, or reserving more, dooms all earlier unused numbers.
+Any node may doom numbers that were reserved long ago. If their writer was only slow, its submission
+is refused (X1), and it stores the same bytes under another number.
 
-    X1  a submission that names a blob has an effect only if its number is reserved, and takes it;
-    X2  a number that was reserved and not named stays doomed until an operation says that its blob
-        is deleted.
+    X1  a submission that names a blob has an effect only if its number is reserved, and consumes
+        the number;
+    X2  a number that was reserved and not named stays doomed until an operation records that its
+        blob has been deleted.
 """
 
 import msgspec
@@ -31,7 +32,7 @@ DATA_BLOBS = "data/"
 
 
 def data_blob(origin: str, number: int) -> str:
-    """The name of the blob with record bytes that an origin stores under a number."""
+    """Return the name of the data blob with this origin and number."""
     return f"{DATA_BLOBS}{origin}/{number}"
 
 
@@ -42,32 +43,32 @@ def number_of(name: str) -> BlobRange:
 
 
 class Reservation(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Numbers of one origin that may still be named."""
+    """An origin's reserved blob numbers that are still unused."""
 
     next_number: int
     end_number: int
     """The first number after the range."""
     reserved_ms: int
-    """The time of the entry that reserved them."""
+    """The timestamp of the entry that made the reservation."""
 
 
 class Doomed(msgspec.Struct, frozen=True, array_like=True):
-    """Numbers that no entry may name any more; blobs may exist under some of them."""
+    """Blob numbers that no entry may use any more. Orphaned blobs may exist under some of them."""
 
     numbers: BlobRange
     doomed_ms: int
-    """The time of the entry that doomed them."""
+    """The timestamp of the entry that doomed the numbers."""
 
 
 class BlobNumbers(msgspec.Struct, array_like=True):
-    """Blob numbers that no submission has named, and those whose blobs can be deleted now."""
+    """Tracks unused blob numbers, and the numbers of blobs that can be deleted."""
 
     reserved: dict[str, Reservation] = {}
-    """By origin; each has at most one reservation, and none once all of it is named."""
+    """At most one reservation per origin. It is removed when all its numbers are used."""
     doomed: list[Doomed] = []
     """In the order in which they were doomed."""
     unneeded: list[BlobRange] = []
-    """Numbers of named blobs that belong to no page and are no longer needed."""
+    """The numbers of once-referenced blobs that belong to no page and are no longer needed."""
 
     def reserve(self, wanted: BlobRange, now_ms: int) -> Done | Refused:
         """Reserve numbers, replacing what is left of the origin's previous reservation."""
@@ -81,7 +82,7 @@ class BlobNumbers(msgspec.Struct, array_like=True):
         return Done()
 
     def take(self, origin: str, number: int, now_ms: int) -> bool:
-        """Consume the number of a blob about to be named; False if it is not reserved (X1)."""
+        """Consume a blob number for a submission; return False if it is not reserved (X1)."""
         found = self.reserved.get(origin)
         if found is None or not found.next_number <= number < found.end_number:
             return False
@@ -90,7 +91,7 @@ class BlobNumbers(msgspec.Struct, array_like=True):
         return True
 
     def doom(self, operation: DoomBlobs, now_ms: int) -> Done:
-        """Doom those numbers of a range that are still reserved."""
+        """Doom the numbers in the given ranges that are still reserved."""
         changed = [
             self._doom_below(wanted.origin, wanted.end_number, now_ms)
             for wanted in operation.ranges

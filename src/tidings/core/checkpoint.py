@@ -1,7 +1,7 @@
-"""A checkpoint: the state at a page boundary, so that no node has to fold the journal from slot 0.
+"""Checkpoints: state snapshots at page boundaries, so that nodes need not fold from slot 0.
 
-It holds everything that the fold needs, but only those parts of the index that no durable page
-holds. A node that starts from it reads the rest from pages, as it does after pruning.
+A checkpoint holds everything that the fold needs, but omits index entries that are in durable
+pages. A node that starts from it reads the rest from pages, as it does after pruning.
 
     C1  a checkpoint is taken only where a page has just been sealed, so that every index entry is
         in a page.
@@ -48,14 +48,14 @@ class PartitionState(msgspec.Struct, frozen=True, array_like=True):
     start_bytes: int
     """The part of `end_bytes` that lies below `log_start_offset`."""
     spine: Spine
-    """The roots of its trees of sections, the newest first."""
+    """The roots of the partition's section trees, newest first."""
     producers: dict[int, Producer]
     """By producer id."""
     open_since: dict[int, Offset] = {}
     """By producer id: the first offset of its open transaction."""
     aborted: list[AbortedTransaction] = []
     extents: tuple[Extent, ...] = ()
-    """The compacted beginning of the partition."""
+    """The partition's compacted prefix."""
 
 
 class Checkpoint(msgspec.Struct, frozen=True, array_like=True):
@@ -90,7 +90,7 @@ class Checkpoint(msgspec.Struct, frozen=True, array_like=True):
 
 
 def take_checkpoint(state: State) -> Checkpoint:
-    """Return a checkpoint that shares nothing mutable with `state`, once it is encoded."""
+    """Return a checkpoint of `state`. It shares mutable data with the state until it is encoded."""
     partitions = [_without_index(name, partition) for name, partition in state.partitions.items()]
     return replace(_without_partitions(state), partitions=partitions)
 
@@ -184,7 +184,7 @@ def prepare_checkpoint(state: State) -> Iterator[None]:
     """Encode partitions ahead of `checkpoint_of`, in steps; entries may be applied between them.
 
     Partitions change with each record, so they must be encoded before the next entry is folded.
-    With very many of them that takes long.
+    With many partitions, doing that in one step is slow.
     """
     count = 0
     for name, partition in list(state.partitions.items()):
@@ -196,22 +196,22 @@ def prepare_checkpoint(state: State) -> Iterator[None]:
 
 
 class CheckpointInSteps:
-    """The document of a checkpoint, most of which is encoded in steps while the fold goes on.
+    """A checkpoint document that is encoded incrementally while the fold continues.
 
-    `bytes` does the steps that are left, and returns what `encode_checkpoint` would return.
+    `bytes` runs the remaining steps and returns the same result as `encode_checkpoint`.
     """
 
     def __init__(self, level: int, fields: Iterable[object]) -> None:
-        """Take the fields of a checkpoint. Only mappings may change afterwards, not their values.
+        """Capture the fields of a checkpoint; `Raw` fields are already encoded.
 
-        `Raw` fields are encoded already.
+        The caller may modify the mappings afterwards, but must not mutate their values.
         """
         self._level = level
         parts = [
             dict(field) if isinstance(field, dict) else _encoder.encode(field) for field in fields
         ]
         self.steps = self._encode([_header_of_array(len(parts)), *parts])
-        """Performs the encoding; other tasks can run between the steps."""
+        """An iterator that does the encoding; other tasks can run between its steps."""
         self._done: list[bytes] = []
         self._checksum = level - 1
 
@@ -246,7 +246,7 @@ class CheckpointInSteps:
 
 
 def checkpoint_of(state: State) -> CheckpointInSteps:
-    """Return the checkpoint of a state. It does not change with the state.
+    """Return a checkpoint of the state that is unaffected by later changes.
 
     Only partitions that changed since they were last encoded are encoded again.
     """

@@ -1,12 +1,13 @@
 """Tracks which pages and checkpoints are garbage.
 
 A page is needed while one of its sections may be read. A section is *dead* once all its offsets lie
-below its partition's log start offset, or its topic was deleted; it is *released* once an operation
-has said so. A page whose sections are all released is dead: its blobs are deleted, and then it is
-forgotten. So the state holds one number for each remaining page, not its sections. The collector
-reads these from the pages, partition by partition, and continues where the last one stopped.
+below its partition's log start offset, or its topic was deleted; it is *released* once a
+`ReleaseSections` operation has been applied to it. A page whose sections are all released is dead:
+its blobs are deleted, and then it is forgotten. The state holds only a section count for each
+remaining page. The collector reads the sections from the pages, partition by partition, and resumes
+where the previous collector stopped.
 
-A single live section would keep everything that belongs to its page. So a page that is mostly dead
+A single live section would keep all of its page's blobs alive, so a page that is mostly dead
 is rewritten (see `core.rewriting`): another document replaces it, and the blobs that it no longer
 needs are deleted.
 
@@ -15,8 +16,8 @@ naming it, so the state remembers at which slots checkpoints may exist.
 
     E1  a section is released at most once: releases of a partition follow each other without a gap;
     E2  a section is released only when dead;
-    E3  a page is rewritten only from its newest version, and only once all blobs of the version
-        before are deleted. A rewriting that comes too late changes nothing.
+    E3  a page is rewritten only from its newest version, and only once all blobs of the previous
+        version are deleted. A stale rewrite has no effect.
 """
 
 from itertools import pairwise
@@ -36,21 +37,21 @@ from tidings.types import Offset, Slot, TopicPartition
 
 
 class Condemned(msgspec.Struct, array_like=True):
-    """A partition of a deleted topic, while some of its sections are not released."""
+    """A deleted topic's partition that still has unreleased sections."""
 
     name: TopicPartition
     spine: Spine
     collected_offset: Offset
     sealed_offset: Offset
     created_page: int = 0
-    """The page that was open when the topic was created. No earlier page has a section of it."""
+    """The page that was open at topic creation. Earlier pages have no sections for the topic."""
 
 
 class PageSize(msgspec.Struct, array_like=True, gc=False):
-    """The approximate size of a page, in its document and in blobs (`pages.stored_size`)."""
+    """The approximate size of a page's document and record bytes (`pages.stored_size`)."""
 
     live: int
-    """The bytes of the sections that are not released."""
+    """The size of the unreleased sections."""
     stored: int
 
 
@@ -65,7 +66,7 @@ class Collection(msgspec.Struct, array_like=True):
     """Partitions of deleted topics, by a unique number."""
     next_condemned: int = 0
     checkpoints: list[Slot] = []
-    """The slots, ascending, at which a checkpoint may have been stored: those where pages end."""
+    """The page boundaries, in ascending slot order, at which a checkpoint may exist."""
     sizes: dict[int, PageSize] = {}
     """The sizes of the pages that have unreleased sections."""
     rewritten: dict[int, InBlob] = {}
@@ -74,7 +75,7 @@ class Collection(msgspec.Struct, array_like=True):
     """Rewritten pages whose previous blobs have not all been deleted."""
 
     def seal(self, page: int, sections: list[PageSection], stored_bytes: int) -> None:
-        """Note a new page and the bytes stored for it, including those that no section needs."""
+        """Track a newly sealed page. `stored_bytes` includes bytes that no section refers to."""
         if sections:
             self.live_sections[page] = len(sections)
             live = sum(stored_size(part.section.entries) for part in sections)
@@ -83,7 +84,7 @@ class Collection(msgspec.Struct, array_like=True):
             self.dead_pages.append(page)
 
     def condemn(self, partition: Condemned) -> None:
-        """Note a partition whose topic was deleted."""
+        """Track a partition whose topic was deleted."""
         self.condemned[self.next_condemned] = partition
         self.next_condemned += 1
 
@@ -99,7 +100,7 @@ class Collection(msgspec.Struct, array_like=True):
                 self.dead_pages.append(page)
 
     def has_sections(self, pages: list[int]) -> bool:
-        """Whether each of these pages, in ascending order, has a section to release."""
+        """Whether the pages are in ascending order and each has an unreleased section."""
         rising = all(before < after for before, after in pairwise(pages))
         return rising and all(page in self.live_sections for page in pages)
 

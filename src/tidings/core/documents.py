@@ -1,8 +1,8 @@
 """The frame around everything that is stored: its kind, the version of its layout, and a checksum.
 
 byte 0      kind      E entry, P index page, C checkpoint, G group
-byte 1      version   of that kind's layout, from 1; of entries and checkpoints the format level
-bytes 2-5   checksum  CRC-32 of what follows, begun with version - 1, big-endian
+byte 1      version   layout version, from 1; for entries and checkpoints, the format level
+bytes 2-5   checksum  CRC-32 of the body, seeded with version - 1, big-endian
 bytes 6-    body      MessagePack; structures are arrays, so fields may only be added at the end
 """
 
@@ -19,11 +19,12 @@ T = TypeVar("T")
 
 HEADER_BYTES = 6
 VERSION = 1
-"""The layout of documents that have no format level."""
+"""The layout version of documents that have no format level."""
 
 MOVED = b"M"
-"""The first byte of the slot that ends a journal moved by `tidings copy`. It is not a document
-kind, so no version reads past it.
+"""The first byte of the final slot in a journal that `tidings copy` has moved.
+
+It is not a valid document kind, so every version of Tidings stops reading there.
 """
 
 GROUP_VERSION = 5
@@ -50,7 +51,7 @@ _encoder = msgspec.msgpack.Encoder()
 
 
 def encode(kind: Kind, body: msgspec.Struct, version: int = VERSION) -> bytes:
-    """Return the stored form of `body`; equal bodies (mappings in equal order) give equal bytes."""
+    """Encode and frame `body`. Equal bodies with the same mapping order give equal bytes."""
     packed = _encoder.encode(body)
     return b"".join((header(kind, version, checksum(packed, version - 1)), packed))
 
@@ -71,7 +72,8 @@ def decode(kind: Kind, data: bytes, decoder: msgspec.msgpack.Decoder[T]) -> T:
     """Return the body of a stored document.
 
     Raises:
-        Corrupt: Wrong kind, unknown version, damaged bytes or a body of another shape.
+        Corrupt: Wrong kind, unknown version, damaged bytes or a body that does not match the
+        schema.
     """
     if data[:2] not in kind.known_starts:
         raise _foreign(kind, data)
@@ -85,7 +87,7 @@ def decode_body(kind: Kind, data: bytes, decoder: msgspec.msgpack.Decoder[T]) ->
     """Decode the body of a document whose frame has already been validated.
 
     Raises:
-        Corrupt: The body has another shape.
+        Corrupt: The body does not match the schema.
     """
     try:
         return decoder.decode(memoryview(data)[HEADER_BYTES:])

@@ -1,11 +1,11 @@
-"""The content of a slot of the journal: an entry, its submissions and their operations.
+"""The content of a journal slot: an entry, its submissions and their operations.
 
-An *operation* is one change that a client requested. A *submission* holds the operations that one
-node gathered. They are applied together. Its origin numbers it, so that it is applied once even if
-it is published twice. An *entry* holds the submissions that one publisher ordered with one
-conditional append.
+An *operation* is one change that a client requested. A *submission* is a list of operations that
+one node gathered, which are applied together. Each origin numbers its submissions, so a submission
+is applied only once even if it is published twice. An *entry* holds the submissions that one
+publisher ordered with a single conditional append.
 
-Record bytes are opaque here: a record batch is a count and a payload.
+Record bytes are opaque here: a record batch is a record count and a payload.
 """
 
 from collections.abc import Sequence
@@ -28,13 +28,13 @@ from tidings.types import Offset, Slot, TopicPartition
 
 
 class Inline(msgspec.Struct, frozen=True, array_like=True, tag=0, gc=False):
-    """Record bytes that travel in the entry itself."""
+    """Record bytes stored inline in the entry."""
 
     data: bytes
 
 
 class InBlob(msgspec.Struct, frozen=True, array_like=True, tag=1, gc=False):
-    """Record bytes in a blob, which is durable BEFORE the entry that names it."""
+    """Record bytes in a blob, which must be durable BEFORE an entry refers to it."""
 
     name: str
     position: int
@@ -42,7 +42,7 @@ class InBlob(msgspec.Struct, frozen=True, array_like=True, tag=1, gc=False):
 
 
 class ProducerStamp(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The producer of a batch, for idempotence (KIP-98): fields of a Kafka batch header."""
+    """The batch header fields that identify an idempotent producer's batch (KIP-98)."""
 
     producer_id: int
     epoch: int
@@ -50,36 +50,37 @@ class ProducerStamp(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 ANY_TRANSACTION = -1
-"""Instead of a transaction's number: the transaction that is open, or that begins now."""
+"""A wildcard transaction number: the open transaction, or the one that the operation begins."""
 
 
 class InTransaction(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The transaction that records or committed offsets belong to. Level 3."""
+    """The transaction that records or committed offsets belong to. Requires format level 3."""
 
     transactional_id: str
     producer_id: int
     epoch: int
     joins: bool = False
-    """Whether this begins a transaction if none is open, and adds the partition or group to it.
+    """Whether the operation implicitly joins the transaction, beginning one if none is open.
 
-    Older clients add them beforehand, with `AddToTransaction` (KIP-890).
+    Older clients add the partition or group beforehand, with `AddToTransaction` (KIP-890).
     """
     number: Annotated[int, Since(EXACT_LEVEL)] = ANY_TRANSACTION
     """The number of the transaction within this transactional id.
 
-    Older clients keep their epoch, so a late request could belong to any transaction.
+    Older clients keep their epoch across transactions, so the epoch does not identify the
+    transaction of a late request.
     """
 
 
 ANY_OFFSET = -1
-"""Instead of an offset: the next one of the partition."""
+"""A wildcard offset that matches the partition's next offset, whatever its value."""
 
 ANY_TOPIC = b""
-"""Instead of a topic's id: the topic that has the name when the operation is applied."""
+"""A wildcard topic id that matches whichever topic has the name when the operation is applied."""
 
 
 class Append(msgspec.Struct, frozen=True, array_like=True, tag=0, gc=False):
-    """Put one record batch at the end of a partition."""
+    """Append one record batch to a partition."""
 
     level: ClassVar = FIRST_LEVEL
     space: ClassVar = Space.LASTING
@@ -89,9 +90,9 @@ class Append(msgspec.Struct, frozen=True, array_like=True, tag=0, gc=False):
     payload: Inline | InBlob
     producer: ProducerStamp | None = None
     max_timestamp_ms: int = -1
-    """The highest timestamp of its records; -1 to take the time of the append."""
+    """The highest record timestamp in the batch, or -1 to use the append time."""
     topic_id: bytes = ANY_TOPIC
-    """The topic's id. Ignored below level 2, as in other operations."""
+    """The topic id. Like topic ids in other operations, it is ignored below format level 2."""
     transaction: Annotated[InTransaction | None, Since(TRANSACTIONS_LEVEL)] = None
     expected_offset: Annotated[int, Since(SHARED_LEVEL)] = ANY_OFFSET
     """Append only if this is the partition's next offset."""
@@ -106,16 +107,16 @@ class CreateTopic(msgspec.Struct, frozen=True, array_like=True, tag=1):
     topic: str
     partition_count: int
     topic_id: bytes
-    """16 bytes, different for each topic that is ever created."""
+    """A 16-byte id that is never reused for another topic."""
     configs: dict[str, str] = {}
 
 
 ANY_VERSION = -1
-"""Any version of a group's document, or none."""
+"""A wildcard version that matches any group document, including a missing one."""
 
 
 class CommitOffsets(msgspec.Struct, frozen=True, array_like=True, tag=2, gc=False):
-    """Set a consumer group's committed offsets: of each partition the next offset to read."""
+    """Set a consumer group's committed offsets: the next offset to read in each partition."""
 
     level: ClassVar = FIRST_LEVEL
     space: ClassVar = Space.PASSING
@@ -124,17 +125,17 @@ class CommitOffsets(msgspec.Struct, frozen=True, array_like=True, tag=2, gc=Fals
     offsets: list[tuple[TopicPartition, Offset]]
     may_move_back: bool = False
     details: list[tuple[int, str]] = []
-    """Leader epoch and metadata of each of the offsets, in their order; or empty."""
+    """The leader epoch and metadata for each item in `offsets`. May be empty."""
     version: int = ANY_VERSION
-    """The expected version of the group's document. If it has another one, nothing is committed."""
+    """The expected version of the group's document. On a mismatch, nothing is committed."""
     topic_ids: dict[str, bytes] = {}
-    """The ids of the topics, by name; `ANY_TOPIC` for those left out."""
+    """Topic ids by name. Omitted topics default to `ANY_TOPIC`."""
     transaction: Annotated[InTransaction | None, Since(TRANSACTIONS_LEVEL)] = None
-    """With one, the offsets wait until it ends."""
+    """If set, the offsets stay pending until this transaction ends."""
 
 
 class MarkPagesDurable(msgspec.Struct, frozen=True, array_like=True, tag=3, gc=False):
-    """State that every index page up to and including this one is in the blob store."""
+    """Record that every index page up to and including `page` is in the blob store."""
 
     level: ClassVar = FIRST_LEVEL
     space: ClassVar = Space.FREES
@@ -167,7 +168,7 @@ class CreatePartitions(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class AlterTopic(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """Change configs of a topic; None removes one."""
+    """Change a topic's configs. A value of None removes the config."""
 
     level: ClassVar = FIRST_LEVEL
     space: ClassVar = Space.FREES
@@ -186,9 +187,9 @@ class DeleteRecords(msgspec.Struct, frozen=True, array_like=True, tag=7):
     partition: TopicPartition
     before_offset: Offset
     before_bytes: int
-    """The record bytes of all batches below `before_offset`, deleted ones included."""
+    """The total size of all batches below `before_offset`, including deleted ones."""
     topic_id: bytes
-    """The id of the topic: another topic of the same name keeps its records."""
+    """The topic id, so that a different topic with the same name keeps its records."""
 
 
 class AllocateProducerId(msgspec.Struct, frozen=True, array_like=True, tag=8, gc=False):
@@ -198,12 +199,14 @@ class AllocateProducerId(msgspec.Struct, frozen=True, array_like=True, tag=8, gc
     space: ClassVar = Space.PASSING
 
     follows_time: Annotated[bool, Since(EXACT_LEVEL)] = False
-    """Whether a new id is at least the time, see `core.state`. So none that was given out since a
-    backup is given out again once that is restored."""
+    """Whether the new id must be at least a value derived from the current time; see `core.state`.
+
+    This prevents ids issued after a backup from being issued again when the backup is restored.
+    """
 
 
 class SaveGroup(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """Replace a group's document, if `version` follows the stored one: a compare-and-swap."""
+    """Replace a group's document if `version` is the stored version plus one (compare-and-swap)."""
 
     level: ClassVar = FIRST_LEVEL
     space: ClassVar = Space.PASSING
@@ -211,11 +214,11 @@ class SaveGroup(msgspec.Struct, frozen=True, array_like=True, tag=9):
     group: str
     version: int
     document: bytes
-    """The fold does not decode it."""
+    """The encoded document, which is opaque to the fold."""
 
 
 class DeleteOffsets(msgspec.Struct, frozen=True, array_like=True, tag=10):
-    """Delete the committed offsets of a group for some partitions."""
+    """Delete a group's committed offsets for the given partitions."""
 
     level: ClassVar = FIRST_LEVEL
     space: ClassVar = Space.FREES
@@ -240,7 +243,7 @@ class DeleteGroup(msgspec.Struct, frozen=True, array_like=True, tag=11):
 
 
 class ReleaseSections(msgspec.Struct, frozen=True, array_like=True, tag=12):
-    """Release the sections of a partition between two offsets, which will not be read any more."""
+    """Release a partition's dead sections between two offsets."""
 
     level: ClassVar = FIRST_LEVEL
     space: ClassVar = Space.FREES
@@ -248,18 +251,18 @@ class ReleaseSections(msgspec.Struct, frozen=True, array_like=True, tag=12):
     partition: TopicPartition
     topic_id: bytes
     condemned: int
-    """The number of a partition whose topic was deleted; -1 if the topic exists."""
+    """The key in `Collection.condemned` if the topic was deleted; -1 if it still exists."""
     from_offset: Offset
-    """Where the last release ended."""
+    """The offset at which the previous release ended."""
     to_offset: Offset
     pages: list[int]
     """The pages that hold these sections, ascending."""
     sizes: list[int] = []
-    """The bytes that each of these sections takes (`pages.stored_size`); or empty."""
+    """The stored size of each section (`pages.stored_size`). May be empty."""
 
 
 class ForgetPages(msgspec.Struct, frozen=True, array_like=True, tag=13):
-    """State that the blobs of dead pages are deleted."""
+    """Record that the blobs of dead pages have been deleted."""
 
     level: ClassVar = FIRST_LEVEL
     space: ClassVar = Space.FREES
@@ -268,18 +271,18 @@ class ForgetPages(msgspec.Struct, frozen=True, array_like=True, tag=13):
 
 
 class BlobRange(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Numbers of data blobs of one origin."""
+    """A range of one origin's data blob numbers."""
 
     origin: str
     first_number: int
     end_number: int
-    """The first after them."""
+    """The exclusive end of the range."""
 
 
 class ReserveBlobs(msgspec.Struct, frozen=True, array_like=True, tag=14):
-    """Let an origin store blobs under new numbers, higher than all before.
+    """Reserve a new range of blob numbers for an origin, above all of its earlier ones.
 
-    Its former numbers without a name are doomed.
+    Any unused numbers from its previous reservation are doomed.
     """
 
     level: ClassVar = FIRST_LEVEL
@@ -289,7 +292,7 @@ class ReserveBlobs(msgspec.Struct, frozen=True, array_like=True, tag=14):
 
 
 class DoomBlobs(msgspec.Struct, frozen=True, array_like=True, tag=15):
-    """Forbid submissions to name these numbers, if none has named them yet."""
+    """Doom the unused numbers in these ranges, so that no submission can refer to them."""
 
     level: ClassVar = FIRST_LEVEL
     space: ClassVar = Space.FREES
@@ -298,7 +301,7 @@ class DoomBlobs(msgspec.Struct, frozen=True, array_like=True, tag=15):
 
 
 class ForgetBlobs(msgspec.Struct, frozen=True, array_like=True, tag=16):
-    """State that the blobs of doomed numbers are deleted, if there were any."""
+    """Record that any blobs stored under these doomed numbers have been deleted."""
 
     level: ClassVar = FIRST_LEVEL
     space: ClassVar = Space.FREES
@@ -307,7 +310,7 @@ class ForgetBlobs(msgspec.Struct, frozen=True, array_like=True, tag=16):
 
 
 class ForgetCheckpoints(msgspec.Struct, frozen=True, array_like=True, tag=17, gc=False):
-    """State that the blobs of all checkpoints below a slot are deleted, if there were any."""
+    """Record that any checkpoint blobs below a slot have been deleted."""
 
     level: ClassVar = FIRST_LEVEL
     space: ClassVar = Space.FREES
@@ -316,9 +319,9 @@ class ForgetCheckpoints(msgspec.Struct, frozen=True, array_like=True, tag=17, gc
 
 
 class RewritePage(msgspec.Struct, frozen=True, array_like=True, tag=18):
-    """Replace a durable page by a document without the released sections.
+    """Replace a durable page with a document that omits the released sections.
 
-    Refused if another node rewrote the page meanwhile: a compare-and-swap.
+    This is a compare-and-swap: it has no effect if another node has rewritten the page meanwhile.
     """
 
     level: ClassVar = FIRST_LEVEL
@@ -326,22 +329,22 @@ class RewritePage(msgspec.Struct, frozen=True, array_like=True, tag=18):
 
     page: int
     before: InBlob | None
-    """Where its document was, if it had been rewritten before."""
+    """The location of the page's current document, or None if it has never been rewritten."""
     blob: Inline | InBlob
-    """Record bytes, and then the page's document. Lanes put it into a blob, whatever its size."""
+    """Record bytes followed by the page's document. Lanes always store this in a blob."""
     document_position: int
     stored_bytes: int
     """The approximate new size of the page, see `pages.stored_size`."""
 
 
 class ForgetFormerBlobs(msgspec.Struct, frozen=True, array_like=True, tag=19):
-    """State that the former blobs of rewritten pages are deleted."""
+    """Record that the superseded blobs of rewritten pages have been deleted."""
 
     level: ClassVar = FIRST_LEVEL
     space: ClassVar = Space.FREES
 
     documents: dict[int, str]
-    """By page the blob with its document, which names the former blobs."""
+    """For each page, the name of the blob whose document lists the superseded blobs."""
 
 
 class RegisterProducer(msgspec.Struct, frozen=True, array_like=True, tag=20, gc=False):
@@ -354,14 +357,14 @@ class RegisterProducer(msgspec.Struct, frozen=True, array_like=True, tag=20, gc=
     timeout_ms: int
     """How long a transaction may be open."""
     producer_id: int = -1
-    """The present producer id and epoch of the client, if any. A fenced client is refused."""
+    """The client's current producer id and epoch, if any. A fenced client is rejected."""
     epoch: int = -1
     follows_time: Annotated[bool, Since(EXACT_LEVEL)] = False
     """See `AllocateProducerId`."""
 
 
 class AddToTransaction(msgspec.Struct, frozen=True, array_like=True, tag=21, gc=False):
-    """Make partitions and groups part of a transaction, which begins here if none is open."""
+    """Add partitions and groups to a transaction, beginning one if none is open."""
 
     level: ClassVar = TRANSACTIONS_LEVEL
     space: ClassVar = Space.PASSING
@@ -369,7 +372,7 @@ class AddToTransaction(msgspec.Struct, frozen=True, array_like=True, tag=21, gc=
     transaction: InTransaction
     partitions: list[TopicPartition]
     groups: Annotated[list[str], Since(STRICT_LEVEL)] = []
-    """The groups whose offsets it may commit."""
+    """The groups whose offsets the transaction may commit."""
 
 
 class EndTransaction(msgspec.Struct, frozen=True, array_like=True, tag=22, gc=False):
@@ -384,46 +387,46 @@ class EndTransaction(msgspec.Struct, frozen=True, array_like=True, tag=22, gc=Fa
     epoch: int
     is_commit: bool
     marker: Inline
-    """The control batch that each partition of the transaction gets, as record bytes."""
+    """The encoded control batch to append to each partition in the transaction."""
     raises_epoch: bool = False
-    """Whether the producer continues with its next epoch."""
+    """Whether to bump the producer's epoch."""
     number: int = ANY_TRANSACTION
     """The number of the transaction within this transactional id."""
     is_overdue: Annotated[bool, Since(EXACT_LEVEL)] = False
-    """Whether it is aborted because it was open for too long."""
+    """Whether the transaction is being aborted because it timed out."""
 
 
 class ForgetTransactionalIds(msgspec.Struct, frozen=True, array_like=True, tag=23):
-    """Forget transactional ids that were not used for long."""
+    """Expire idle transactional ids."""
 
     level: ClassVar = TRANSACTIONS_LEVEL
     space: ClassVar = Space.FREES
 
     producers: list[tuple[str, int, int]]
-    """Transactional id, producer id and epoch. An id that has others by now is kept."""
+    """Tuples of transactional id, producer id and epoch. An id is kept if they no longer match."""
 
 
 class SaveDocuments(msgspec.Struct, frozen=True, array_like=True, tag=24):
-    """Replace, add and remove shared documents: all of these, or none."""
+    """Atomically add, replace and remove shared documents."""
 
     level: ClassVar = SHARED_LEVEL
 
     documents: dict[str, bytes | None]
-    """None removes one."""
+    """The new content by document name. None removes the document."""
     versions: dict[str, int] = {}
-    """Versions that documents must have for this to take effect; 0 for one that must not exist."""
+    """The expected version by document name; 0 if the document must not exist."""
 
     @property
     def space(self) -> Space:
-        """What this does to the disk."""
+        """The operation's effect on disk space."""
         only_removes = all(content is None for content in self.documents.values())
         return Space.FREES if only_removes else Space.PASSING
 
 
 class CompactRecords(msgspec.Struct, frozen=True, array_like=True, tag=25):
-    """Replace the records between two offsets of a partition by what compaction left.
+    """Replace a partition's records between two offsets with their compacted form.
 
-    Refused if another node was first: a compare-and-swap, as with `RewritePage`.
+    Like `RewritePage`, this is a compare-and-swap: it has no effect if another node was first.
     """
 
     level: ClassVar = SHARED_LEVEL
@@ -436,12 +439,12 @@ class CompactRecords(msgspec.Struct, frozen=True, array_like=True, tag=25):
     former: list[str]
     """The blobs of the extents that are replaced; see `core.extents`."""
     blob: Inline | InBlob
-    """The new extent: record bytes, and then its index page. Lanes put it into a blob."""
+    """The new extent: record bytes followed by an index page. Lanes store it in a blob."""
     document_position: int
     highest_ms: int
     """The highest remaining timestamp below `to_offset`."""
     end_bytes: int
-    """The record bytes of all batches that ever were below `to_offset`."""
+    """The total size of all batches ever appended below `to_offset`."""
 
 
 Operation = (
@@ -475,7 +478,7 @@ Operation = (
 
 
 OPERATION_BYTES = 96
-"""The approximate size of an operation without its record bytes, documents and texts."""
+"""The approximate size of an operation, excluding its record bytes, documents and strings."""
 
 
 def operation_size(operation: Operation) -> int:
@@ -549,20 +552,20 @@ def _extra_size(operation: Operation) -> int:
 PAGE_NUMBER_BYTES = 9
 
 RANGE_BYTES = 24
-"""The most that a range of blob numbers takes besides its origin."""
+"""The maximum encoded size of a blob number range, excluding its origin."""
 
 TEXT_BYTES = 5
-"""The most that MessagePack puts in front of a text."""
+"""The maximum size of a MessagePack string header."""
 
 
 PARTITION_BYTES = TEXT_BYTES + 6
-"""The most that a partition takes besides its topic's name."""
+"""The maximum encoded size of a partition, excluding its topic name."""
 
 COMMITTED_BYTES = TEXT_BYTES + 16
-"""The most that its committed offset and leader epoch take, with the frame of their metadata."""
+"""The maximum encoded size of a committed offset, its leader epoch and its metadata header."""
 
 TOPIC_BYTES = TEXT_BYTES + 18
-"""The most that a topic's id takes, with the frame of its name."""
+"""The maximum encoded size of a topic id plus the string header of the topic name."""
 
 
 def _text_size(text: str) -> int:
@@ -585,16 +588,16 @@ class Submission(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Operations that one node gathered. They are applied together, in order, and once."""
 
     origin: str
-    """The node's incarnation: unique for each start of each node."""
+    """The incarnation and lane that gathered the submission; unique across nodes and restarts."""
     number: int
-    """Counts up by one for each submission of this origin."""
+    """The sequence number, incremented for each submission from this origin."""
     last_slot: Slot
     """The last slot at which it may be applied; after that it has no effect."""
     operations: list[Operation]
     blob_number: int = 0
-    """The reserved number of the one blob that its operations name; 0 for none.
+    """The reserved number of the single blob that the operations refer to, or 0 for none.
 
-    Stays 0 where stores cannot delete: nothing is reserved there.
+    Always 0 with stores that cannot delete, because no numbers are reserved for them.
     """
 
 
@@ -602,21 +605,21 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The content of a slot."""
 
     publisher: str
-    """The incarnation that filled the slot; makes entries of different nodes differ."""
+    """The incarnation that filled the slot. It keeps entries from different nodes distinct."""
     published_ms: int
-    """The publisher's wall clock, milliseconds since 1970; the append time of its records."""
+    """The publisher's wall-clock time in Unix milliseconds, used as the records' append time."""
     submissions: list[Submission]
     level: int = FIRST_LEVEL
-    """The format level for folding this entry and later ones, unless it is higher already."""
+    """The minimum format level for folding this entry and all later ones."""
     before: bytes = b""
-    """`mark_of` the entry in the slot before; empty if the publisher had not read that."""
+    """The result of `mark_of` for the previous entry; empty if the publisher had not read it."""
 
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Entry)
 _submission_decoder = msgspec.msgpack.Decoder(Submission)
 NUMBER_MAX = 2**63
-"""Numbers below fit every field."""
+"""The exclusive upper bound for integers that fit in every field."""
 
 _operation_decoder: msgspec.msgpack.Decoder[Operation] = msgspec.msgpack.Decoder(Operation)
 
@@ -636,7 +639,7 @@ def check_operation(operation: Operation) -> None:
 
 
 def _is_plain(append: Append) -> bool:
-    """Whether an append has the usual form, which can be stored without a closer check."""
+    """Whether an append has only plain, in-range values, so that the full check can be skipped."""
     (topic, partition), count, payload = append.partition, append.record_count, append.payload
     stamp, time = append.producer, append.max_timestamp_ms
     expected = append.expected_offset
@@ -666,10 +669,10 @@ def _is_plain_stamp(stamp: ProducerStamp) -> bool:
 
 
 def encode_submission(submission: Submission) -> msgspec.Raw:
-    """Return a submission as it is in an entry.
+    """Encode a submission for inclusion in an entry.
 
     Raises:
-        Corrupt: It could not be decoded.
+        Corrupt: The encoded submission cannot be decoded again.
     """
     data = msgspec.Raw(_encoder.encode(submission))
     decode_submission(data)
@@ -677,7 +680,7 @@ def encode_submission(submission: Submission) -> msgspec.Raw:
 
 
 def decode_submission(data: msgspec.Raw) -> Submission:
-    """Return an encoded submission; raise `Corrupt` if it is none."""
+    """Decode a submission. Raises `Corrupt` on invalid input."""
     try:
         return _submission_decoder.decode(data)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
@@ -685,7 +688,7 @@ def decode_submission(data: msgspec.Raw) -> Submission:
 
 
 def encode_entry(entry: Entry, submissions: Sequence[msgspec.Raw] | None = None) -> bytes:
-    """Return the bytes that go into the slot.
+    """Encode an entry for storage in a slot.
 
     Args:
         entry: The entry.
@@ -702,10 +705,10 @@ def encode_entry(entry: Entry, submissions: Sequence[msgspec.Raw] | None = None)
 
 
 def mark_of(data: bytes) -> bytes:
-    """Return the first bytes of an entry, which identify it by its checksum."""
+    """Return an encoded entry's header, whose checksum identifies the entry."""
     return data[: documents.HEADER_BYTES]
 
 
 def decode_entry(data: bytes) -> Entry:
-    """Return the entry in a slot's bytes; raise `Corrupt` if they are not one."""
+    """Decode the entry stored in a slot. Raises `Corrupt` on invalid input."""
     return documents.decode(documents.Kind.ENTRY, data, _decoder)

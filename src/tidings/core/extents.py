@@ -1,18 +1,18 @@
-"""Extents: the beginning of a partition that was compacted, or gathered from sparse pages.
+"""Extents: the prefix of a partition that was compacted, or gathered from sparse pages.
 
 Each extent is one blob with the remaining batches between two offsets, followed by an index page
-with one section that says where they are. Batches keep their offsets, so there are offsets without
-records between them.
+with one section that locates them. Batches keep their offsets, so there may be gaps between them.
 
     offset 0          compacted_offset                          end_offset
     ├─ extent ─┼─ extent ─┼─ index pages and memory, every record ─┤
 
-Compaction replaces some adjacent extents by one, or the last ones and some records after them.
-Sections of pages below the compacted offset are released like those of deleted records; see
-`collection`.
+Compaction merges adjacent extents into one. If they are the last extents, it may also add the
+records that follow them. Sections of pages below the compacted offset are released like those of
+deleted records; see `collection`.
 
-    P5  extents cover a partition up to its compacted offset, each from where the one before ends;
-    P6  an extent replaces only what it was made from, so one that comes too late changes nothing;
+    P5  extents cover a partition up to its compacted offset, each starting where the previous one
+        ends;
+    P6  an extent replaces only the data it was built from, so a stale extent has no effect;
     P7  below the compacted offset there is no record of an aborted transaction.
 """
 
@@ -47,8 +47,10 @@ class Extent(msgspec.Struct, frozen=True, array_like=True, gc=False):
     highest_ms: int
     """The highest timestamp of the records in this extent and all before it."""
     end_bytes: int
-    """The partition's byte count at the end of the extent. Dropped records count as if they had
-    been at the very start, so the difference between two positions is the readable bytes.
+    """The partition's byte position at the end of the extent.
+
+    Dropped records are counted at the very start of the partition, so the difference between two
+    positions is the number of readable bytes.
     """
 
     @property
@@ -58,7 +60,7 @@ class Extent(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def is_compacted(self) -> bool:
-        """Whether compaction produced it. Otherwise it still has all original records."""
+        """Whether the extent was compacted. If not, it still has all its original records."""
         origin, _, _ = self.document.name.rpartition("/")
         return not origin.endswith(GATHERED)
 
@@ -69,7 +71,7 @@ def end_of(extents: Sequence[Extent]) -> Offset:
 
 
 def compacted_part(extents: Sequence[Extent]) -> Sequence[Extent]:
-    """Return the first extents, up to the first that was not compacted."""
+    """Return the leading compacted extents, stopping at the first uncompacted one."""
     return list(takewhile(lambda extent: extent.is_compacted, extents))
 
 
@@ -82,12 +84,12 @@ def begin_before(extents: Sequence[Extent], offset: Offset) -> Offset:
 def put_extent(
     extents: tuple[Extent, ...], new: Extent, from_offset: Offset, former: Sequence[str]
 ) -> tuple[Extent, ...] | None:
-    """Return the extents after inserting a new one; None if it was made from other extents (P6).
+    """Return the extents with a new one inserted, or None if the new extent is stale (P6).
 
     Args:
-        extents: Those of a partition.
+        extents: The partition's current extents.
         new: The extent to insert.
-        from_offset: Where it begins.
+        from_offset: The start offset of the new extent.
         former: The blobs of the extents that it replaces.
     """
     begins = [Offset(0), *(Offset(each.last_offset + 1) for each in extents)]
@@ -104,7 +106,7 @@ def put_extent(
 
 
 def _counted(extents: tuple[Extent, ...]) -> tuple[Extent, ...]:
-    """Return extents whose bytes are counted back from the end of the last one."""
+    """Recompute each extent's `end_bytes`, counting back from the end of the last extent."""
     sizes = [extent.size_bytes for extent in reversed(extents[1:])]
     ends = accumulate(sizes, lambda end, size: end - size, initial=extents[-1].end_bytes)
     return tuple(
@@ -114,9 +116,9 @@ def _counted(extents: tuple[Extent, ...]) -> tuple[Extent, ...]:
 
 
 def encode_extent(name: TopicPartition, entries: list[IndexEntry]) -> bytes:
-    """Return the index page of an extent; its batches lie side by side from where its blob begins.
+    """Encode the index page of an extent, whose batches are contiguous from the start of its blob.
 
-    In it, `end_bytes` are counted from there.
+    The `end_bytes` of the entries are relative to the start of the blob.
     """
     section = PageSection(name, Section(entries, None, None))
     return encode_page(Page(EXTENT_PAGE, Slot(0), [section], []))

@@ -1,8 +1,8 @@
 """Consumer groups: their committed offsets, and a document that only their coordinator reads.
 
-A group exists while it has at least one of them. `tidings.core.state` has F3.
+A group exists while it has offsets or a document. F3 is defined in `tidings.core.state`.
 
-    F6  the versions of a group's documents go up, even if it is deleted and made again.
+    F6  a group's document version only increases, even if the group is deleted and recreated.
 """
 
 from collections.abc import Iterable
@@ -19,27 +19,27 @@ NO_DETAIL = (NO_LEADER_EPOCH, "")
 
 
 class Committed(msgspec.Struct, frozen=True, array_like=True):
-    """A group's committed offset of one partition."""
+    """A group's committed offset for one partition."""
 
     offset: Offset
     """The next offset that the group wants to read."""
     leader_epoch: int
-    """As the client sent it; -1 for none."""
+    """The leader epoch that the client sent, or -1 for none."""
     metadata: str
     """An arbitrary string from the client."""
     committed_ms: int
-    """Wall clock of the publisher, milliseconds since 1970."""
+    """The publisher's wall-clock time, in Unix milliseconds."""
 
 
 class Group(msgspec.Struct, frozen=True, array_like=True):
-    """One group. The fold changes its offsets in place: copy what you need after an `await`."""
+    """A consumer group. The fold mutates its offsets, so copy any that must outlive an `await`."""
 
     committed: dict[TopicPartition, Committed] = {}
     version: int = 0
     """Incremented for each new document; 0 if there is none."""
     document: bytes = b""
     pending: dict[int, dict[TopicPartition, Committed | None]] = {}
-    """Offsets that open transactions commit, by producer id. None: a later commit replaces it."""
+    """Pending transactional offsets by producer id. None marks one superseded by a later commit."""
 
     @property
     def is_empty(self) -> bool:
@@ -75,7 +75,7 @@ class Groups:
         return group
 
     def commit(self, operation: CommitOffsets, now_ms: int) -> Done | Refused:
-        """Set the committed offsets of partitions that exist."""
+        """Set a group's committed offsets. The partitions must exist."""
         if self.is_outdated(operation):
             return Refused(Reason.FENCED)
         if not operation.offsets:
@@ -101,9 +101,9 @@ class Groups:
     def keep(
         self, operation: CommitOffsets, producer_id: int, now_ms: int, *, is_ordered: bool
     ) -> None:
-        """Hold the offsets that a transaction commits until it ends.
+        """Keep a transaction's offsets pending until the transaction ends.
 
-        With `is_ordered`, each gets a later time than all pending offsets of its partition.
+        With `is_ordered`, each offset is timestamped after all pending offsets for its partition.
         """
         group = self._thaw(operation.group)
         pending = group.pending.setdefault(producer_id, {})
@@ -173,7 +173,7 @@ class Groups:
                 self._put(name, _without_topic(group, topic))
 
     def is_outdated(self, operation: CommitOffsets | DeleteOffsets | DeleteGroup) -> bool:
-        """Whether a decision was based on another version of the document than the current one."""
+        """Whether the operation expects a group document version other than the current one."""
         return operation.version not in (ANY_VERSION, self._version(operation.group))
 
     def _version(self, name: str) -> int:
@@ -194,7 +194,7 @@ _Pending = dict[int, dict[TopicPartition, Committed | None]]
 
 
 def _kept_times(pending: _Pending, partition: TopicPartition) -> list[int]:
-    """Return when open transactions committed offsets of a partition."""
+    """Return the commit times of a partition's pending offsets."""
     commits = [kept.get(partition) for kept in pending.values()]
     return [commit.committed_ms for commit in commits if commit is not None]
 

@@ -29,9 +29,9 @@ class IdleProducers:
         changed: Iterable[TopicPartition],
         before_ms: int,
     ) -> None:
-        """Expire the producers that have appended nothing since a time, in all partitions.
+        """Expire, in all partitions, the producers that have not appended since `before_ms`.
 
-        `changed` has the partitions that got records since the last call.
+        `changed` lists the partitions that have received records since the last call.
         """
         if self._is_complete:
             due = dict.fromkeys([*changed, *self._take(before_ms)])
@@ -52,7 +52,7 @@ class IdleProducers:
             heappush(self._queue, (next_ms, name))
 
     def _take(self, before_ms: int) -> list[TopicPartition]:
-        """Remove and return the partitions whose time is before `before_ms`."""
+        """Remove and return the partitions that were queued with a time before `before_ms`."""
         names = []
         while self._queue and self._queue[0][0] < before_ms:
             since_ms, name = heappop(self._queue)

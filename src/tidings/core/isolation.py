@@ -5,7 +5,7 @@ So a partition remembers the open transactions that have records in it, and the 
 records can still be read.
 
     T3  the last stable offset is the first offset of the oldest open transaction, or the end
-        offset if there is none; it never goes down;
+        offset if there is none; it never decreases;
     T4  an aborted transaction is remembered as long as one of its records can be read.
 """
 
@@ -50,11 +50,11 @@ class Isolation:
         return min(self.open_since.values(), default=end_offset)
 
     def append(self, producer_id: int, base_offset: Offset) -> None:
-        """Note a batch of an open transaction."""
+        """Track a batch of an open transaction."""
         self.open_since.setdefault(producer_id, base_offset)
 
     def end(self, producer_id: int, marker_offset: Offset, *, is_commit: bool) -> None:
-        """Note the marker of a transaction; it may have no records here."""
+        """Track a transaction's end marker. The transaction may have no records here."""
         first_offset = self.open_since.pop(producer_id, None)
         if first_offset is not None and not is_commit:
             self.aborted.append(AbortedTransaction(producer_id, first_offset, marker_offset))
@@ -66,9 +66,9 @@ class Isolation:
                 place -= 1
 
     def aborted_between(self, start: Offset, end: Offset) -> list[AbortedTransaction]:
-        """Return the aborted transactions that have records from `start` on and before `end`.
+        """Return the aborted transactions that overlap the offset range [`start`, `end`).
 
-        The transactions of one producer are in order. Some may have no record in the range.
+        Each producer's transactions are in order. Some may have no records within the range.
         """
         if not self.aborted:
             return []

@@ -1,43 +1,45 @@
 """Format levels: how nodes of neighboring versions fold one journal to the same state.
 
-A change of how entries are folded, or a new operation, needs a new *format level*. Every entry
-names its level, and its frame has it as the layout version. So a version of Tidings that does not
-know the level refuses the entry instead of folding it differently.
+A change to the fold, or a new operation, requires a new *format level*. Every entry declares its
+level, which is also the layout version in its frame. So a version of Tidings that does not know the
+level refuses the entry instead of folding it differently.
 
-    Z1  the level of the state is the highest that any entry so far has named; it never goes down;
-    Z2  an entry names no level that a node of the cluster does not know;
-    Z3  operations and fields of a level have no effect while the state is below it. They leave
-        nothing in the state either, because checkpoints of older versions must hold everything.
+    Z1  the state's level is the highest that any entry has declared so far; it never decreases;
+    Z2  an entry declares only a level that every node in the cluster supports;
+    Z3  operations and fields of a level have no effect while the state is below it. They also leave
+        no trace in the state, because older checkpoint formats must be able to hold all of it.
 
-An operation's class names its level, and marks fields that came later with `Since`.
+An operation's class declares its level, and marks fields that were added later with `Since`.
 """
 
 from typing import NamedTuple
 
 FIRST_LEVEL = 1
-"""The level of entries that name none."""
+"""The default level, for entries that do not declare one."""
 
 FENCED_LEVEL = 2
 """Operations identify topics by id, and group versions are never reused."""
 
 TRANSACTIONS_LEVEL = 3
-"""Producers have transactional ids, and their transactions end."""
+"""Adds transactional ids and transactions."""
 
 SHARED_LEVEL = 4
-"""All nodes share small documents, an append may name the offset that it expects, and partitions
-are compacted."""
+"""Adds shared documents, appends with an expected offset, and compaction."""
 
 STRICT_LEVEL = 5
-"""A transaction accepts only operations that certainly belong to it. If two transactions commit an
-offset, the later one wins.
+"""A transaction accepts only operations that unambiguously belong to it.
+
+If two transactions commit an offset for the same partition, the later commit wins.
 """
 
 STREAMS_LEVEL = 6
 """Groups may run the tasks of Kafka Streams applications."""
 
 EXACT_LEVEL = 7
-"""Operations name exactly the topic and the transaction that they were decided for, and a partition
-takes any first sequence of a producer that it does not know."""
+"""Operations identify exactly the topic and transaction that they were validated against.
+
+A partition accepts any initial sequence number from an unknown producer.
+"""
 
 NEWEST_LEVEL = EXACT_LEVEL
 """The highest level that this version of Tidings supports."""

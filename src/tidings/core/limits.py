@@ -1,8 +1,8 @@
 """The limits of operations, independent of the state.
 
 An entry may come from a node with a bug or from a newer version of Tidings. The fold refuses
-operations outside these limits, on every node alike. Values within them fit the 64 bits of the
-stored format, and Kafka's fields.
+operations outside these limits, identically on every node. Values within the limits fit both the
+64-bit stored format and Kafka's fields.
 """
 
 from tidings.core.entry import (
@@ -81,9 +81,9 @@ DOCUMENT_NAME_MAX = 1024
 """The maximum length of a shared document's name."""
 
 SUBMISSION_SLOTS_MAX = 4096
-"""A submission is applied at the earliest this many slots before its last slot.
+"""The maximum number of slots between applying a submission and its last slot.
 
-So an origin is remembered for a bounded number of slots, whatever last slot it claims.
+This bounds how long an origin must be remembered, whatever last slot it claims.
 """
 
 

@@ -17,13 +17,13 @@ from operator import or_
 from typing import TypeAlias
 
 PATTERN_CHARACTERS_MAX = 4_000
-"""The longest pattern."""
+"""The maximum length of a pattern."""
 
 WORK_MAX = 50_000
-"""The maximum number of steps to compile a pattern, which take less than 0.1 s."""
+"""The maximum number of steps for compiling a pattern. That many take less than 0.1 s."""
 
 DEPTH_MAX = 50
-"""The deepest nesting of groups."""
+"""The maximum nesting depth of groups."""
 
 PATTERNS_KEPT_MAX = 100
 """The number of cached automata. The members of a group usually share a pattern."""
@@ -98,18 +98,18 @@ _UNICODE["Common"] = _UNICODE["Any"] & ~_UNICODE["L"]
 _CONTROL = {"a": "\a", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
 
 
-# What a pattern says --------------------------------------------------------------------------
+# Parsing --------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class _One:
-    """One character of a set."""
+    """Matches one character from a set."""
 
     letters: Letters
 
 
 class _At(Enum):
-    """The kinds of position between two characters."""
+    """The kinds of zero-width assertion."""
 
     START = auto()
     END = auto()
@@ -358,7 +358,7 @@ def _character(code: int) -> str:
     return chr(code) if code < 0x80 else "\x81"  # which is in no set
 
 
-# The table ------------------------------------------------------------------------------------
+# Automata -------------------------------------------------------------------------------------
 
 States: TypeAlias = int
 """A set of positions in a pattern, one bit for each."""
@@ -483,7 +483,7 @@ class _Places:
         return states
 
     def _alike_letters(self, *more: Letters) -> list[str]:
-        """Return the classes of characters that no position distinguishes."""
+        """Group the characters into equivalence classes that the pattern treats identically."""
         sets = list(dict.fromkeys(letters for letters in (*self._letters, *more) if letters))
         alike: dict[tuple[bool, ...], str] = {}
         for character, letter in _LETTER.items():

@@ -34,7 +34,7 @@ def _needed_by_fields(part: msgspec.Struct) -> int:
 
 @functools.cache
 def _later_fields(kind: type[msgspec.Struct]) -> list[tuple[str, int, object]]:
-    """Return name, level and default value of the fields that are newer than the structure."""
+    """Return the name, level and default value of each field marked with `Since`."""
     return [
         (field.name, mark.level, _default(field))
         for field in msgspec.structs.fields(kind)

@@ -1,13 +1,12 @@
 r"""Index pages: the stored part of a partition's index.
 
-A page covers a range of slots, from the end of the page before to the slot that fills it
-(`PageFormat`). The fold of that slot seals it. For each partition with new records it has one
-*section*: the partition's index entries from those slots. Every node that folds the journal makes
-the same page, so any node may write it, more than once.
+A page covers a range of slots, from the end of the previous page to the slot that fills it
+(`PageFormat`). Folding that slot seals the page. For each partition with new records, the page has
+one *section*: the partition's index entries from those slots. Every node that folds the journal
+builds the same page, so any node may write it, even repeatedly.
 
-The entries of a partition are ordered by offset, by the bytes up to their end and by the highest
-timestamp up to them. So one kind of search finds the first entry that is far enough in any of
-these: `Reaches`.
+A partition's entries are sorted by offset, by cumulative size and by running maximum timestamp, all
+at once. So the same search, with a `Reaches` predicate, works for any of the three.
 
 The sections of one partition form a skew-binary random access list (Okasaki, "Purely functional
 data structures", 9.3.2): a list of perfect binary trees, newest first. In memory a partition keeps
@@ -20,8 +19,8 @@ page reads.
                      3     2                          a root is newer than its children,
                                                       `newer` newer than `older`
 
-    S1  the trees of a spine cover the partition's sealed offsets without gap or overlap, down to
-        where they were released;
+    S1  the trees of a spine cover the partition's sealed offsets without gap or overlap, except for
+        released offsets;
     S2  weights strictly increase along a spine, except that the first two may be equal.
 """
 
@@ -39,21 +38,22 @@ MIB = 1024 * 1024
 
 
 class PageFormat(msgspec.Struct, frozen=True, array_like=True):
-    """Where pages end, and whether record bytes move with them.
+    """The size limits of a page, and whether its inline record bytes move to a segment.
 
-    Part of the stored format: all nodes of a journal must always use the same, so that they cut
-    pages at the same slots. A page is full with the first slot that reaches a bound.
+    This is part of the stored format: all nodes of a journal must always use the same values, so
+    that they end pages at the same slots. A page ends with the first slot that reaches a limit.
     """
 
     slots_max: int
     batches_max: int
     inline_bytes_max: int
-    """Record bytes that are inline in the page's entries."""
+    """The limit on inline record bytes in the page's journal entries."""
     has_segments: bool
     """Whether inline record bytes move to segments, so that entries can be trimmed."""
     stored_bytes_max: int = 2**62
-    """All bytes that belong to the page, including records in blobs. Nothing is deleted from a page
-    until it is complete.
+    """The limit on the page's total size, including records in blobs.
+
+    Nothing is deleted from a page until it is complete.
     """
 
 
@@ -87,9 +87,9 @@ class IndexEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     max_timestamp_ms: int
     """The highest timestamp of its records; `appended_ms` if the append had none."""
     highest_ms: int
-    """The highest timestamp of its records and all before it."""
+    """The highest timestamp in this batch and all earlier batches."""
     end_bytes: int
-    """The record bytes of this batch and all before it."""
+    """The cumulative size of this batch and all earlier batches."""
 
 
 class SectionRef(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -106,7 +106,7 @@ class SectionRef(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class IndexEnd(Protocol):
-    """An entry of the index, or the last entry of a part of it."""
+    """The running totals at an index entry, or at the end of a range of entries."""
 
     @property
     def last_offset(self) -> Offset:
@@ -118,11 +118,11 @@ class IndexEnd(Protocol):
 
     @property
     def end_bytes(self) -> int:
-        """The record bytes so far."""
+        """The cumulative size of the records so far."""
 
 
 Reaches = Callable[[IndexEnd], bool]
-"""A search predicate that is true for an entry and for all later ones."""
+"""A monotonic search predicate: if it is true for an entry, it is true for all later entries."""
 
 
 class Section(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -149,12 +149,12 @@ class Page(msgspec.Struct, frozen=True, array_like=True):
 
     number: int
     end_slot: Slot
-    """The first slot after it."""
+    """The first slot after the page."""
     sections: list[PageSection]
     blobs: list[str]
-    """The data blobs that its slots name, also those of refused batches; only with segments."""
+    """The data blobs that the page's slots refer to, even for rejected batches. Needs segments."""
     blob_bytes: list[int] = []
-    """In a rewritten page: the record bytes that each of these blobs held for it."""
+    """In a rewritten page: the number of the page's record bytes stored in each of `blobs`."""
     former: list[str] = []
     """In a rewritten page: the blobs of its previous version, which are now garbage."""
 
@@ -175,7 +175,7 @@ def push_section(spine: Spine, page: int, entries: list[IndexEntry]) -> tuple[Sp
 
 
 OWN_BLOB = ""
-"""The placeholder with which a document refers to its own blob, which is named later."""
+"""A placeholder name for the document's own blob, whose real name is not yet known."""
 
 
 ENTRY_BYTES = 64
@@ -183,7 +183,7 @@ ENTRY_BYTES = 64
 
 
 def stored_size(entries: Sequence[IndexEntry]) -> int:
-    """Estimate the size of a section, in its page and in the blobs with its records."""
+    """Estimate the stored size of a section: its index entries plus its record bytes."""
     first, last = entries[0], entries[-1]
     return last.end_bytes - first.end_bytes + first.where.size_bytes + ENTRY_BYTES * len(entries)
 

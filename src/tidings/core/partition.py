@@ -2,14 +2,15 @@
 
 Definitions. The *end offset* is the next one to assign; since a record is readable as soon as it
 has one, it is the high watermark too. An index entry is *sealed* once it is part of an index page,
-*durable* once that page is known to be in the blob store, *pruned* once memory has dropped it.
+*durable* once that page is known to be in the blob store, and *pruned* once it is dropped from
+memory.
 
     P1  offsets are assigned densely: a batch's base offset is the end offset before it. Only
         compaction removes records, and the others keep their offsets;
     P2  the entries in memory cover start_offset … end_offset without a gap;
     P3  an entry is pruned only when durable: everything below start_offset is in pages, or in
         extents (`core.extents`);
-    P4  offsets, end bytes and highest timestamps of entries never go down; nor does the log start
+    P4  offsets, end bytes and highest timestamps of entries never decrease; nor does the log start
         offset, which is never beyond the end.
 """
 
@@ -35,7 +36,7 @@ from tidings.core.producers import Producers
 from tidings.types import Offset
 
 START = Offset(0)
-"""Where every partition begins."""
+"""The first offset of every partition."""
 
 
 class Partition:
@@ -107,7 +108,7 @@ class Partition:
 
     @property
     def sealed_offset(self) -> Offset:
-        """Where the newest section ends, durable or not."""
+        """The end offset of the newest sealed section, whether or not it is durable."""
         return self._sealed_offset
 
     @property
@@ -129,7 +130,7 @@ class Partition:
 
     @property
     def stable_offset(self) -> Offset:
-        """The last stable offset: the records below belong to no open transaction."""
+        """The last stable offset: no record below it belongs to an open transaction."""
         if not self.isolation.open_since:
             return self.end_offset
         return max(self.isolation.stable_offset(self.end_offset), self.log_start_offset)

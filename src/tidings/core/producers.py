@@ -1,15 +1,15 @@
-"""Idempotence: which batches of a producer a partition already holds (KIP-98).
+"""Idempotence: detects duplicate and out-of-order batches in a partition (KIP-98).
 
-A producer numbers the records it sends to a partition. A batch is placed only if its first number
-follows the last one placed; a batch that is already there is answered with the offset it got.
+A producer numbers the records it sends to a partition. A batch is appended only if its base
+sequence follows the last appended sequence. For a duplicate batch, the original offset is returned.
 
-    R1  a batch of one (producer id, epoch, base sequence) is placed at most once;
+    R1  a batch with a given (producer id, epoch, base sequence) is appended at most once;
     R2  sequences of a producer and epoch have no gaps: next = last + 1, wrapping past 2^31 - 1;
-    R3  an epoch never goes back;
-    R4  a producer that a partition does not know may begin with any sequence, because the partition
-        may be another than the one it wrote to, or may have forgotten it. In transactions that
-        number their batches from 0 it begins with 0 (`core.state`). Otherwise the node keeps the
-        first batches in order (R5 in `engine.write.refused_batches`).
+    R3  an epoch never decreases;
+    R4  an unknown producer may begin with any sequence, because the partition may have been
+        recreated or may have expired the producer. In transactions that number their batches from
+        0, the producer must begin with 0 (`core.state`). Otherwise the node keeps the first batches
+        in order (R5 in `engine.write.refused_batches`).
 """
 
 from collections.abc import Container
@@ -43,11 +43,11 @@ class PlacedBatch(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Producer(msgspec.Struct, array_like=True):
-    """A partition's knowledge of one producer id."""
+    """The state that a partition keeps for one producer id."""
 
     epoch: int
     placed_ms: int
-    """When it last placed a batch; producers idle for long are forgotten."""
+    """The time of the producer's last append, used to expire idle producers."""
     recent: list[PlacedBatch]
     """The newest batches of this epoch, oldest first."""
 
@@ -64,10 +64,10 @@ class Producers:
     def check(
         self, stamp: ProducerStamp, record_count: int, *, is_new: bool = False
     ) -> PlacedBatch | Verdict | None:
-        """Return None to place a batch, else the earlier batch that it repeats, or a refusal.
+        """Return None if the batch may be appended, the original if it is a duplicate, or an error.
 
-        An unknown producer may start with any sequence, as in Kafka. In journals below level 7 it
-        must start with 0 if `is_new` says that the partition never had records.
+        An unknown producer may start with any sequence, as in Kafka. Below format level 7, it must
+        start with 0 if `is_new` is set, which means that the partition has never had records.
         """
         producer = self.known.get(stamp.producer_id)
         sequence = stamp.base_sequence
@@ -114,7 +114,7 @@ class Producers:
             producer.placed_ms = placed_ms
 
     def end_transaction(self, producer_id: int, epoch: int, ended_ms: int) -> None:
-        """Note the marker of a transaction; with a new epoch, sequences begin again at 0."""
+        """Track a transaction marker. With a new epoch, sequences restart at 0."""
         producer = self.known.get(producer_id)
         if producer is None or producer.epoch < epoch:
             self.known[producer_id] = Producer(epoch, ended_ms, [])

@@ -28,7 +28,7 @@ class Reason(Enum):
 
 
 class Placed(msgspec.Struct, frozen=True, gc=False):
-    """The batch was appended; `duplicate` if that had happened before."""
+    """The batch is in the log. `duplicate` is set if it had already been appended."""
 
     base_offset: Offset
     duplicate: bool = False
@@ -41,7 +41,7 @@ class Done(msgspec.Struct, frozen=True, gc=False):
 
 
 class RecordsDeleted(msgspec.Struct, frozen=True, gc=False):
-    """Records were deleted, if there were any to delete; the partition begins here now."""
+    """The result of deleting records, if there were any: the partition's new log start offset."""
 
     log_start_offset: Offset
 
@@ -56,11 +56,11 @@ class GroupSaved(msgspec.Struct, frozen=True, gc=False):
     """The group's document was replaced."""
 
     version: int
-    """The version that the new one has."""
+    """The version of the new document."""
 
 
 class ProducerRegistered(msgspec.Struct, frozen=True, gc=False):
-    """The client is the only producer of its transactional id now."""
+    """The client is now the only producer for its transactional id."""
 
     producer_id: int
     epoch: int
@@ -80,7 +80,7 @@ class DocumentsSaved(msgspec.Struct, frozen=True, gc=False):
     """The shared documents were changed as requested."""
 
     version: int
-    """The version that all of them have now."""
+    """The new version of all saved documents."""
 
 
 class Refused(msgspec.Struct, frozen=True, gc=False):

@@ -1,12 +1,12 @@
 """Rewrites a page without its released sections.
 
-The new document keeps the sections that are not released, and says where their record bytes are
-now. A blob with record bytes stays if more than a certain share of it is still needed, say half.
-Needed bytes of other blobs are copied in front of the document, into the same blob. So a page takes
-at most about twice the size of its sections, and copied bytes are not copied again before half of
-them are dead.
+The new document keeps the unreleased sections, with the new locations of their record bytes. A data
+blob is kept if more than a given fraction of it, such as half, is still live. The live bytes of
+other blobs are copied into the document's blob, ahead of the document. So a page takes at most
+about twice the size of its sections, and copied bytes are not copied again before half of them are
+dead.
 
-Sections keep their place in the trees: a section is reached only through newer ones of its
+Sections keep their place in the trees: a section is reached only through newer sections of its
 partition, which are released after it.
 
     T2  a rewritten page keeps exactly the sections that are not released, with the same batches.
@@ -35,11 +35,11 @@ class Rewriting(NamedTuple):
 
 
 def unreleased_sections(state: State, page: Page) -> list[PageSection]:
-    """Return the sections of a page that are not released.
+    """Return a page's unreleased sections.
 
     Args:
-        state: What the page is compared with.
-        page: The stored page, read before any further rewriting.
+        state: The state that records which sections are released.
+        page: The current version of the stored page.
     """
     ends: dict[TopicPartition, Offset] = {}
     for name in (part.partition for part in page.sections):
@@ -57,7 +57,7 @@ def unreleased_sections(state: State, page: Page) -> list[PageSection]:
 
 
 def _released_end(state: State, name: TopicPartition, page: int) -> Offset | None:
-    """Return the offset below which a section's partition is released; None if all of it is."""
+    """Return the offset below which a partition's sections are released; None if all are."""
     topic = state.topics.get(name.topic)
     if topic is not None and topic.created_page <= page and name in state.partitions:
         return state.partitions[name].collected_offset
@@ -80,10 +80,10 @@ def rewrite(
 
     Args:
         page: The page as it is stored.
-        kept: Its sections that are not released.
-        document_blob: The blob with its document.
-        live_share: Copy from blobs of which no more than this share is alive.
-        copied_bytes_max: Stop copying from further blobs beyond this; one blob is always copied.
+        kept: The page's unreleased sections.
+        document_blob: The name of the blob that holds the page's current document.
+        live_share: Copy from blobs whose live fraction is at most this value.
+        copied_bytes_max: The limit on copied bytes. The first blob to be copied may exceed it.
     """
     held = _held_bytes(page)
     needed = _bytes_by_blob(kept)
@@ -116,7 +116,7 @@ def rewrite(
 
 
 def _held_bytes(page: Page) -> dict[str, int]:
-    """Return the blobs with record bytes for a page, and how many each holds, dead or alive."""
+    """Return the number of the page's record bytes, live or dead, in each of its blobs."""
     if page.blob_bytes:
         return dict(zip(page.blobs, page.blob_bytes, strict=True))
     return dict.fromkeys(page.blobs, 0) | _bytes_by_blob(page.sections)
@@ -133,7 +133,7 @@ def _bytes_by_blob(sections: Iterable[PageSection]) -> dict[str, int]:
 def _move(
     sections: list[PageSection], copied: dict[str, None], moved: list[IndexEntry]
 ) -> list[PageSection]:
-    """Return the sections with some blobs' batches relocated, and add those to `moved`."""
+    """Return the sections with batches in `copied` blobs relocated; add the batches to `moved`."""
     position = 0
 
     def new_place(entry: IndexEntry) -> IndexEntry:

@@ -1,8 +1,8 @@
 """Decodes entries that contain values of the wrong type.
 
-The first versions of Tidings stored values of a program without checking their types. Such an entry
+Early versions of Tidings stored caller-supplied values without checking their types. Such an entry
 was folded, but could not be decoded afterwards. It may also hold records of other callers, on which
-later offsets depend. So everything valid is read, with the meaning that it had then.
+later offsets depend. So everything valid is recovered, with its original meaning.
 """
 
 import math
@@ -15,7 +15,7 @@ from tidings.core.levels import FIRST_LEVEL
 from tidings.types import Json, Slot
 
 NOTHING = MarkPagesDurable(-1)
-"""Replaces an operation that cannot be read: the fold refuses it."""
+"""A placeholder for an unreadable operation. The fold rejects it."""
 
 
 class _Submission(msgspec.Struct, array_like=True):
@@ -37,13 +37,13 @@ _decoder = msgspec.msgpack.Decoder(_Entry)
 
 
 def salvage_entry(data: bytes) -> Entry:
-    """Return the readable part of an entry whose checksum is right.
+    """Decode the readable parts of an entry that has a valid checksum.
 
-    An unreadable operation is replaced by one that does nothing, because others are found by their
-    position.
+    An unreadable operation is replaced with a no-op, because the index locates the other operations
+    by position.
 
     Raises:
-        Corrupt: The bytes are damaged, of a later version, or no entry at all.
+        Corrupt: The data is damaged, comes from a later version, or is not an entry.
     """
     entry = documents.decode(documents.Kind.ENTRY, data, _decoder)
     submissions = [
@@ -69,7 +69,7 @@ def _operation(raw: msgspec.Raw) -> Operation:
 
 
 def _rounded(value: Json) -> Json:
-    """Round floats to integers: a topic with 2.5 partitions had partitions 0 to 2."""
+    """Round floats up to integers: a topic created with 2.5 partitions had partitions 0 to 2."""
     if isinstance(value, float) and math.isfinite(value):
         return math.ceil(value)
     if isinstance(value, list):

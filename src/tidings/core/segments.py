@@ -1,11 +1,11 @@
-"""Segments: blobs for the inline record bytes of a page, whose entries are trimmed.
+"""Segments: blobs that hold a page's inline record bytes, so that the journal can be trimmed.
 
-The segment of a page holds the bytes of all its inline batches, section after section, so that
-those of one partition lie side by side. Its layout follows from the page alone. This also merges
-small batches: a reader gets many of them with one read.
+The segment of a page holds the bytes of all its inline batches, section after section, so that each
+partition's batches are contiguous. The layout depends only on the page. This also merges small
+batches: a reader gets many of them with one read.
 
-    T1  every node moves the same batches to the same places, and at the same slot: that of the
-        operation which says that page and segment are durable.
+    T1  every node moves the same batches to the same locations, when it applies the operation that
+        marks the page and its segment as durable.
 """
 
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ from tidings.core.pages import IndexEntry, InEntry, Page, PageSection
 
 
 def segment_blob(page: int) -> str:
-    """The name of the blob with a page's inline record bytes."""
+    """Return the blob name of a page's segment."""
     return f"segment/{page}"
 
 

@@ -1,9 +1,9 @@
-"""Small documents that all nodes share, such as a user, an ACL or the configs of a group.
+"""Small documents that all nodes share, such as users, ACLs and group configs.
 
 The fold keeps them by name and does not decode them. All of them are in memory on every node, and
 in every checkpoint.
 
-    F7  an operation saves all of its documents or none; documents that different operations saved
+    F7  an operation saves all of its documents or none; documents saved by different operations
         have different versions.
 """
 
@@ -41,7 +41,7 @@ class SharedDocuments:
     def __init__(
         self, by_name: dict[str, SharedDocument] | None = None, next_slot: Slot = FIRST_SLOT
     ) -> None:
-        """Start with the documents as of a slot."""
+        """Initialize with the documents that exist just before `next_slot`."""
         self.by_name = by_name or {}
         # Not their highest version: a document that was removed may have had a higher one.
         self.version = version = next_slot * SAVES_MAX
@@ -69,7 +69,7 @@ class SharedDocuments:
         return self._versions.get(kind, self._first_version)
 
     def save(self, operation: SaveDocuments, slot: Slot) -> DocumentsSaved | Refused:
-        """Add, replace and remove documents, if all still have the versions that the caller saw."""
+        """Add, replace and remove documents, provided that all expected versions match."""
         for name, version in operation.versions.items():
             known = self.by_name.get(name)
             if version != (known.version if known else ABSENT):

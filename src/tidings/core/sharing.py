@@ -1,8 +1,9 @@
-"""One partition as a share group reads it (KIP-932): a queue on a log. No I/O and no clock.
+"""A share partition (KIP-932): queue semantics on top of a log, without I/O or a clock.
 
 A member *acquires* records: they are locked for it until it acknowledges them or the lock expires.
-Released records, and those whose lock expired, are delivered again, up to a number of deliveries.
-The state covers the records between two offsets: those below are done, those above are new.
+Released records, and those whose lock expired, are delivered again, up to the delivery limit.
+The state covers the records between two offsets: earlier records are done, and later ones have
+never been delivered.
 
     AVAILABLE ──► ACQUIRED ──► ACKNOWLEDGED
         ▲            │   └───► ARCHIVED        rejected, or delivered too often
@@ -12,7 +13,7 @@ The state covers the records between two offsets: those below are done, those ab
     M11  a record that is done is not delivered again;
     M12  a record is delivered at most as often as the group allows.
 
-Locks are not stored. A broker that continues from the stored state delivers locked records again.
+Locks are not stored. A broker that resumes from the stored state delivers locked records again.
 """
 
 from bisect import bisect_right
@@ -27,7 +28,7 @@ from tidings.errors import Corrupt
 
 
 class RecordState(IntEnum):
-    """The state of a record, with Kafka's numbers."""
+    """The state of a record, with Kafka's numeric codes."""
 
     AVAILABLE = 0
     ACQUIRED = 1
@@ -36,7 +37,7 @@ class RecordState(IntEnum):
 
 
 class Verdict(IntEnum):
-    """How a member acknowledges a record, with Kafka's numbers."""
+    """The acknowledgement type, with Kafka's numeric codes."""
 
     GAP = 0
     """The offset has no record."""
@@ -91,7 +92,7 @@ class SharePartitionDocument(msgspec.Struct, frozen=True, array_like=True):
 
     start_offset: int
     runs: list[tuple[int, int, int]] = []
-    """Consecutive records: their number, state, and number of deliveries."""
+    """The record count, state and delivery count of each run of consecutive records."""
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -137,10 +138,10 @@ class _Run:
 
 
 class SharePartition:
-    """A partition of a share group."""
+    """A share group's delivery state for one partition."""
 
     def __init__(self, document: SharePartitionDocument, rules: SharingRules) -> None:
-        """Continue from what is stored."""
+        """Restore the state from a stored document."""
         self.start_offset = document.start_offset
         # Contiguous runs from the start offset. The first one is never finished.
         self._runs: list[_Run] = []
@@ -190,15 +191,15 @@ class SharePartition:
         looked_to: int = -1,
         is_strict: bool = False,
     ) -> list[Acquired]:
-        """Lock records for a member, from these batches: first and last offset of each.
+        """Lock records for a member. `batches` gives the first and last offset of each batch.
 
-        The batches must be all those from `looked_from` up to `looked_to`; offsets between them are
-        archived. `looked_from` is what `first_available` returned before the batches were read.
-        Earlier records may have become available since, and stay so.
+        `batches` must include every batch from `looked_from` to `looked_to`; offsets in the gaps
+        are archived. `looked_from` is the result of `first_available` before the batches were read.
+        Earlier records that have become available since then remain available.
 
         Batches are delivered whole unless `is_strict`, so the last one may exceed `count_max`.
-        After several deliveries, records come in smaller parts, and at last alone, so that a bad
-        record does not affect others.
+        After repeated deliveries, records are delivered in smaller ranges and finally one at a
+        time, so that a poison record does not affect the others.
         """
         if self.first_available(rules) is None:
             return []
@@ -287,7 +288,7 @@ class SharePartition:
         self._unlock(run, _STATE_AFTER[verdict], rules)
 
     def _unlock(self, run: _Run, state: RecordState, rules: SharingRules) -> None:
-        """End a lock. Records with the most deliveries are archived (M12)."""
+        """Release a lock. Records that have reached the delivery limit are archived (M12)."""
         if state is RecordState.AVAILABLE and run.count >= rules.deliveries_max:
             state = RecordState.ARCHIVED
         run.state, run.owner, run.until_ms = state, "", 0
@@ -341,7 +342,7 @@ class SharePartition:
         return max(0, bisect_right(self._runs, offset, key=lambda run: run.first) - 1)
 
     def _cut(self, offset: int) -> None:
-        """Split the run that contains an offset, so that one begins there."""
+        """Split the run that contains `offset`, so that a new run starts at that offset."""
         index = self._place(offset)
         if index < len(self._runs) and self._runs[index].first < offset <= self._runs[index].last:
             run = self._runs[index]
@@ -380,7 +381,7 @@ def _size_to_try(run: _Run, rules: SharingRules) -> int:
 
 
 def _pieces(said: Acknowledgement) -> Iterable[tuple[int, int, Verdict]]:
-    """Yield consecutive offsets with the same verdict."""
+    """Split an acknowledgement into offset ranges that each have a single verdict."""
     if len(said.verdicts) == 1:
         return [(said.first, said.last, said.verdicts[0])]
     pieces: list[tuple[int, int, Verdict]] = []

@@ -7,10 +7,10 @@ class Space(enum.Enum):
     """Determines when a nearly full disk rejects an operation; see `engine.write.reserve`."""
 
     LASTING = enum.auto()
-    """It uses space until records or topics are deleted. Rejected first."""
+    """The operation uses space until records or topics are deleted. Rejected first."""
 
     PASSING = enum.auto()
-    """It uses space until the journal is trimmed. Rejected when the disk is almost full."""
+    """The operation uses space until the journal is trimmed. Rejected on an almost full disk."""
 
     FREES = enum.auto()
-    """It frees space, or helps to. Always accepted."""
+    """The operation frees space, directly or indirectly. Always accepted."""

@@ -1,17 +1,17 @@
-"""The fold: the cluster's state is what you get by applying the journal's entries in order.
+"""The fold: computes the cluster's state by applying the journal's entries in order.
 
 `State.apply` is deterministic and total: any entry that decodes can be applied, on every node, with
 the same results. An invalid operation (`limits`) is refused; it never raises an exception.
 
     F1  entries are applied in slot order, each once, none skipped;
-    F2  a submission is applied at most once: its origin's numbers only go up, and none is applied
-        after its last slot or long before it (so an origin all of whose applied submissions are
-        past their last slots can be forgotten, and all are in time);
-    F3  a committed offset goes back only on request;
-    F4  every entry of the index is one batch of the journal (index ⊆ journal);
+    F2  a submission is applied at most once: its origin's numbers only increase, and it is never
+        applied after its last slot or long before it. So an origin can be forgotten once the last
+        slots of its applied submissions have passed, which eventually happens for every origin;
+    F3  a committed offset moves backward only on request;
+    F4  every index entry corresponds to one batch in the journal (index ⊆ journal);
     F5  an operation that names a topic by its id changes no other topic of that name.
 
-The part of the index in memory may differ between nodes: `prune` drops entries that are in pages,
+The in-memory part of the index may differ between nodes: `prune` drops entries that are in pages,
 at any time, without changing any result.
 """
 
@@ -106,26 +106,26 @@ from tidings.core.usual_appends import fold_usual
 from tidings.types import Offset, Slot, TopicPartition
 
 PRODUCER_IDS_PER_MS = 1000
-"""A new producer id is at least its allocation time in milliseconds, times this.
+"""A new producer id is at least this factor times its allocation time in milliseconds.
 
-A producer that outlives an in-memory broker, or data lost by restoring a backup, therefore never
-shares its id with a newer one. The product fits a JavaScript number until the year 2255.
+So a new producer never gets the id of one that outlived an in-memory broker or a restore from
+backup. The product fits a JavaScript number until the year 2255.
 """
 
 PRODUCER_IDLE_MS_MAX = 24 * 60 * 60 * 1000
-"""Producers that placed nothing for this long are forgotten (Kafka: producer.id.expiration.ms).
+"""The idle time after which a producer expires (Kafka: producer.id.expiration.ms).
 
-Measured between the wall clocks of publishers, which must agree much better than this.
+It is measured across publishers' wall clocks, whose skew must be far smaller than this.
 """
 
 COMPACTED_PAGE_BYTES = 1024 * 1024
-"""A page of this size ends when records in it are compacted. Part of the stored format."""
+"""Compacting records in the open page seals it if it is this large. Part of the stored format."""
 
 PRUNED_AT_ONCE = 1000
 """The number of partitions or committed offsets per pruning step, which takes about 1 ms."""
 
 Applied = tuple[Submission, list[Result] | None]
-"""A submission with its results, or None if it was dropped as a duplicate or outside its slots.
+"""A submission and its results, which are None if it was a duplicate or outside its slot range.
 
 If it refers to a blob that is not reserved, all its operations are rejected.
 """
@@ -294,7 +294,7 @@ class State:
         return True
 
     def _take_blob(self, submission: Submission, now_ms: int) -> bool:
-        """Return whether a submission may name its blob, if it names one (X1)."""
+        """Consume the submission's blob number, if any; return False if it is not reserved (X1)."""
         origin, number = submission.origin, submission.blob_number
         self._blob = ""
         if not number:
@@ -375,7 +375,7 @@ class State:
                 return self._compact(operation) if position == 0 else _INVALID
 
     def _is_meant(self, topic: str, topic_id: bytes) -> bool:
-        """Whether an operation names no topic id, or that of the topic with this name (F5)."""
+        """Whether `topic_id` is a wildcard or matches the current topic with this name (F5)."""
         if topic_id == ANY_TOPIC or self.level < FENCED_LEVEL:
             return True
         known = self.topics.get(topic)
@@ -466,7 +466,7 @@ class State:
     # Transactions -------------------------------------------------------------------------------
 
     def _follow_time(self) -> None:
-        """Advance the next producer id to at least the current time."""
+        """Raise the next producer id to at least the value derived from the current time."""
         now = self._now_ms * PRODUCER_IDS_PER_MS
         self.next_producer_id = max(self.next_producer_id, now)
 
@@ -527,7 +527,7 @@ class State:
     ) -> bool:
         """Whether an earlier batch of this transaction was refused, and will be sent again (R4).
 
-        Producers that need not add their partitions begin with sequence 0 in each transaction.
+        Producers that add partitions implicitly begin with sequence 0 in each transaction.
         """
         return (
             claim.joins
@@ -539,7 +539,7 @@ class State:
     def _commit_in_transaction(
         self, operation: CommitOffsets, claim: InTransaction, now_ms: int
     ) -> Result:
-        """Keep offsets until the transaction ends."""
+        """Keep the offsets pending until the transaction ends."""
         if self.level < TRANSACTIONS_LEVEL:
             return _INVALID
         if self._groups.is_outdated(operation):
@@ -556,7 +556,7 @@ class State:
         return Done()
 
     def _end_transaction(self, operation: EndTransaction, place: _Place, now_ms: int) -> Result:
-        """Append the markers and set the offsets of groups."""
+        """Append the transaction's markers, and apply or discard its pending offsets."""
         found = self.transactions.check_end(operation)
         if isinstance(found, Refused):
             return found
@@ -587,7 +587,7 @@ class State:
         return TransactionEnded(known.producer_id, known.epoch, partitions)
 
     def _partition(self, name: TopicPartition) -> Partition:
-        """Return a partition of a topic that exists."""
+        """Return the state of a partition, creating it if needed. The topic must exist."""
         partition = self.partitions.get(name)
         if partition is None:
             partition = self.partitions[name] = Partition()
@@ -639,9 +639,9 @@ class State:
     # Compacting ---------------------------------------------------------------------------------
 
     def _compact(self, operation: CompactRecords) -> Result:
-        """Replace some records of a partition by an extent.
+        """Replace a range of a partition's records with an extent.
 
-        It is the first operation of its submission, as in `_rewrite`.
+        The operation must be the first in its submission, as in `_rewrite`.
         """
         blob, name = operation.blob, operation.partition
         assert isinstance(blob, InBlob), f"{operation} is not within limits"
@@ -658,7 +658,7 @@ class State:
         return Done(changed=False)
 
     def _put_extent(self, partition: Partition, operation: CompactRecords, blob: InBlob) -> bool:
-        """Insert an extent into a partition, unless that has changed since it was made (P6)."""
+        """Insert an extent, unless the partition has changed since the extent was built (P6)."""
         start, end = operation.document_position, operation.to_offset
         if not partition.log_start_offset < end <= partition.stable_offset:
             return False
@@ -710,7 +710,8 @@ class State:
     def _rewrite(self, operation: RewritePage) -> Result:
         """Replace the document of a page.
 
-        It is the first operation of its submission, so that no other operation has named the blob.
+        The operation must be the first in its submission, so that no earlier operation refers to
+        the blob.
         """
         blob = operation.blob
         assert isinstance(blob, InBlob), f"{operation} is not within limits"
@@ -761,7 +762,8 @@ class State:
     def page_as_stored(self, number: int) -> Page:
         """Return an unwritten page in its stored form.
 
-        It is kept until the page is durable: the task that writes the page needs it, then the fold.
+        The result is cached until the page is durable, because both the page writer and the fold
+        need it.
         """
         sealed = self.unwritten[number]
         if not self.page_format.has_segments:
@@ -795,16 +797,16 @@ class State:
             self.index_size += self.partitions[name].restore(page, section)
 
     def _is_of_a_topic_that_exists(self, name: TopicPartition, page: int) -> bool:
-        """Whether a section of this page belongs to the topic that has the name now."""
+        """Whether a section in this page belongs to the current topic with its name."""
         topic = self.topics.get(name.topic)
         return topic is not None and page >= topic.created_page
 
     def prune(self, index_entries_max: int) -> int:
-        """Drop durable index entries that are unlikely to be read soon, and return their number.
+        """Drop durable index entries that are unlikely to be read soon; return how many.
 
-        They lie below the lowest committed offset, or below the log start offset. If more than
-        `index_entries_max` entries are left, committed or not, durable ones are dropped as well,
-        until it fits or none is left.
+        These are the entries below the lowest committed offset or the log start offset. If more
+        than `index_entries_max` entries remain, further durable entries are dropped, regardless of
+        committed offsets, until the index fits or no durable entry is left.
         """
         before = self.index_size
         for _ in self.pruning(index_entries_max):
@@ -830,7 +832,7 @@ class State:
                 yield
 
     def forget_places(self, name: TopicPartition) -> None:
-        """Drop all durable index entries of a partition, because pages may have newer ones."""
+        """Drop a partition's durable index entries, because pages may have newer locations."""
         if name in self._prunable:
             self._prune_partition(name, self.partitions[name].end_offset)
 
@@ -841,7 +843,7 @@ class State:
             del self._prunable[name]
 
     def _find_lowest_committed(self, lowest: dict[TopicPartition, Offset]) -> Iterator[None]:
-        """Put into `lowest` the lowest committed offset of each partition that can be pruned."""
+        """Fill `lowest` with the lowest committed offset of each prunable partition."""
         seen = 0
         for group in list(self.groups.values()):
             for name, committed in group.committed.items():
@@ -875,7 +877,7 @@ class State:
 
     @property
     def deleted_group_version(self) -> int:
-        """The highest version that the document of a deleted group had."""
+        """The highest document version of any deleted group."""
         return self._groups.deleted_version
 
     def has_partition(self, name: TopicPartition) -> bool:
@@ -895,7 +897,7 @@ class State:
         return partition.isolation.aborted_between(start, end) if partition else ()
 
     def stable_offset(self, name: TopicPartition) -> Offset:
-        """The last stable offset of a partition: records below are in no open transaction."""
+        """A partition's last stable offset: no record below it belongs to an open transaction."""
         partition = self.partitions.get(name)
         return partition.stable_offset if partition else START
 

@@ -20,10 +20,10 @@ FOLDER = "table/"
 """The name prefix of the blobs that hold table files."""
 
 EXTENSION = ".avro"
-"""The extension in the locations of all table files.
+"""The file extension used in the locations of all table files.
 
-Iceberg's Java library, which Spark uses, recognizes manifests by it. It ignores the names of other
-files, and blob names do not distinguish the two.
+Iceberg's Java library, which Spark uses, recognizes manifests by this extension and ignores the
+extensions of other files. Blob names do not distinguish manifests from other files.
 """
 
 
@@ -45,7 +45,7 @@ class TableDocument(msgspec.Struct, frozen=True, array_like=True):
     committed_ms: int = 0
     """When the offsets last advanced."""
     data_files: list[str] | None = None
-    """Always saved as None. Where it is set, earlier versions run queries on these files."""
+    """Always saved as None. If it is set, earlier versions of Tidings query these files."""
 
 
 class ReservedFiles(msgspec.Struct, frozen=True, array_like=True):

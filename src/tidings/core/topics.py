@@ -18,12 +18,12 @@ class Topic(msgspec.Struct, frozen=True, array_like=True):
     """One topic."""
 
     topic_id: bytes
-    """16 bytes."""
+    """A unique 16-byte id."""
     partition_count: int
     configs: dict[str, str]
     created_slot: Slot
     created_page: int
-    """The index page that was open when it was created; older pages have no section of it."""
+    """The index page that was open at topic creation. Earlier pages have no sections for it."""
 
 
 class Topics:

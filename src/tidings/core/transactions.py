@@ -1,16 +1,16 @@
 """Transactions: records and committed offsets that take effect together, or not at all (KIP-98).
 
-A transactional id has one producer at a time, identified by its producer id and epoch. One entry of
-the journal ends a transaction: it appends a marker to every partition, sets the offsets of consumer
-groups, and gives the producer its next epoch. So a commit is visible as a whole, and there is no
-state between "open" and "ended".
+A transactional id has one producer at a time, identified by its producer id and epoch. A single
+journal entry ends a transaction: it appends a marker to every partition, applies or discards the
+pending offsets, and gives the producer its next epoch. So a commit becomes visible atomically, and
+there is no state between "open" and "ended".
 
-    T5  a producer id and epoch are assigned once, and an older holder can change nothing;
+    T5  a producer id and epoch are assigned once, and a fenced producer cannot change anything;
     T6  a transaction ends once. Its producer may repeat the request that ended it, and gets the
-        same answer;
+        same response;
     T7  an operation on one transaction changes no other.
 
-`tidings.core.isolation` knows which records are committed.
+`tidings.core.isolation` tracks which records are committed.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -29,7 +29,7 @@ from tidings.core.results import ProducerRegistered, Reason, Refused
 from tidings.types import TopicPartition
 
 EPOCH_MAX = 2**15 - 2
-"""The highest epoch that a client may hold. One more is left for markers that fence it."""
+"""The highest epoch that a client may hold. One more is reserved for fencing markers."""
 
 ANY_GROUP = ""
 """In a transaction's groups, this allows offset commits for any group."""
@@ -65,7 +65,7 @@ class TransactionalProducer(msgspec.Struct, frozen=True, array_like=True):
     """The client's previous identity, if it may not have received the new one."""
     status: Status = Status.NONE
     number: int = 0
-    """Counts the transactions of this id."""
+    """The number of the latest transaction, incremented for each new one."""
     started_ms: int = -1
     """The time at which the newest transaction began."""
     partitions: Mapping[TopicPartition, None] = {}
@@ -112,7 +112,7 @@ class Transactions:
     def register(self, operation: RegisterProducer, now_ms: int) -> ProducerRegistered | Refused:
         """Give a transactional id's next epoch to a client, fencing all previous holders.
 
-        A client that names its producer id and epoch gets a new epoch only if these are the newest
+        A client that sends its producer id and epoch gets a new epoch only if they are current
         (KIP-360).
         """
         claimed = (operation.producer_id, operation.epoch)
@@ -221,7 +221,10 @@ class Transactions:
         return known
 
     def forget(self, producers: Iterable[tuple[str, int, int]]) -> bool:
-        """Drop transactional ids that still have these identities and no open transaction."""
+        """Expire each transactional id whose producer id and epoch match, unless it is in use.
+
+        An id is in use while it has an open transaction.
+        """
         expired = [
             name
             for name, *identity in producers

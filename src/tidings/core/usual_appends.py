@@ -17,7 +17,7 @@ from tidings.core.topics import Topic
 from tidings.types import Slot, TopicPartition
 
 _NATIVE_VERSION = 1
-"""The version of `_fold.c` that belongs to this module."""
+"""The version of `_fold.c` that this module requires."""
 
 
 class FoldUsual(Protocol):
@@ -31,12 +31,12 @@ class FoldUsual(Protocol):
         known: tuple[dict[TopicPartition, Partition], dict[str, Topic], dict[TopicPartition, None]],
         /,
     ) -> tuple[int, int]:
-        """Return how many batches were appended to partitions, and their record bytes.
+        """Return the number of appended batches and their total size.
 
         Args:
-            operations: Those of a submission.
-            results: Those of the first operations. The function adds the next ones.
-            place: The slot, which of its submissions this is, and when it was published.
+            operations: The submission's operations.
+            results: The results so far. Folding resumes after them and extends this list.
+            place: The slot, the submission's index in the entry, and the publication time.
             known: The partitions, the topics, and the partitions with records in the open page.
         """
 

@@ -13,7 +13,7 @@ def document(title: str, *content: Markup, script: str = "") -> str:
         Markup('<meta charset="utf-8">'),
         Markup('<meta name="viewport" content="width=device-width, initial-scale=1">'),
         Markup('<meta name="color-scheme" content="light dark">'),
-        # Without one, a browser requests a favicon, and there is no server.
+        # An empty icon stops browsers from requesting a favicon; there is no server.
         Markup('<link rel="icon" href="data:,">'),
         tag("title", title),
         tag("style", Markup(style)),

@@ -1,7 +1,7 @@
-"""The URL under which a client reaches a service behind a reverse proxy.
+"""Determines the public URL of a service behind a reverse proxy.
 
-The headers are used only for URLs in the response to the request that has them, so a client that
-forges one misleads nobody else. They never decide about access.
+Forwarding headers only affect URLs in the response to the same request, so a client that forges
+them misleads only itself. They are never used for access control.
 """
 
 import re
@@ -40,7 +40,7 @@ def forwarded_prefix(headers: Headers) -> str:
 
 
 def without_prefix(scope: Scope) -> Scope:
-    """Return a copy of a request whose path lacks the forwarded prefix, if the proxy left it in."""
+    """Return a copy of the scope, with the forwarded prefix stripped from the path if present."""
     prefix = forwarded_prefix(Headers(scope=scope))
     raw_path: bytes = scope["raw_path"]
     if not prefix or not (raw_path + b"/").startswith(f"{prefix}/".encode()):
@@ -50,7 +50,7 @@ def without_prefix(scope: Scope) -> Scope:
 
 
 def _forwarded(headers: Headers, name: str) -> str:
-    """Return what the proxy nearest to the client put in Forwarded (RFC 7239) or X-Forwarded-*."""
+    """Return the outermost proxy's value from Forwarded (RFC 7239) or X-Forwarded-*."""
     for pair in headers.get("forwarded", "").partition(",")[0].split(";"):
         key, _, value = pair.strip().partition("=")
         if key.lower() == name:

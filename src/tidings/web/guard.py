@@ -1,13 +1,13 @@
 """Rejects cross-site requests, unknown host names, and requests without a required login.
 
 Any web page can make a browser send a request here, although it cannot read the response. So
-methods that change something are rejected if they come from another site (CSRF).
+state-changing methods are rejected if they come from another site (CSRF).
 
 A web site can also make its own name resolve to a private address (DNS rebinding). Its page then
-has the same origin as the service there, and can read responses. So a browser must use a host name
-that no such site can have. Programs may use any name, except on loopback, where a browser's
-request can look like a program's. With a login any name is accepted, because browsers send a
-password only to the site for which it was entered.
+has the same origin as the service at that address, and can read responses. So a browser must use a
+host name that an attacker cannot control. Other clients may use any name, except on loopback, where
+a browser's request can be indistinguishable from theirs. With a login any name is accepted, because
+browsers send a password only to the site for which it was entered.
 """
 
 import binascii
@@ -27,7 +27,7 @@ _KEY = "tidings.user"
 _CHECK = "tidings.is_user"
 
 DIGITS_MAX = 1000
-"""The maximum length of a number in a URL. Python cannot parse a few thousand digits."""
+"""The maximum number of digits in a URL's numbers. Python's `int` rejects a few thousand."""
 
 _LONG_NUMBER = re.compile(rb"\d{%d}" % (DIGITS_MAX + 1))
 
@@ -50,7 +50,7 @@ CROSS_SITE = "Requests from the pages of other sites are not allowed."
 
 
 def is_cross_site(headers: Headers) -> bool:
-    """Return whether a browser sent a request for a page of another origin.
+    """Return whether a browser sent the request on behalf of a page from another origin.
 
     Browsers send Sec-Fetch-Site only over HTTPS and to loopback. Elsewhere, Origin shows that the
     sender is a page, but it cannot be compared with Host, which reverse proxies rewrite.
@@ -74,8 +74,8 @@ class Guard:
     ) -> None:
         """Require a login unless `is_user` is None. `names` are additional allowed host names.
 
-        An application that `knows_logins` gets all requests, and authenticates them with
-        `check_of`.
+        With `knows_logins`, the application receives unauthenticated requests and authenticates
+        them itself, using `check_of`.
         """
         self._application = application
         self._is_user = is_user
@@ -158,7 +158,7 @@ def _error(status: int, text: str) -> Response:
 
 
 def credentials_of(authorization: str) -> User | None:
-    """Return the name and password in a header; None if it has none."""
+    """Return the user name and password from a Basic Authorization header, or None."""
     scheme, _, credentials = authorization.partition(" ")
     if scheme.lower() != "basic":
         return None

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 MakeApplication = Callable[[], "ASGIApp"]
-"""Creates the application. It is called once, in a thread, and should import its packages there."""
+"""The application factory. It is called once, in a thread, and should do its imports there."""
 
 
 @asynccontextmanager
@@ -35,13 +35,15 @@ async def serving(
     names: Sequence[str] = (),
     tls: ssl.SSLContext | None = None,
 ) -> AsyncIterator[None]:
-    """Serve an application on a listening socket until the block ends, and close the socket.
+    """Serve an application on a listening socket for the duration of the block.
 
-    Requests in progress are cancelled then. With `is_user` only users get answers; the application
-    finds them with `tidings.web.guard.user_of`. One that `knows_logins` refuses others itself, with
-    `tidings.web.guard.check_of`. Browsers get answers at localhost, IP addresses and
-    the host names `names`. With `tls` the application is served over HTTPS. If it cannot be
-    created, that is logged and the socket is closed.
+    On exit, requests in progress are cancelled and the socket is closed. If the application cannot
+    be created, the error is logged and the socket is closed.
+
+    With `is_user`, requests require a login, and `tidings.web.guard.user_of` returns the user. With
+    `knows_logins`, the application authenticates requests itself, using
+    `tidings.web.guard.check_of`. Browsers may use localhost, IP addresses and the host names in
+    `names`. With `tls`, the application is served over HTTPS.
     """
 
     def load() -> "HttpServer":
@@ -70,7 +72,7 @@ async def _serve(
         logger.exception("nothing answers HTTP on %s:%d: loading it failed", host, port)
         listening.close()
         return
-    # A server closes its socket, and its successor needs one too.
+    # The server closes its socket, so keep the original open for restarts.
     with listening.dup() as duplicate:
         await server.run(duplicate, tls)
 
@@ -81,7 +83,7 @@ async def _first_client(listening: socket.socket) -> None:
     try:
         loop.add_reader(listening, came.set)
     except NotImplementedError:
-        # Windows' event loop cannot report a waiting client, so there everything is loaded at once.
+        # Windows' event loop cannot report a waiting client, so load the server immediately.
         return
     try:
         await came.wait()

@@ -1,7 +1,7 @@
 """HTTP limits that other packages depend on."""
 
 CONNECTIONS_MAX = 250
-"""The maximum number of connections to a service. Beyond it, the longest idle ones are closed."""
+"""The maximum number of connections per service. Beyond it, the longest-idle one is closed."""
 
 UPLOAD_BYTES_MAX = 32 * 1024 * 1024
 """The largest file that the console accepts."""

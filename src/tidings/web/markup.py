@@ -6,18 +6,19 @@ Attribute = str | float | int | None
 
 
 class Markup(str):
-    """Text that is HTML or SVG already."""
+    """A string that is already HTML or SVG, and must not be escaped again."""
 
     __slots__ = ()
 
 
 def tag(name: str, *content: str, **attributes: Attribute) -> Markup:
-    """Return an element.
+    """Return an HTML or SVG element.
 
     Args:
-        name: Its name.
-        content: Its children in order: markup as it is, anything else escaped.
-        attributes: By name; `class_` is class, other underscores become hyphens, None is left out.
+        name: The tag name.
+        content: The children, in order. Strings are escaped unless they are `Markup`.
+        attributes: The attributes. `class_` becomes `class`, other underscores become hyphens, and
+            None values are omitted.
     """
     shown = "".join(
         f' {key.rstrip("_").replace("_", "-")}="{_attribute(value)}"'
@@ -28,7 +29,7 @@ def tag(name: str, *content: str, **attributes: Attribute) -> Markup:
 
 
 def join(*content: str) -> Markup:
-    """Return pieces one after the other: markup as it is, anything else escaped."""
+    """Concatenate strings, escaping those that are not `Markup`."""
     return Markup(
         "".join(
             piece if isinstance(piece, Markup) else escape(piece, quote=False) for piece in content

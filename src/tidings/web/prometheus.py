@@ -1,7 +1,7 @@
 """Metrics in Prometheus' text format, version 0.0.4.
 
-There are no locks and no registry: counters are attributes of the objects that count, and a scrape
-reads them.
+There are no locks and no registry: counters are plain attributes of the instrumented objects, and a
+scrape reads them.
 """
 
 from bisect import bisect_left
@@ -16,16 +16,16 @@ _ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
 
 class Sample(NamedTuple):
-    """One line."""
+    """One sample, which is rendered as one line."""
 
     value: float
     labels: Mapping[str, str] = {}
     suffix: str = ""
-    """The suffix of the name: `_bucket`, `_sum` or `_count` of a histogram."""
+    """The metric name suffix: `_bucket`, `_sum` or `_count` for a histogram."""
 
 
 class Family(NamedTuple):
-    """One metric with all of its labels."""
+    """A metric family: one metric and all of its samples."""
 
     name: str
     kind: Kind
@@ -34,23 +34,23 @@ class Family(NamedTuple):
 
 
 class Histogram:
-    """Counts values by size."""
+    """A histogram that counts observations in buckets."""
 
     __slots__ = ("_bounds", "_counts", "total")
 
     def __init__(self, bounds: Sequence[float]) -> None:
-        """Count by these upper bounds, which are included."""
+        """Create a histogram with these inclusive upper bucket bounds."""
         self._bounds = bounds
         self._counts = [0] * (len(bounds) + 1)
         self.total = 0.0
 
     def observe(self, value: float, count: int = 1) -> None:
-        """Count a value, `count` times."""
+        """Record `count` observations of a value."""
         self._counts[bisect_left(self._bounds, value)] += count
         self.total += value * count
 
     def samples(self, labels: Mapping[str, str]) -> list[Sample]:
-        """Return the lines of this histogram."""
+        """Return the histogram's bucket, sum and count samples."""
         lines = []
         count = 0
         for bound, more in zip((*self._bounds, float("inf")), self._counts, strict=True):
@@ -60,7 +60,7 @@ class Histogram:
 
 
 def render(families: Iterable[Family]) -> bytes:
-    """Return the text of a scrape."""
+    """Render metric families as the body of a scrape response."""
     lines: list[str] = []
     for family in families:
         lines.append(f"# HELP {family.name} {family.meaning}")

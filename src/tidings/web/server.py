@@ -1,4 +1,4 @@
-"""Runs an ASGI application on uvicorn, with limits on the resources of clients."""
+"""Runs an ASGI application on uvicorn, with per-client resource limits."""
 
 import asyncio
 import logging
@@ -19,25 +19,25 @@ from uvicorn.server import ServerState
 from tidings.web.limits import CONNECTIONS_MAX
 
 BODIES_BYTES_MAX = 128 * 1024 * 1024
-"""The maximum total size of the bodies of all requests in progress."""
+"""The maximum combined body size of all requests in progress."""
 
 HEAD_BYTES_MAX = 16 * 1024
-"""The largest request line with all headers."""
+"""The maximum size of a request line plus headers."""
 
 PATIENCE_S = 10.0
-"""How long a client may take to send the head of a request, and to read a response."""
+"""The timeout for a client to send its request headers, and to read a response."""
 
 BODY_PATIENCE_S = 60.0
-"""How long it may take to send the body."""
+"""The timeout for a client to send its request body."""
 
 ACCEPT_PAUSE_S = 1.0
-"""How long the server pauses after it could not accept a client."""
+"""The delay after a failure to accept a connection."""
 
 IDLE_PATIENCE_S = 60
-"""How long a connection may wait for its next request."""
+"""The keep-alive timeout for idle connections."""
 
 _logger = logging.getLogger(__name__)
-# uvicorn only warns of clients that do not speak HTTP, and they get an error.
+# uvicorn's only warnings are about invalid HTTP, and those clients already get an error response.
 _logger.setLevel(logging.ERROR)
 
 
@@ -49,7 +49,7 @@ class HttpServer:
     """Serves one application."""
 
     def __init__(self, application: ASGIApp, body_bytes_max: int) -> None:
-        # Without a log_config uvicorn leaves the loggers alone, which a test's own program may use.
+        # With no log_config, uvicorn leaves logging alone; the embedding program may configure it.
         self._config = uvicorn.Config(
             _Bounded(application, body_bytes_max),
             log_config=None,
@@ -62,13 +62,13 @@ class HttpServer:
         )
         self._config.load()
         self._state = ServerState()
-        # Connections on which the server waits for the client, the longest wait first.
+        # Connections that are waiting for their client, longest wait first.
         self._waiting: dict[_Connection, None] = {}
 
     async def run(self, listening: socket.socket, tls: ssl.SSLContext | None = None) -> None:
         """Serve until cancelled; then close all connections, and cancel their requests.
 
-        The application's lifespan begins before that and ends after it.
+        The application's lifespan starts before serving and shuts down after this cleanup.
         """
         loop = asyncio.get_running_loop()
         lifespan = self._config.lifespan_class(self._config)
@@ -114,7 +114,7 @@ class HttpServer:
         def forget(client: socket.socket, arrival: asyncio.Task[None]) -> None:
             arriving.pop(arrival, None)
             if arrival.cancelled():
-                # It may not even have begun.
+                # The task may not have started.
                 client.close()
 
         async with asyncio.TaskGroup() as tasks:
@@ -145,7 +145,7 @@ class HttpServer:
 
 
 class _Connection(H11Protocol):
-    """A connection that is closed if its client is too slow, or idle while others wait."""
+    """A connection that is closed if its client is too slow, or idle at the connection limit."""
 
     def __init__(
         self,
@@ -203,23 +203,23 @@ class _Connection(H11Protocol):
         self.transport.abort()
 
     def _newest_cycle(self) -> RequestResponseCycle | None:
-        return self.cycle  # uvicorn's declaration says that there always is one
+        return self.cycle  # uvicorn's annotation omits None
 
     def _watch(self) -> None:
-        """Start the time limit of the next step, unless it is running."""
+        """Start the timeout for the connection's current phase, unless it is already running."""
         patience_s: float | None = None
         cycle = self._newest_cycle()
         if cycle is None:
             patience_s = PATIENCE_S
         elif cycle.response_complete:
-            # It may not have read the response yet, also when the connection is being closed.
+            # The client may not have read the response yet, even if the connection is closing.
             patience_s = IDLE_PATIENCE_S + PATIENCE_S
         elif self.flow.write_paused:
             patience_s = PATIENCE_S
         self._waiting.pop(self, None)
         waits = patience_s is not None or (cycle is not None and cycle.more_body)
         if waits and not self.transport.is_closing():
-            # Append it, because this client was just active.
+            # Move the connection to the end, because its client was just active.
             self._waiting[self] = None
         if patience_s == self._patience_s:
             return

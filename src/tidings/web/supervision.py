@@ -1,4 +1,4 @@
-"""Keeps the failure of an optional part from stopping the broker."""
+"""Keeps a failing optional component from stopping the broker."""
 
 import asyncio
 import logging
@@ -13,7 +13,7 @@ logger = logging.getLogger(__name__)
 
 @asynccontextmanager
 async def supervised(name: str, run: Callable[[], Awaitable[object]]) -> AsyncIterator[None]:
-    """Call `run` in a task until the block ends. An exception is logged, and restarts it."""
+    """Run `run` in a task until the block exits. If it raises, log the error and restart it."""
     is_stopping = False
 
     async def keep_running() -> None:

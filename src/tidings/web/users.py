@@ -12,4 +12,4 @@ class User(NamedTuple):
 
 
 IsUser = Callable[[User, str], Awaitable[bool]]
-"""Returns whether a name and password are valid. The string is the visitor's address."""
+"""Checks a user name and password. The second argument is the client's address."""

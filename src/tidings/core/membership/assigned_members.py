@@ -1,4 +1,4 @@
-"""Members with a broker-side assignment, and its reconciliation.
+"""Reconciles group members with their broker-side assignment.
 
 The broker assigns partitions, or the tasks of a Kafka Streams application. A handover has two
 steps: the owner revokes the partition and confirms that, then the next member receives it. Other
@@ -60,16 +60,16 @@ class AssignedMember(Generic[N]):
 
     @property
     def is_waiting(self) -> bool:
-        """Whether other members still own part of its target assignment."""
+        """Whether other members still own part of this member's target assignment."""
         return not self.revoking and len(self.assigned) < len(self.target)
 
     def is_settled(self, target_epoch: int) -> bool:
-        """Whether it has reached its target."""
+        """Whether the member has reached its target assignment and epoch."""
         has_all = not self.revoking and len(self.assigned) == len(self.target)
         return has_all and self.epoch == target_epoch
 
     def may_commit(self, epoch: int, names: Iterable[N]) -> bool:
-        """Whether it may commit offsets with this member epoch (KIP-1251).
+        """Whether the member may commit offsets with this member epoch (KIP-1251).
 
         An older epoch is valid if the member has owned these partitions since then.
         """

@@ -9,13 +9,13 @@ from heapq import heapify, heapreplace
 from typing import NamedTuple, TypeAlias
 
 TopicIdPartition: TypeAlias = tuple[bytes, int]
-"""A partition, by the id of its topic."""
+"""A topic id and a partition number."""
 
 Assignment: TypeAlias = dict[TopicIdPartition, None]
 """An ordered set of partitions."""
 
 ROUNDS_MAX = 16
-"""The maximum number of balancing rounds of `uniform`, if subscriptions differ."""
+"""The maximum number of balancing rounds in `uniform` when subscriptions differ."""
 
 
 class Subscriber(NamedTuple):
@@ -24,9 +24,9 @@ class Subscriber(NamedTuple):
     member_id: str
     instance_id: str | None
     topics: Mapping[bytes, int]
-    """The partition count of each topic that it subscribes to."""
+    """The partition count of each subscribed topic."""
     before: Collection[TopicIdPartition]
-    """Its previous assignment."""
+    """The member's previous assignment."""
 
 
 def range_(subscribers: Sequence[Subscriber]) -> list[Assignment]:

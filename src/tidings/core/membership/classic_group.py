@@ -1,21 +1,22 @@
-"""One consumer group: a state machine of Kafka's classic group protocol. No I/O and no clock.
+"""The state machine of a classic-protocol consumer group, without I/O or a clock.
 
 The coordinator calls `join`, `sync` and `leave` for requests, and `advance` when `next_deadline_ms`
-has come. They return effects, to be carried out in order: a response is sent only when every
-document saved before it is durable. If a save fails, the coordinator drops the group and restores
-it from the journal, as after a crash. `heartbeat` and `check_commit` return their answers at once.
+is reached. These methods return effects, to be carried out in order: a response is sent only when
+every document saved before it is durable. If a save fails, the coordinator drops the group and
+restores it from the journal, as after a crash. `heartbeat` and `check_commit` return their results
+immediately.
 
     EMPTY ──► PREPARING_REBALANCE ──► COMPLETING_REBALANCE ──► STABLE
       ▲          │ nobody joined ▲              │                │
       └──────────┘               └──────────────┴────────────────┘ join, leave, session time-out
 
     M1  every request is answered exactly once;
-    M2  generations only go up, and each is saved before a member learns of it;
+    M2  generations only increase, and each is saved before a member learns of it;
     M3  a generation has one assignment, which is saved before a member learns of it;
     M4  a member either waits for a response or has a deadline, so silent members are removed;
-    M5  while a request waits there is a next deadline, so each one is answered in the end.
+    M5  while a request waits, a deadline is set, so every request is eventually answered.
 
-Times are milliseconds of a clock that never goes back. Where it starts does not matter.
+Times are in milliseconds on a monotonic clock with an arbitrary origin.
 """
 
 import dataclasses
@@ -61,7 +62,7 @@ class GroupLimits:
     consumer_size_max: int | None = None
     share_size_max: int | None = None
     streams_size_max: int | None = None
-    """The maximum for groups of each newer protocol; None for `size_max`."""
+    """The member limit for each newer group type; None falls back to `size_max`."""
     initial_rebalance_delay_ms: int = 0
     """How long the first generation waits for more members."""
     may_upgrade: bool = True
@@ -89,7 +90,7 @@ class Group:
     def __init__(
         self, limits: GroupLimits, document: GroupDocument | None = None, now_ms: int = 0
     ) -> None:
-        """Start as an empty group, or continue one from its stored document."""
+        """Create an empty group, or restore one from its stored document."""
         self._limits = limits
         self._state = GroupState.EMPTY
         self._members = Members()
@@ -116,7 +117,7 @@ class Group:
             self._restore(document, now_ms)
 
     def _restore(self, document: GroupDocument, now_ms: int) -> None:
-        """Continue from a stored document. Every member's session starts anew."""
+        """Restore the group from a stored document, restarting every member's session."""
         self._generation = document.generation
         self._protocol_type = document.protocol_type
         self._protocol = document.protocol
@@ -241,7 +242,7 @@ class Group:
         return GroupError.NONE
 
     def _has_room(self, request: JoinRequest) -> bool:
-        """During a rebalance only members that have rejoined count; otherwise all do."""
+        """Whether the group has room for the client; a rebalance counts only rejoined members."""
         if len(self._members) < self._limits.size_max:
             return True
         if request.instance_id is not None and self._members.static_member(request.instance_id):
@@ -393,7 +394,7 @@ class Group:
         self._end_joining(now_ms)
 
     def _continue(self, now_ms: int) -> None:
-        """Continue after members have left, or a deadline has passed."""
+        """Start or complete a rebalance, if needed, after members leave or a deadline passes."""
         if self._must_rebalance:
             self._rebalance(now_ms)
         elif self._is_joining:
@@ -415,7 +416,7 @@ class Group:
         self._state = GroupState.PREPARING_REBALANCE
 
     def _delay_first_generation(self, now_ms: int) -> None:
-        """Restart the initial rebalance delay; each new member does."""
+        """Restart the initial rebalance delay. Called for each new member."""
         delay_ms = max(self._limits.initial_rebalance_delay_ms, self._initial_delay_ms_min)
         opens_ms = max(now_ms + delay_ms, self._join_opens_ms)
         self._join_opens_ms = min(opens_ms, self._join_opens_max_ms)
@@ -463,7 +464,7 @@ class Group:
     # SyncGroup ----------------------------------------------------------------------------------
 
     def sync(self, ticket: Ticket, request: SyncRequest, now_ms: int) -> list[Effect]:
-        """Return a member's assignment as soon as the leader has sent those of all members."""
+        """Respond with a member's assignment once the leader has sent the group's assignments."""
         member = self._find(request.claim, request.generation)
         if isinstance(member, GroupError):
             self._answer(ticket, SyncAnswer(error=member))
@@ -648,7 +649,7 @@ def _is_due(deadline_ms: int | None, now_ms: int) -> bool:
 
 
 def _subscriptions(protocols: tuple[MemberProtocol, ...]) -> list[tuple[str, list[str] | bytes]]:
-    """Return what a member subscribes to with each protocol, without the partitions it owned."""
+    """Return a member's subscription for each protocol, ignoring its owned partitions."""
     subscriptions: list[tuple[str, list[str] | bytes]] = []
     for protocol in protocols:
         topics = read_topics(protocol.metadata)

@@ -43,7 +43,7 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
         document: SubscribedGroupDocument,
         now_ms: int = 0,
     ) -> None:
-        """Continue a group from its stored document; `known` returns the current topics."""
+        """Restore a group from its stored document; `known` returns the current topics."""
         super().__init__(limits, known, document, map(restored, document.members), now_ms)
         # The partition count of each topic that the targets cover, by its id.
         self._topics = document.topics
@@ -169,7 +169,7 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
     def _note_update(
         self, before: tuple[tuple[object, ...], tuple[object, ...]], member: ConsumerMember
     ) -> None:
-        """Save changes of a member, and begin a new epoch if its subscription changed."""
+        """Mark a changed member for saving, and begin a new epoch if its subscription changed."""
         metadata, subscription = before
         if metadata != member.metadata:
             self._has_changed = True
@@ -182,7 +182,7 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
     # Assignment ---------------------------------------------------------------------------------
 
     def _assign(self, subscribers: Sequence[Subscriber]) -> list[Assignment]:
-        """Return the target of each member."""
+        """Return each member's target assignment."""
         name = choose_assignor(member.assignor for member in self._members.all())
         return ASSIGNORS[name](subscribers)
 
@@ -238,7 +238,7 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
             }
 
     def _topics_of(self, names: tuple[str, ...], pattern: str) -> dict[bytes, int]:
-        """Return the topics of a subscription that exist, with their partition counts."""
+        """Return the partition count of each existing subscribed topic, by topic id."""
         topics = self._known().topics
         sees = self._sees.get(pattern, topics.__contains__)
         matched = [

@@ -31,7 +31,7 @@ class ConsumerMember(AssignedMember[TopicIdPartition]):
 
     @property
     def is_classic(self) -> bool:
-        """Whether it sends JoinGroup and not ConsumerGroupHeartbeat."""
+        """Whether the member uses JoinGroup rather than ConsumerGroupHeartbeat."""
         return bool(self.protocols)
 
     @property
@@ -48,7 +48,7 @@ class ConsumerMember(AssignedMember[TopicIdPartition]):
 
     @property
     def subscription(self) -> tuple[object, ...]:
-        """The fields on which its target depends."""
+        """The fields that affect the member's target assignment."""
         return self.topics, self.pattern, self.assignor
 
 

@@ -47,7 +47,7 @@ class GroupDocument(msgspec.Struct, frozen=True, array_like=True):
     members: list[MemberDocument]
     """In the order in which they joined."""
     saved_ms: int = 0
-    """Wall clock when it was saved. A group without members has been empty since then."""
+    """The wall-clock time of the save. A group without members has been empty since then."""
 
 
 Held: TypeAlias = dict[bytes, dict[int, int]]
@@ -75,7 +75,7 @@ class ConsumerMemberDocument(msgspec.Struct, frozen=True, array_like=True):
     epoch: int
     previous_epoch: int
     assigned: Held
-    """The partitions that it may read now."""
+    """The partitions that the member may currently read."""
     revoking: Held
     """The partitions pending revocation."""
     target: Planned
@@ -152,7 +152,7 @@ class StreamsGroupDocument(msgspec.Struct, frozen=True, array_like=True):
     topology: Topology | None
     """None until the first member has joined."""
     topics: dict[bytes, int]
-    """The partition counts of the topology's existing topics, as of the last assignment."""
+    """The partition count of each existing topic in the topology, as of the last assignment."""
     task_counts: dict[str, int] | None
     """By subtopology; None while topics are missing or incorrectly partitioned."""
     standby_count: int
@@ -170,17 +170,17 @@ AnyGroupDocument: TypeAlias = (
 
 
 class PackedGroupDocument(msgspec.Struct, frozen=True, array_like=True):
-    """A compressed group. Large groups exceed an entry because members repeat topic names."""
+    """A compressed group document. Repeated topic names can make a group too large for an entry."""
 
     packed: bytes
     """The document in its own layout, compressed with zlib."""
 
 
 PACKED_FROM_BYTES = 1_000_000
-"""Larger documents are packed. All entries can hold smaller ones, and older brokers read them."""
+"""The compression threshold. Smaller documents fit any entry, and older brokers can read them."""
 
 DOCUMENT_BYTES_MAX = 64 * 1024 * 1024
-"""The largest document that is packed."""
+"""The maximum size of a group document before compression."""
 
 _LAYOUTS: dict[int, type[AnyGroupDocument]] = {
     1: GroupDocument,
@@ -199,13 +199,13 @@ def encode_group(document: AnyGroupDocument) -> bytes:
     """Return the bytes to store.
 
     Raises:
-        InvalidRequest: It is larger than `DOCUMENT_BYTES_MAX`.
+        InvalidRequest: The encoded document is larger than `DOCUMENT_BYTES_MAX`.
     """
     return pack_group(layout_group(document))
 
 
 def layout_group(document: AnyGroupDocument) -> bytes:
-    """Return the bytes of a group for `pack_group`."""
+    """Encode a group without compression, as input for `pack_group`."""
     return documents.encode(documents.Kind.GROUP, document, _LAYOUT_OF[type(document)])
 
 
@@ -220,7 +220,7 @@ class GroupEncoder:
         self._members: dict[int, tuple[object, msgspec.Raw]] = {}
 
     def layout(self, document: AnyGroupDocument) -> bytes:
-        """Return the bytes of the group for `pack_group`."""
+        """Encode the group without compression, as input for `pack_group`."""
         before, self._members = self._members, {}
         for member in document.members:
             key = id(member)
@@ -232,7 +232,7 @@ class GroupEncoder:
 def pack_group(data: bytes) -> bytes:
     """Return the bytes to store, compressed if they are large; see `encode_group`.
 
-    One megabyte takes 50 ms.
+    Compression takes 50 ms per megabyte.
     """
     if len(data) <= PACKED_FROM_BYTES:
         return data

@@ -62,7 +62,7 @@ class HeartbeatGroup(ABC, Generic[A, N]):
         members: Iterable[A],
         now_ms: int,
     ) -> None:
-        """Continue a group from its stored document; `known` returns the current topics."""
+        """Restore a group from its stored document; `known` returns the current topics."""
         self._limits = limits
         self._known = known
         self._epoch = document.epoch
@@ -124,7 +124,7 @@ class HeartbeatGroup(ABC, Generic[A, N]):
 
     @property
     def next_deadline_ms(self) -> int | None:
-        """When to call `advance`; None if nothing is due. It may be too early."""
+        """When to call `advance`; None if nothing is due. May be earlier than necessary."""
         return self._due_ms
 
     def advance(self, now_ms: int) -> list[Effect]:
@@ -169,7 +169,7 @@ class HeartbeatGroup(ABC, Generic[A, N]):
     @property
     @abstractmethod
     def _size_max(self) -> int | None:
-        """The member limit of this type of group, if it has its own."""
+        """The member limit for this group type, or None to use the general limit."""
 
     def _admit(self, member: A) -> A | GroupError:
         """Add a member, if there is room."""
@@ -180,7 +180,7 @@ class HeartbeatGroup(ABC, Generic[A, N]):
         return member
 
     def _update_sender(self, member: A, request: Heartbeat) -> None:
-        """Copy the fields that all heartbeat types share to the member."""
+        """Update the member with the fields that are common to all heartbeat types."""
         if request.rack_id is not None:
             member.rack_id = request.rack_id
         if request.rebalance_timeout_ms is not None:
@@ -195,7 +195,7 @@ class HeartbeatGroup(ABC, Generic[A, N]):
     # Assignment ---------------------------------------------------------------------------------
 
     def _begin_epoch(self) -> None:
-        """Begin a new epoch, unless the targets of the last one are not computed yet."""
+        """Begin a new epoch, unless the current epoch's targets have not been computed yet."""
         # Kafka counts each change. A downgrade continues from the target epoch, so M8 forbids that.
         self._epoch = self._target_epoch + 1
         self._has_changed = True
@@ -266,7 +266,7 @@ class HeartbeatGroup(ABC, Generic[A, N]):
     # Effects ------------------------------------------------------------------------------------
 
     def close(self, error: GroupError = GroupError.COORDINATOR_NOT_AVAILABLE) -> list[Effect]:
-        """Close the group. Later requests fail; none is waiting."""
+        """Close the group, so that later requests fail. No request is ever waiting."""
         del error
         self._is_closed = True
         self._due_ms = None
@@ -289,7 +289,7 @@ class HeartbeatGroup(ABC, Generic[A, N]):
 
 
 def _knows_epoch(member: A, epoch: int, owned: Collection[N] | None) -> bool:
-    """Whether a member's epoch is valid. The previous one can be, after a lost response."""
+    """Whether a member's epoch is valid. The previous epoch may be valid after a lost response."""
     if epoch == member.epoch:
         return True
     return (

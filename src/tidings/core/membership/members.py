@@ -27,7 +27,7 @@ class Member:
     deadline_ms: int | None = None
 
     def metadata(self, protocol: str | None) -> bytes:
-        """Its metadata for this protocol; empty for one that it does not support."""
+        """Return the member's metadata for a protocol; empty if the protocol is unsupported."""
         return next(
             (supported.metadata for supported in self.protocols if supported.name == protocol), b""
         )

@@ -68,7 +68,7 @@ class JoinRequest:
     protocols: tuple[MemberProtocol, ...]
     """In order of preference."""
     must_know_id: bool = True
-    """Whether a new member must first learn its member id and join with that (KIP-394)."""
+    """Whether a new member must first obtain a member id and then rejoin with it (KIP-394)."""
     can_skip_assignment: bool = True
     """Whether the client supports being the leader without assigning (KIP-814)."""
     initial_delay_ms_min: int = 0
@@ -104,7 +104,7 @@ class JoinAnswer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SyncRequest:
-    """A SyncGroup request. The leader's contains the assignments of all members."""
+    """A SyncGroup request. The leader's request contains the assignments of all members."""
 
     claim: Claim
     generation: int
@@ -189,7 +189,7 @@ class ConsumerAnswer:
     assignment: tuple[TopicIdPartition, ...] | None = None
     """The complete assignment; None if it is unchanged."""
     is_waiting: bool = False
-    """Whether it is waiting for partitions that other members still own."""
+    """Whether the member is waiting for partitions that other members still own."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -239,7 +239,7 @@ class StreamsAnswer:
     partitions: tuple[ProcessPartitions, ...] | None = None
     """None if unchanged since the member's `partitions_epoch`."""
     is_waiting: bool = False
-    """Whether it should send the next heartbeat soon."""
+    """Whether the member should send its next heartbeat soon."""
 
 
 Body = JoinAnswer | SyncAnswer | LeaveAnswer | ConsumerAnswer | StreamsAnswer

@@ -150,7 +150,7 @@ class MixedGroup(ConsumerGroup):
     # SyncGroup, Heartbeat, LeaveGroup -------------------------------------------------------------
 
     def sync(self, ticket: Ticket, request: SyncRequest, now_ms: int) -> list[Effect]:
-        """Return the partitions of a classic member."""
+        """Respond with a classic member's assigned partitions."""
         member = self._find_classic(request.claim, request.generation)
         response = SyncAnswer(error=GroupError.REBALANCE_IN_PROGRESS)
         if isinstance(member, GroupError):
@@ -250,7 +250,7 @@ def mixed_from(
 def after_heartbeat(
     group: Group | MixedGroup, mixed: MixedGroup, effects: list[Effect]
 ) -> tuple[Group | MixedGroup, list[Effect]]:
-    """Return the group that continues after a heartbeat, and all effects.
+    """Return the group to use after a heartbeat, and all effects.
 
     Args:
         group: The group before the heartbeat.
@@ -325,7 +325,7 @@ def classic_document(group: SubscribedGroupDocument, known: KnownTopics) -> Grou
 
 
 def _protocol_of(member: ConsumerMemberDocument) -> MemberProtocol:
-    """Return the classic metadata of a member of the new protocol."""
+    """Return classic protocol metadata for a member that uses the new protocol."""
     name = member.assignor or next(iter(ASSIGNORS))
     return MemberProtocol(name, write_subscription(member.topics))
 

@@ -1,4 +1,4 @@
-"""The members of a group, whatever its protocol: by their ids, and by their instance ids.
+"""The members of a group of any protocol, indexed by member id and instance id.
 
 M6  an instance id belongs to one member at a time.
 """

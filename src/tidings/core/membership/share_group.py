@@ -59,6 +59,6 @@ class ShareGroup(NoClassicMembers, ConsumerGroup):
         *,
         is_in_transaction: bool = False,
     ) -> GroupError:
-        """Refuse committed offsets: a share group acknowledges single records."""
+        """Reject offset commits, because share groups acknowledge individual records instead."""
         del claim, epoch, now_ms, partitions, is_in_transaction
         return GroupError.GROUP_ID_NOT_FOUND

@@ -48,7 +48,7 @@ class StreamsGroup(NoClassicMembers, HeartbeatGroup[StreamsMember, Task]):
         document: StreamsGroupDocument,
         now_ms: int = 0,
     ) -> None:
-        """Continue a group from its stored document; `known` returns the current topics."""
+        """Restore a group from its stored document; `known` returns the current topics."""
         super().__init__(limits, known, document, map(restored, document.members), now_ms)
         self._topology = document.topology
         # The topics, tasks and standbys for which the targets were computed.

@@ -105,7 +105,7 @@ def planned(tasks: Iterable[Task]) -> PlannedTasks:
 
 
 def tasks_of(plan: PlannedTasks | HeldTasks) -> Iterator[Task]:
-    """Yield the tasks that are stored by role and subtopology."""
+    """Yield the tasks in a stored assignment, which is keyed by role and subtopology."""
     for role, subtopologies in plan.items():
         for subtopology_id, partitions in subtopologies.items():
             yield from (Task(role, subtopology_id, partition) for partition in partitions)

@@ -23,7 +23,7 @@ STREAMS_PROTOCOL_TYPE = "streams"
 """The protocol type of streams groups, for tools."""
 
 _OLDEST_VERSION = 0
-"""All clients can read it: later versions have the same fields, and more after them."""
+"""The version that all clients can read. Later versions only append fields."""
 
 _NEWEST_VERSION = 3
 """Assignments have the same fields up to this version."""
@@ -40,7 +40,7 @@ class Subscription(NamedTuple):
 
 
 class _Reader:
-    """Reads fields in sequence. An excessive count fails at the first missing item.
+    """Reads fields sequentially. An oversized array count fails at the first missing item.
 
     Raises `struct.error` or `UnicodeDecodeError` on invalid input.
     """
@@ -128,7 +128,7 @@ def write_assignment(partitions: Mapping[str, Iterable[int]], subscription: byte
 
 
 def write_subscription(topics: Sequence[str]) -> bytes:
-    """Return the subscription of a consumer that owns nothing."""
+    """Encode the subscription of a consumer that owns no partitions."""
     head = struct.pack(">hi", _OLDEST_VERSION, len(topics))
     return b"".join((head, *map(_name, topics), _NO_BYTES))
 

@@ -44,7 +44,7 @@ class Worker(NamedTuple):
 
     process_id: str
     before: Collection[Task]
-    """Its previous assignment."""
+    """The member's previous assignment."""
 
 
 def assign_tasks(

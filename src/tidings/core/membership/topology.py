@@ -1,4 +1,4 @@
-"""The parts of a Kafka Streams application, and the topics and tasks that it needs.
+"""The topology of a Kafka Streams application, and the topics and tasks that it needs.
 
 A *topology* consists of *subtopologies*, which can run on different members. A subtopology has one
 *task* for each partition that it reads. *Repartition topics* connect subtopologies, and *changelog
@@ -14,7 +14,7 @@ import msgspec
 from tidings.core.topics import Topic
 
 TOPICS_MAX = 2_000
-"""The maximum number of topics in a topology. Its group checks them every second."""
+"""The maximum number of topics in a topology. The group checks all of them every second."""
 
 TASKS_MAX = 20_000
 """The maximum number of tasks. Assigning that many blocks the broker for a quarter of a second."""
@@ -28,7 +28,7 @@ class InternalTopic(msgspec.Struct, frozen=True, array_like=True):
 
     name: str
     partition_count: int
-    """0 to derive it from the upstream topics."""
+    """The partition count, or 0 to derive it from the upstream topics."""
     replication_factor: int
     """0 for the broker's default."""
     configs: dict[str, str]
@@ -53,7 +53,7 @@ class Subtopology(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Topology(msgspec.Struct, frozen=True, array_like=True):
-    """A whole application."""
+    """The topology of an entire application."""
 
     epoch: int
     subtopologies: list[Subtopology]
@@ -80,13 +80,13 @@ class Fitting(NamedTuple):
     """The topics and tasks that a topology needs, compared with the topics that exist."""
 
     topics: dict[bytes, int]
-    """The partition count of each topic of the topology that exists, by its id."""
+    """The partition count of each existing topic in the topology, by topic id."""
     partition_counts: dict[str, int]
     """The partition count that each topic needs, by name; empty if it cannot be computed."""
     task_counts: dict[str, int] | None
     """By subtopology; None while topics are missing or incorrectly partitioned."""
     status: Status | None = None
-    """The missing or incorrectly partitioned topics, if any."""
+    """The status that reports missing or incorrectly partitioned topics, if any."""
     missing: tuple[InternalTopic, ...] = ()
     """The internal topics to be created."""
 
@@ -173,10 +173,10 @@ def _partition_counts(topology: Topology, sources: Mapping[str, int]) -> dict[st
 
 
 def _follow(topology: Topology, counts: dict[str, int], flexible: Iterable[str]) -> None:
-    """Give each repartition topic as many partitions as the widest input of its writers.
+    """Give each repartition topic the highest partition count among its writers' input topics.
 
-    Topics can feed each other, as in a foreign-key join. Only the inputs from outside such a cycle
-    count then.
+    Topics can form a cycle, as in a foreign-key join. In that case, only inputs from outside the
+    cycle count.
     """
     inputs: dict[str, list[str]] = {name: [] for name in flexible}
     for subtopology in topology.subtopologies:
@@ -222,7 +222,7 @@ def _missing(
     """Return the internal topics to create, with their partition counts.
 
     Raises:
-        _IncorrectlyPartitioned: One exists with a different partition count.
+        _IncorrectlyPartitioned: An internal topic exists with a different partition count.
     """
     missing: dict[str, InternalTopic] = {}
     for subtopology in topology.subtopologies:
