@@ -1,10 +1,11 @@
-"""The log itself: everything that awaits, on top of the ports. It knows no store and no protocol.
+"""The log engine: all asynchronous logic, built on the ports and independent of any protocol.
 
-`log` is what callers use. `journal` folds the entries of all nodes, one slot after another.
+`log` is the public interface. `journal` folds the entries of all nodes in slot order. The engine
+does not depend on any particular store.
 
-- `write` takes an append to a filled slot.
-- `read` takes an offset to the bytes of its batch.
-- `upkeep` keeps memory, disk and the time of a start bounded.
+- `write` is the write path, from an append to a filled slot.
+- `read` is the read path, from an offset to the bytes of its batch.
+- `upkeep` bounds memory use, disk use and startup time.
 
-`parts` puts a log together. `settings` has every bound and interval.
+`parts` wires up the components of a log. `settings` defines all limits and intervals.
 """

@@ -2,15 +2,15 @@
 
 Entries come from the node's own publisher, from gossip and from the order store, in any order and
 more than once. The node folds each once, in slot order. It reads the store when an entry is
-missing, when none came for a while (anti-entropy), and when a caller needs the newest state
+missing, when none has arrived for a while (anti-entropy), and when a caller needs the newest state
 (barrier).
 
     J1  `state` is the fold of the slots below `state.next_slot`. A node may lag behind another, but
         they never disagree;
     J2  every slot below `filled` is filled, whether this node has its entry yet or not;
-    J3  an entry is folded only if it follows the newest one here: the entry or the store says so.
+    J3  an entry is folded only if it, or the store, confirms that it follows the last folded entry.
 
-A store may go back to an earlier state, because a backup was restored or a lagging replica took
+A store may roll back to an earlier state, because a backup was restored or a lagging replica took
 over. Then this node has folded entries that the store has lost. So whenever the node reads the
 store, and at intervals while idle, it compares its newest entry with the store's.
 """
@@ -44,7 +44,7 @@ Observer = Callable[[Slot, Entry, list[Applied]], None]
 
 
 def checkpoint_blob(slot: int) -> str:
-    """The name of the checkpoint blob with the state of all slots below `slot`."""
+    """Return the blob name of the checkpoint that covers all slots below `slot`."""
     return f"checkpoint/{slot}"
 
 
@@ -52,7 +52,7 @@ def checkpoint_slot(cell: bytes | None) -> int:
     """Return the first slot that the newest checkpoint does not cover; 0 without a checkpoint.
 
     Raises:
-        Corrupt: The cell holds something else.
+        Corrupt: The cell does not contain a slot number.
     """
     if cell is None:
         return 0
@@ -65,7 +65,7 @@ def _decoded(slot: Slot, data: bytes) -> Entry:
     """Return a slot's entry. Log and leave out operations that cannot be decoded.
 
     Raises:
-        Corrupt: The bytes are damaged, or of a later version.
+        Corrupt: The bytes are damaged, or were written by a newer version.
     """
     try:
         return decode_entry(data)
@@ -87,14 +87,14 @@ class WentBack(Corrupt):
 
 
 class Missing(Corrupt):
-    """The data is not at the location that the state names: it was moved, deleted or lost.
+    """The data is not at the location recorded in the state: it was moved, deleted or lost.
 
     Run a barrier and look up the location again. If the data is still missing, it is lost.
     """
 
 
 class Journal:
-    """One journal, folded as far as this node knows it."""
+    """A journal, folded up to the last entry known to this node."""
 
     def __init__(
         self,
@@ -138,8 +138,8 @@ class Journal:
     def take(self, slot: Slot, data: bytes, entry: Entry, *, is_stored: bool = True) -> None:
         """Accept the entry of a slot, and fold every entry that is next in order.
 
-        `data` is the encoded entry. With `is_stored`, the order store has just appended the entry,
-        or returned it after the newest one here (J3).
+        `data` is the encoded entry. `is_stored` means that the order store has just appended the
+        entry, or returned it as a successor of this node's newest entry (J3).
         """
         self.filled = max(self.filled, Slot(slot + 1))
         if is_stored and slot == self.state.next_slot:
@@ -166,7 +166,7 @@ class Journal:
                 self.note_filled(slot)
 
     def note_filled(self, slot: Slot, *, urgent: bool = False) -> None:
-        """Note that a slot is filled. With `urgent`, read its entry now if it is missing here."""
+        """Record that a slot is filled. With `urgent`, read its entry now if this node lacks it."""
         if slot >= self.filled:
             self.filled = Slot(slot + 1)
             self._moved.set()
@@ -198,12 +198,12 @@ class Journal:
             observe(slot, entry, applied)
 
     def mark_before(self, slot: Slot) -> bytes:
-        """Return the mark of the entry before `slot`, if that is the newest folded entry."""
+        """Return the mark of the newest folded entry if `slot` directly follows it."""
         is_next = slot == self.state.next_slot and self._may_go_back
         return self._newest or b"" if is_next else b""
 
     def _follows(self, entry: Entry) -> bool:
-        """Whether an entry from another node is known to follow the newest one here (J3)."""
+        """Whether a peer's entry is known to follow the newest folded entry (J3)."""
         if self._newest is None or not self._may_go_back:
             return True
         if not entry.before:
@@ -309,7 +309,7 @@ class Journal:
 
         Raises:
             Unavailable: The store did not respond.
-            Corrupt: An entry cannot be decoded, or the store went back to an earlier state.
+            Corrupt: An entry cannot be decoded, or the store was rolled back.
         """
         start, newest = self.state.next_slot, self._newest
         found: list[bytes] | Trimmed = Trimmed()
@@ -371,7 +371,7 @@ class Journal:
     async def barrier(self) -> None:
         """Wait until this node has folded all entries that were stored when the call began.
 
-        Concurrent callers share one read of the store. If no other node writes, none is necessary.
+        Concurrent callers share one read of the store. If no other node writes, no read is needed.
 
         Raises:
             Unavailable: The store did not respond.

@@ -1,4 +1,4 @@
-"""The log of a cluster, as one node offers it to its front ends."""
+"""A node's interface to the cluster's log, used by the front ends."""
 
 import asyncio
 import contextlib
@@ -83,7 +83,7 @@ from tidings.ports import BlobStore, Clock, OrderStore, Peers
 from tidings.types import Offset, TopicPartition
 
 FORGOTTEN_BYTES_MAX = 128 * 1024
-"""The size of one operation that forgets transactional ids: about 1,000 ids of usual length."""
+"""The size limit of an operation that forgets transactional ids: about 1,000 typical ids."""
 
 _ERRORS: dict[Reason, type[TidingsError]] = {
     Reason.UNKNOWN_TOPIC_OR_PARTITION: UnknownTopicOrPartition,
@@ -131,7 +131,7 @@ class NewBatch(msgspec.Struct, frozen=True, gc=False):
     expected_offset: int = ANY_OFFSET
     """For `append_all`: fail with `Conflict` unless the first record gets this offset."""
     topic_id: bytes = ANY_TOPIC
-    """The id of its topic. Defaults to the topic that currently has the name."""
+    """The topic id. Defaults to the id of the topic that currently has this name."""
 
 
 class Log:
@@ -157,9 +157,9 @@ class Log:
     ) -> None:
         """Build a node, in the event loop that runs it.
 
-        `journal` names the journal that the stores and the peers serve.
+        `journal` is the name of the journal that the stores and peers serve.
 
-        `page_format` follows from the stores by default. That of a journal must never change.
+        `page_format` is derived from the stores by default, and must never change for a journal.
 
         `known_level` returns the highest format level that every node of the cluster knows. By
         default, all nodes run this version of Tidings.
@@ -213,7 +213,7 @@ class Log:
 
     @property
     def state(self) -> State:
-        """The folded state. Only read it, and keep no reference across an `await`."""
+        """The folded state. It is read-only; do not keep a reference across an `await`."""
         return self.journal.state
 
     # Topics -------------------------------------------------------------------------------------
@@ -222,8 +222,8 @@ class Log:
     #     Unavailable: Definitely not done.
     #     Indeterminate: May or may not be done.
     #
-    # Give the `topic_id` if you looked at the topic and awaited since: if another one has the name
-    # by now, the call does not change that. By default, the topic is the one with the name now.
+    # Pass `topic_id` if you have awaited since looking up the topic, so that the call cannot affect
+    # a recreated topic. By default, the call applies to the topic that currently has the name.
 
     async def create_topic(
         self, topic: str, partition_count: int = 1, *, configs: Mapping[str, str] | None = None
@@ -231,7 +231,7 @@ class Log:
         """Create a topic; return False if it exists, whatever its partition count.
 
         Raises:
-            InvalidRequest: No name, or a partition count out of range.
+            InvalidRequest: The name is empty, or the partition count is out of range.
         """
         return (await self._do(self._new_topic(topic, partition_count, configs), Done)).changed
 
@@ -250,7 +250,7 @@ class Log:
         await self._do(DeleteTopic(topic, topic_id or await self._current_id(topic)), Done)
 
     async def _current_id(self, topic: str) -> bytes:
-        """Return the id of the topic that currently has a name.
+        """Return the current id of the topic with this name.
 
         The id keeps an operation from affecting a topic that is recreated later. If the order store
         does not respond, the id known to this node is returned.
@@ -260,12 +260,12 @@ class Log:
         return self._id_of(topic)
 
     def _id_of(self, topic: str) -> bytes:
-        """Return the id of a topic that this node knows, else `ANY_TOPIC`."""
+        """Return a topic's id, or `ANY_TOPIC` if this node does not know the topic."""
         known = self.state.topics.get(topic)
         return ANY_TOPIC if known is None else known.topic_id
 
     def ids_of(self, names: Iterable[TopicPartition]) -> dict[str, bytes]:
-        """Return the ids of the topics of partitions, by name; `ANY_TOPIC` for missing ones."""
+        """Map the partitions' topic names to topic ids, using `ANY_TOPIC` for unknown topics."""
         topics = dict.fromkeys([name.topic for name in names])
         return {topic: self._id_of(topic) for topic in topics}
 
@@ -276,7 +276,7 @@ class Log:
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
-            InvalidRequest: It has as many already, or the number is too large.
+            InvalidRequest: The count is too large, or not greater than the current count.
         """
         topic_id = topic_id or await self._current_id(topic)
         await self._do(CreatePartitions(topic, partition_count, topic_id), Done)
@@ -284,7 +284,7 @@ class Log:
     async def alter_topic(
         self, topic: str, configs: Mapping[str, str | None], *, topic_id: bytes = ANY_TOPIC
     ) -> None:
-        """Set configs of a topic, and remove those that are None.
+        """Set topic configs, removing those whose value is None.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
@@ -293,7 +293,7 @@ class Log:
         await self._do(AlterTopic(topic, dict(configs), topic_id), Done)
 
     def set_topic_defaults(self, configs: Mapping[str, str]) -> None:
-        """Set the configs that retention and compaction use where a topic has none."""
+        """Set the default topic configs for retention and compaction."""
         self._parts.retention.topic_defaults = self._parts.compactor.topic_defaults = configs
 
     def hold_records(self, hold: Callable[[TopicPartition], Offset | None]) -> None:
@@ -330,14 +330,14 @@ class Log:
     ) -> Offset:
         """Append a record batch; return the offset of its first record once it is durable.
 
-        With `create_topic`, a topic that does not exist is created with the one partition 0.
-        If an idempotent producer repeats a batch, return the offset that the batch already has.
+        With `create_topic`, a topic that does not exist is created with a single partition. If an
+        idempotent producer resends a batch, return its original offset.
 
         Raises:
             UnknownTopicOrPartition: There is no such partition, or the topic was just deleted and
                 created again.
             InvalidRequest: No records.
-            Fenced, OutOfOrderSequence: The producer's epoch or sequence does not fit.
+            Fenced, OutOfOrderSequence: The producer's epoch or sequence is not the expected one.
         """
         operations: list[Operation] = []
         if create_topic and not self.state.has_partition(name):
@@ -392,13 +392,13 @@ class Log:
 
     @property
     def inline_bytes_max(self) -> int:
-        """The largest batch that is stored without waiting for a blob."""
+        """The size of the largest batch that is stored inline, without waiting for a blob."""
         return self.journal.store.inline_bytes_max
 
     def note_refused(
         self, topic: TopicKey, partition: int, stamp: ProducerStamp, *, may_skip: bool
     ) -> None:
-        """Report a batch that a front end refused, so that no later one overtakes it (R5)."""
+        """Report a batch that a front end refused, so that no later batch overtakes it (R5)."""
         self._parts.refused_batches.note(topic, partition, stamp, may_skip=may_skip)
 
     def _appends(self, batches: Sequence[NewBatch | Append]) -> list[Operation]:
@@ -419,14 +419,14 @@ class Log:
         ]
 
     def _with_ids(self, commit: CommitOffsets) -> CommitOffsets:
-        """Return a commit that names the id of each topic."""
+        """Return the commit with all its topic ids filled in."""
         names = [name for name, _ in commit.offsets]
         return replace(commit, topic_ids={**self.ids_of(names), **commit.topic_ids})
 
     async def delete_records(
         self, name: TopicPartition, before: Offset, *, topic_id: bytes = ANY_TOPIC
     ) -> Offset:
-        """Delete the records below an offset; return the log start offset, which never goes back.
+        """Delete the records below an offset; return the log start offset, which never decreases.
 
         Raises:
             UnknownTopicOrPartition: There is no such partition.
@@ -498,7 +498,7 @@ class Log:
     async def save_group(
         self, group: str, version: int, document: bytes, *, level: int = FIRST_LEVEL
     ) -> int:
-        """Replace a group's document if `version` follows the stored one; return its version.
+        """Save a group's document if `version` is the next version; return the stored version.
 
         The first version is 1. If a group of this name was deleted, the document gets a higher
         version than requested, because versions are not reused.
@@ -520,7 +520,7 @@ class Log:
         version: int = ANY_VERSION,
         topic_ids: Mapping[str, bytes] | None = None,
     ) -> None:
-        """Delete the committed offsets of a group for some partitions, if it has any.
+        """Delete a group's committed offsets, if any, for the given partitions.
 
         Raises:
             Fenced: The group's document has another version; nothing was deleted.
@@ -544,7 +544,7 @@ class Log:
         """Make a client the only producer of a transactional id, after applying `abort`.
 
         Raises:
-            ProducerFenced: Another client has become the producer since.
+            ProducerFenced: Another client has since become the producer.
             Unavailable: A transaction is open that `abort` does not name, or a node runs an older
                 version of Tidings that does not know transactions.
         """
@@ -563,7 +563,7 @@ class Log:
         partitions: Sequence[TopicPartition],
         groups: Sequence[str] = (),
     ) -> None:
-        """Add partitions to a transaction, and groups whose offsets it will commit.
+        """Add partitions and consumer groups (for offset commits) to a transaction.
 
         Raises:
             UnknownTopicOrPartition: A partition does not exist; nothing was added.
@@ -578,14 +578,14 @@ class Log:
 
         Raises:
             UnknownProducer, ProducerFenced: The transactional id is not this producer's.
-            NoTransaction: No transaction is open, and the last one did not end in this way.
+            NoTransaction: No transaction is open, and the last one had a different outcome.
             Unavailable: A transaction is open that `end` does not name.
         """
         await self._raise_level(TRANSACTIONS_LEVEL)
         return await self._do(end, TransactionEnded)
 
     async def forget_transactional_ids(self, producers: Sequence[tuple[str, int, int]]) -> None:
-        """Forget transactional ids that still have this producer id and epoch."""
+        """Forget each transactional id whose producer id and epoch still match."""
         parts: list[list[tuple[str, int, int]]] = []
         room_bytes = 0
         for producer in producers:
@@ -603,25 +603,25 @@ class Log:
     async def save_documents(
         self, documents: Mapping[str, bytes | None], *, versions: Mapping[str, int] | None = None
     ) -> int:
-        """Replace, add and remove (None) shared documents, all or none; return their new version.
+        """Atomically add, replace or remove (None) shared documents; return their new version.
 
-        `versions` names documents that must not have changed, with the version that the caller
-        knows; 0 for a document that must not exist. Read documents from `state.shared`.
+        `versions` maps document names to their expected versions, where 0 means that the document
+        must not exist. Read documents from `state.shared`.
 
         Raises:
             Conflict: One of `versions` is outdated.
             InvalidRequest: A name or a document is too long, or there are too many.
-            Unavailable: A node runs an older version of Tidings that does not know them.
+            Unavailable: A node runs a version of Tidings that predates shared documents.
         """
         await self._raise_level(SHARED_LEVEL)
         operation = SaveDocuments(dict(documents), dict(versions or {}))
         return (await self._do(operation, DocumentsSaved)).version
 
     async def _raise_level(self, level: int) -> None:
-        """Raise the format level of the journal, if every node knows the new one.
+        """Raise the journal's format level, if every node supports the new level.
 
         Raises:
-            Unavailable: A node may not know it.
+            Unavailable: A node might not support the level.
         """
         if self.state.level < level:
             # Any entry names the highest level that all nodes know.
@@ -643,8 +643,8 @@ class Log:
     ) -> list[RecordBatch]:
         """Return record batches in order, starting with the one that holds `offset`.
 
-        They may lack the newest records, which another node has just appended. Before this node
-        refuses a partition or an offset, it reads the newest entries. See `Reader.fetch`.
+        Records that another node has just appended may be missing. This node catches up with the
+        journal before it rejects a partition or an offset. See `Reader.fetch`.
 
         Raises:
             UnknownTopicOrPartition: There is no such partition.
@@ -668,9 +668,9 @@ class Log:
     async def batch_for_time(
         self, name: TopicPartition, timestamp_ms: int, start: int = 0
     ) -> RecordBatch | None:
-        """Return the first batch from offset `start` with a max timestamp at or after a time.
+        """Return the first batch from `start` on whose max timestamp is >= `timestamp_ms`.
 
-        Call `barrier` before, so that no record is missing.
+        Call `barrier` first, so that no record is missed.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
@@ -682,7 +682,7 @@ class Log:
     ) -> RecordBatch | None:
         """Return the batch with the highest timestamp from offset `start` on; None if empty.
 
-        Call `barrier` before, so that no record is missing.
+        Call `barrier` first, so that no record is missed.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
@@ -719,12 +719,12 @@ class Log:
         await self.journal.barrier()
 
     async def known_end_offset(self, name: TopicPartition) -> Offset:
-        """Return the end offset of a partition that this node knows, else 0. It may be outdated."""
+        """Return a partition's last known end offset, which may be stale; 0 if unknown."""
         await self.journal.recovered.wait()
         return self.state.end_offset(name)
 
     async def end_offset(self, name: TopicPartition) -> Offset:
-        """Return the current end offset: the one that the partition's next record gets.
+        """Return a partition's current end offset: the offset of its next record.
 
         Raises:
             Unavailable: The order store did not respond.
@@ -746,7 +746,7 @@ class Log:
 
 
 def outcome(result: Result) -> Offset | TidingsError:
-    """Return the offset of an appended batch, or the error that refused it."""
+    """Return an appended batch's offset, or the error if the batch was refused."""
     return result.base_offset if isinstance(result, Placed) else refusal(result)
 
 
@@ -759,6 +759,6 @@ def _taken(result: Result, kind: type[T]) -> T:
 
 
 def refusal(result: Result) -> TidingsError:
-    """Return the error that says why an operation was refused."""
+    """Return the exception for a refused operation."""
     assert isinstance(result, Refused), f"{result} is no refusal"
     return _ERRORS[result.reason](result.reason.value)

@@ -30,7 +30,7 @@ from tidings.ports import BlobStore, Clock, OrderStore, Peers
 
 
 class Parts:
-    """The components of a `Log`. It takes the same arguments."""
+    """The components of a `Log`. The constructor takes the same arguments as `Log`."""
 
     def __init__(
         self,

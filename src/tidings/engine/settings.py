@@ -1,4 +1,4 @@
-"""Every bound and interval of the engine, with its unit."""
+"""All limits and intervals of the engine, with their units."""
 
 from dataclasses import dataclass
 
@@ -11,13 +11,13 @@ MIB = 1024 * KIB
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """How the engine trades latency, messages and memory. The defaults suit Maelstrom."""
+    """Trade-offs between latency, message count and memory. The defaults suit Maelstrom."""
 
     # Group commit
     linger_s: float = 0.004
     """The minimum interval between the starts of two publishes. An idle node publishes at once."""
     gather_operations: int = 1
-    """A publish waits for this many operations, for at most the longer of the next two times."""
+    """Operations that a publish waits for, up to the longer of `gather_s` and `gather_appends`."""
     gather_s: float = 0.0
     """A fixed time to wait for more operations."""
     gather_appends: float = 0.0
@@ -32,7 +32,7 @@ class Settings:
     submission_operations_max: int = 4096
     """The maximum number of operations in a submission."""
     submission_bytes_max: int = 256 * KIB
-    """The inline record bytes of a submission; the last batch may exceed this."""
+    """The maximum inline record bytes per submission; the last batch may exceed the limit."""
     submission_blob_bytes_max: int = 64 * MIB
     """The record bytes of a submission that uses a blob; the last request may exceed this. Other
     operations wait until the blob is stored.
@@ -47,7 +47,7 @@ class Settings:
     queued_bytes_max: int = 64 * MIB
     """The maximum record bytes of queued operations."""
     submission_window_slots: int = 256
-    """A submission may be applied this many slots after the journal's end when it was numbered."""
+    """A submission expires this many slots past the journal's end at the time it is numbered."""
     blob_patience_s: float = 3.0
     """How long a submission waits for its blob to be stored before its operations fail."""
     blobs_reserved: int = 64
@@ -55,31 +55,31 @@ class Settings:
 
     # Gossip
     gossip: bool = True
-    """Whether nodes send each other entries. Otherwise each reads all from the order store."""
+    """Whether nodes send each other entries. If not, all entries are read from the order store."""
     gossip_interval_s: float = 0.1
     """How long entries may be delayed for nodes that are not waiting for them."""
     gossip_bytes_max: int = 256 * KIB
-    """Entry bytes in one message."""
+    """The maximum total size of the entries in one message."""
     gossip_blob_bytes_max: int = 0
     """The largest blob that a node also sends to all others, which then need not read it from the
     blob store. With 0, none is sent."""
     forward_patience_min_s: float = 0.1
     forward_patience_max_s: float = 1.0
-    """Bounds of the time that the preferred publisher has before a node publishes itself."""
+    """Bounds on how long a node waits for the preferred publisher before publishing by itself."""
     ping_interval_s: float = 0.5
     """The interval between pings to a node that failed to publish in time."""
 
     # Learning
     anti_entropy_s: float = 1.0
-    """After this long without a new entry, a node reads the order store. It doubles while idle."""
+    """The time without new entries after which a node polls the order store. Doubles while idle."""
     anti_entropy_idle_s: float = 2.0
-    """The maximum of that interval."""
+    """The upper bound for `anti_entropy_s` as it doubles."""
     gap_patience_s: float = 0.05
-    """How long a node waits for an entry that gossip skipped before it reads it from the store."""
+    """How long a node waits for an entry missing from gossip before reading it from the store."""
     ahead_slots_max: int = 4096
     """The maximum number of buffered entries that arrived out of order."""
     ahead_bytes_max: int = 64 * MIB
-    """The maximum size of those entries."""
+    """The maximum total size of buffered out-of-order entries."""
     read_slots_max: int = 64
     """Slots read from the order store in one call."""
     look_ahead_slots: int = 4
@@ -93,30 +93,32 @@ class Settings:
     page_cache_bytes: int = 16 * MIB
     blob_cache_bytes: int = 64 * MIB
     fresh_blob_bytes: int = 16 * MIB
-    """Blobs that this node stored or received recently."""
+    """The cache size for blobs that this node recently stored or received."""
     index_entries_max: int = 200_000
-    """Index entries in memory. Beyond this, durable ones are dropped even if consumers need them.
+    """The maximum number of index entries in memory.
+
+    Beyond this limit, durable entries are evicted even if consumers need them.
     """
     fetch_batches_max: int = 1000
-    """Record batches returned by one fetch."""
+    """The maximum number of record batches per fetch."""
     concurrent_reads_max: int = 64
-    """Reads of entries, pages and blobs in flight."""
+    """The maximum number of concurrent reads of entries, pages and blobs."""
 
     # Upkeep
     checkpoint_pages: int = 4
     """The number of index pages between checkpoints."""
     retention_ms: int = -1
-    """The age limit of records in topics without `retention.ms`; -1 for none."""
+    """The maximum record age for topics without `retention.ms`; -1 for no limit."""
     retention_bytes: int = -1
-    """The size limit of partitions in topics without `retention.bytes`; -1 for none."""
+    """The maximum partition size for topics without `retention.bytes`; -1 for no limit."""
     retention_interval_s: float = 10.0
-    """Time between two searches for expired records."""
+    """The interval between scans for expired records."""
     retention_partitions_max: int = 1000
-    """Partitions whose expired records are deleted with one submission."""
+    """The maximum number of partitions whose expired records one submission deletes."""
     compaction_interval_s: float = 15.0
-    """Time between two searches for partitions to compact."""
+    """The interval between scans for partitions to compact."""
     compaction_keys_max: int = 250_000
-    """The keys held in memory during a compaction, about 50 MB. The rest waits for the next run."""
+    """The maximum keys in memory per compaction, about 50 MB. The rest wait for the next run."""
     extent_bytes_max: int = 16 * MIB
     """The maximum record bytes of an extent. Memory holds two extents at a time."""
     extent_batches_max: int = 8192
@@ -144,14 +146,15 @@ class Settings:
     rewrite_pages_max: int = 50
     """Pages rewritten per round."""
     rewrite_copied_bytes_max: int = 64 * MIB
-    """Record bytes in memory while a page is rewritten. The rest is copied in the next round."""
+    """The maximum record bytes in memory per page rewrite. The rest is copied in the next round."""
     collect_orphans_after_s: float = 3600.0
-    """A blob that no entry has named for this long can no longer be named. After the same time
-    again, it is deleted. This must be longer than any put.
+    """The time after which an unreferenced blob can no longer be referenced by an entry.
+
+    The blob is deleted after the same period again. This must be longer than any put takes.
     """
 
     def __post_init__(self) -> None:
-        """Validate the settings whose mistakes would otherwise go unnoticed.
+        """Validate the settings for which invalid values would otherwise go unnoticed.
 
         Raises:
             InvalidRequest: A setting is out of range.

@@ -10,7 +10,7 @@ V = TypeVar("V")
 
 
 class _Loading:
-    """A load in progress, for the callers that wait for it."""
+    """A load in progress, shared by all callers that wait for it."""
 
     def __init__(self) -> None:
         # Set when the load has succeeded, failed or been cancelled.

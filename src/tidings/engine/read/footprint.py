@@ -1,4 +1,4 @@
-"""Estimates the memory of cached objects, which for small records far exceeds their size."""
+"""Estimates the memory use of cached objects, which for small records far exceeds the payload."""
 
 from collections.abc import Sized
 

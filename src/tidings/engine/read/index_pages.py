@@ -1,4 +1,4 @@
-"""Reads index pages. Each has its own blob, or is in the blob of its last rewriting."""
+"""Reads index pages, each from its own blob or from the blob of its latest rewrite."""
 
 import msgspec
 
@@ -11,11 +11,11 @@ from tidings.ports import BlobStore
 from tidings.types import TopicPartition
 
 PageKey = tuple[int, InBlob | None]
-"""A page's number, and where its document is if it was rewritten."""
+"""A page number and, if the page was rewritten, the location of its document."""
 
 
 def page_blob(number: int) -> str:
-    """The name of an index page's blob, as long as it is not rewritten."""
+    """Return the blob name of an index page that has not been rewritten."""
     return f"index/{number}"
 
 
@@ -39,7 +39,7 @@ class IndexPages:
         """Return a page; None if it was deleted.
 
         Raises:
-            Unavailable: The blob store gave no answer.
+            Unavailable: The blob store did not respond.
             Corrupt: The stored page is damaged.
         """
         data = await self._get(number, document)
@@ -51,7 +51,7 @@ class IndexPages:
         """Return a page's sections, as `split_page` does, and their size for the cache.
 
         Raises:
-            Missing: The page is not there. The text names the blob, because a page that is
+            Missing: The page was not found. The message names the blob, because a page that is
                 rewritten twice may be missing in one place and then in the next.
             Unavailable, Corrupt: See `page`.
         """

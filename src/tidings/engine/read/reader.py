@@ -44,7 +44,7 @@ from tidings.types import Offset, TopicPartition
 T = TypeVar("T")
 
 MOVES_MAX = 100
-"""The maximum number of attempts for a read whose records move to a segment or a rewritten page."""
+"""The maximum number of attempts to read records that move to a segment or a rewritten page."""
 
 _timestamp = attrgetter("max_timestamp_ms")
 
@@ -62,7 +62,7 @@ class RecordBatch(msgspec.Struct, frozen=True, gc=False):
 
 
 class UnreadableSection(Missing):
-    """A section was moved or lost, so the older ones below it cannot be found."""
+    """A section was moved or lost, so the older sections in its subtree cannot be found."""
 
     def __init__(self, text: str, tree: SectionRef) -> None:
         super().__init__(text)
@@ -121,7 +121,7 @@ class Reader:
     ) -> list[RecordBatch] | None:
         """Return the result of `fetch` if the index and bytes are in memory, otherwise None.
 
-        Readers at the end of a partition then never await, so nothing can move meanwhile.
+        This lets readers at the end of a partition avoid awaiting, so no data can move meanwhile.
         """
         state = self._journal.state
         partition = state.partitions.get(name)
@@ -166,7 +166,7 @@ class Reader:
     async def batch_for_time(
         self, name: TopicPartition, timestamp_ms: int, start: int = 0
     ) -> RecordBatch | None:
-        """Return the first batch from offset `start` with a max timestamp at or after a time.
+        """Return the first batch from `start` on whose max timestamp is >= `timestamp_ms`.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
@@ -256,7 +256,7 @@ class Reader:
         return chosen
 
     def _is_still_there(self, name: TopicPartition, topic: Topic | None, offset: Offset) -> bool:
-        """Whether neither the topic nor this offset was deleted since the topic was looked up."""
+        """Whether `topic` is still the current topic of this name and still contains `offset`."""
         now = self._journal.state.topics.get(name.topic)
         return (
             now is not None
@@ -316,7 +316,7 @@ class Reader:
             searched = extent
 
     async def bytes_before(self, name: TopicPartition, offset: Offset) -> int:
-        """Return the bytes of all batches before the one with `offset`, deleted ones included.
+        """Return the total size of the batches before the one at `offset`, including deleted ones.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.

@@ -18,7 +18,7 @@ from tidings.errors import Corrupt, TidingsError
 from tidings.ports import BlobStore
 
 Piece = tuple[InEntry | InBlob, list[int]]
-"""A range that is read with one call, and the sizes of the batches in it."""
+"""A byte range that is read in one call, and the sizes of its batches."""
 
 
 class RecordBytes:
@@ -42,14 +42,14 @@ class RecordBytes:
 
     @property
     def size_bytes(self) -> int:
-        """The bytes in the cache."""
+        """The current size of the cache."""
         return self._parts.size
 
     async def load(self, index: Sequence[IndexEntry]) -> list[bytes]:
         """Return the bytes of batches, in order.
 
         Raises:
-            Missing: They are not where the index says.
+            Missing: A batch is not at its indexed location.
             Unavailable: A store did not respond.
             Corrupt: Stored data is damaged.
         """
@@ -60,7 +60,7 @@ class RecordBytes:
         return held
 
     def held(self, index: Sequence[IndexEntry]) -> list[bytes] | None:
-        """Like `load`, if everything is in memory; otherwise None."""
+        """Like `load`, but return None unless all batches are in memory."""
         if len(index) == 1:
             data = self._held(index[0].where)
             return None if data is None else [data]
@@ -132,7 +132,7 @@ def _cut(pieces: Sequence[Piece], read: Sequence[bytes]) -> list[bytes]:
 
 
 def _pieces(index: Sequence[IndexEntry]) -> list[Piece]:
-    """Join adjacent batches of a blob."""
+    """Merge batches that are adjacent in a blob into single ranges."""
     pieces: list[Piece] = []
     for where in (entry.where for entry in index):
         last = pieces[-1][0] if pieces else None

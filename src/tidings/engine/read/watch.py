@@ -1,4 +1,4 @@
-"""Lets requests wait for new records in some partitions."""
+"""Lets requests wait for new records in a set of partitions."""
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
@@ -12,17 +12,17 @@ from tidings.types import Slot, TopicPartition
 
 
 class Waiter(Protocol):
-    """Who waits for records in some partitions."""
+    """A listener that waits for records in a set of partitions."""
 
     def stir(self, name: TopicPartition, /) -> None:
-        """Learn that a partition may have new records, or is gone.
+        """Notify the waiter that a partition may have new records or was deleted.
 
-        Called as soon as the entry is folded. It may not add or remove anybody who waits.
+        Called as soon as the entry is folded. It must not add or remove waiters.
         """
 
 
 class Watch:
-    """Notices records that arrive in some partitions while it is open; a context manager."""
+    """A context manager that watches partitions for new records while it is open."""
 
     def __init__(self, watchers: "Watchers", partitions: Sequence[TopicPartition]) -> None:
         self._watchers = watchers
@@ -46,8 +46,8 @@ class Watch:
     async def wait(self) -> Mapping[TopicPartition, None]:
         """Wait until records arrive; return the partitions that may have them.
 
-        It also returns for records that arrived since the watch was opened, or since the last
-        return. If a fetch then finds none, wait again.
+        Returns immediately if records have arrived since the watch was opened or since the previous
+        call returned. If a fetch then finds no records, wait again.
         """
         await self._stirred.wait()
         return self.take()
@@ -78,19 +78,19 @@ class Watch:
 
 
 class Watchers:
-    """All open watches of a node, and others who wait for records."""
+    """A node's open watches and other waiters, by partition."""
 
     def __init__(self) -> None:
         # The watches of each partition, in the order in which they were opened.
         self._open: dict[TopicPartition, dict[Waiter, None]] = {}
 
     def add(self, watch: Waiter, partitions: Iterable[TopicPartition]) -> None:
-        """Wake a watch for news in these partitions."""
+        """Register a watch for new records in these partitions."""
         for name in partitions:
             self._open.setdefault(name, {})[watch] = None
 
     def remove(self, watch: Waiter, partitions: Iterable[TopicPartition]) -> None:
-        """Stop waking a watch for these partitions."""
+        """Unregister a watch from these partitions."""
         for name in partitions:
             watches = self._open[name]
             del watches[watch]
@@ -120,7 +120,7 @@ class Watchers:
             watch.stir(name)
 
     def stir_all(self) -> None:
-        """Wake all watches, because it is not known where records have arrived."""
+        """Wake all watches, for use when the affected partitions are unknown."""
         for name, watches in self._open.items():
             for watch in watches:
                 watch.stir(name)

@@ -4,7 +4,8 @@
 - `retention` moves log start offsets forward.
 - `compactor` chooses partitions, and `compaction` compacts them.
 - `gatherer` moves records of quiet topics together, so that their pages can be deleted.
-- `collector`, `rewriter` and `orphans` delete garbage, in `rounds`. `dead_sections` finds it, even
-  beside damaged pages. A `chore` continues after failures, and `deletion` deletes many blobs.
-- `shifts` says when it is this node's turn.
+- `collector`, `rewriter` and `orphans` delete garbage, in `rounds`. `dead_sections` finds garbage
+  even when pages are damaged. A `chore` continues after failures, and `deletion` deletes many
+  blobs.
+- `shifts` schedules this node's rounds.
 """

@@ -1,6 +1,6 @@
 """Repeats work on many items, such as deleting the blobs of dead pages.
 
-If an item always fails, for example because its blob is damaged, the others are still done.
+If an item always fails, for example because its blob is damaged, the others are still processed.
 """
 
 import asyncio

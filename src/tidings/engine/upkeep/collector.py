@@ -1,11 +1,11 @@
 """The collector: deletes blobs that will never be read again.
 
-It goes through the dead sections of each partition and records in the journal that they are
-released. Then it deletes the blobs of pages without other sections, and records that too. Several
-nodes may do this at the same time: repeating a step changes nothing.
+It scans each partition's dead sections and records their release in the journal. Then it deletes
+the blobs of pages that have no live sections left, and records that too. Several nodes may do this
+at the same time: repeating a step changes nothing.
 
-    V1  blobs are deleted only of pages that this node's state calls dead and durable;
-    V2  a page's own blob is deleted last, for it names the data blobs that go with it.
+    V1  a page's blobs are deleted only if the page is dead and durable in this node's state;
+    V2  a page's own blob is deleted last, because it lists the page's data blobs.
 """
 
 import asyncio
@@ -35,11 +35,13 @@ from tidings.types import TopicPartition
 logger = logging.getLogger(__name__)
 
 OPEN_BYTES_MIN = 1024 * 1024
-"""The open page ends early only if it holds at least this much."""
+"""The open page is closed early only if it holds at least this many bytes."""
 
 WALK_SECTIONS_MAX = 16
-"""Sections of one partition that are released before those of the next one. Partitions that share
-pages then read them while they are in the cache."""
+"""The maximum number of sections released from one partition before moving to the next.
+
+Partitions that share pages then find those pages still in the cache.
+"""
 
 RECORDED_WITHIN_S = 0.5
 """The collector records its progress in the journal after this time. Otherwise a program that runs
@@ -48,7 +50,7 @@ for two seconds would repeat the same work in every run.
 
 
 class Collector:
-    """Collects garbage on one node; `shifts` says when."""
+    """Collects garbage on one node, as scheduled by `shifts`."""
 
     def __init__(
         self,
@@ -106,8 +108,8 @@ class Collector:
     async def _tick(self) -> bool:
         """Collect some garbage of each kind; return whether more is known to remain.
 
-        One entry records all of it if possible, because entries fill pages, which have to be
-        collected too. Such pages have no sections, so this comes to an end.
+        If possible, a single entry records the whole round, because entries fill pages that must be
+        collected in turn. Those pages have no sections, so the process terminates.
         """
         self._is_cut_short = False
         until_s = asyncio.get_running_loop().time() + RECORDED_WITHIN_S
@@ -153,7 +155,7 @@ class Collector:
         return [release for release in releases if release is not None]
 
     def _partitions(self) -> list[TopicPartition | int]:
-        """Return some partitions with dead sections; those of deleted topics with their number."""
+        """Return some partitions with dead sections. Condemned partitions are given by number."""
         state = self._journal.state
         names = [
             name

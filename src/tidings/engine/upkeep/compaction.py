@@ -2,13 +2,13 @@
 
 The first pass reads the new records and notes the highest offset of each key. The second pass reads
 the partition from its beginning and writes the remaining records into extents (`core.extents`).
-Memory holds one extent at a time. Each takes effect by itself, so a crash between two is harmless.
-An extent that loses no record is not written again.
+Memory holds one extent at a time. Each extent takes effect independently, so a crash between
+extents is harmless. An extent that loses no record is not written again.
 
 If another node changes the partition meanwhile, the fold refuses the next extent, and compaction
 stops.
 
-    P8  a record is removed only if a newer one of its key stays, if its transaction was aborted, if
+    P8  a record is removed only if its key has a newer record, if its transaction was aborted, if
         it has no key, or if it has no value and `delete.retention.ms` have passed since its first
         compaction;
     P9  new records enter an extent only after all older ones were compared with them. So when a
@@ -57,7 +57,7 @@ class Expiry(NamedTuple):
 
     now_ms: int
     retention_ms: int
-    """How long they stay after their first compaction."""
+    """How long tombstones are retained after their first compaction."""
 
 
 class BatchFormat(Protocol):
@@ -67,14 +67,14 @@ class BatchFormat(Protocol):
         """Return the producer id of a batch that belongs to a transaction, else -1."""
 
     def note_keys(self, data: bytes, base_offset: int, newest: dict[bytes, int]) -> None:
-        """Store the offset of each record in `newest`, by its key or by the hash of a long key."""
+        """Store each record's offset in `newest` under its key, hashing long keys."""
 
     def compact(
         self, data: bytes, base_offset: int, newest: Mapping[bytes, int], expiry: Expiry
     ) -> Left | None:
         """Return a batch with the surviving records, or None if there are none.
 
-        If all survive, its data is `data` itself. `newest` was filled by `note_keys`.
+        If all records survive, the result holds `data` itself. `newest` was filled by `note_keys`.
         """
 
     def empty(self, data: bytes) -> bytes:
@@ -82,7 +82,7 @@ class BatchFormat(Protocol):
 
 
 class Plan(NamedTuple):
-    """Which part of a partition to compact, and the state of the partition when it was chosen."""
+    """The range of a partition to compact, and the partition's state at planning time."""
 
     name: TopicPartition
     topic_id: bytes
@@ -95,7 +95,7 @@ class Plan(NamedTuple):
     """The offset after the last batch to compact."""
     aborted: Sequence[AbortedTransaction]
     expiry: Expiry | None
-    """None: remove only the records of aborted transactions."""
+    """When tombstones expire. If None, only records of aborted transactions are removed."""
     before: Sequence[Extent] = ()
     """Earlier extents, which do not change."""
 
@@ -176,7 +176,7 @@ class Compaction:
         self._highest_ms = plan.before[-1].highest_ms if plan.before else NO_TIME_MS
 
     async def run(self) -> None:
-        """Compact the partition, up to the offset at which the memory for keys is full.
+        """Compact the partition, up to the offset at which the key limit is reached.
 
         Raises:
             Unavailable, OffsetOutOfRange, Corrupt: See `Reader.fetch`. Extents that were finished
@@ -226,20 +226,20 @@ class Compaction:
         await self._finish(end)
 
     def _part(self, begin: Offset, extent: Extent | None) -> _Draft:
-        """Return an empty draft that replaces one extent; without one, a draft for new records."""
+        """Return an empty draft to replace `extent`, or a draft for new records if it is None."""
         if extent is None:
             return _Draft(begin)
         is_changed = self._plan.expiry is not None and not extent.is_compacted
         return _Draft(begin, [extent.document.name], is_changed=is_changed)
 
     async def _add_extent(self, part: _Draft) -> None:
-        """Add the remaining records of one extent to the next extent."""
+        """Add an old extent's surviving records to the extent being built."""
         if self._draft.batches and not self._has_room(part.size_bytes, len(part.batches)):
             await self._finish(part.from_offset)
         self._draft.join(part)
 
     async def _add_batch(self, batch: RecordBatch, left: Left | None) -> None:
-        """Add the remaining records of a new batch to the next extent."""
+        """Add a new batch's surviving records to the extent being built."""
         if self._draft.batches and left and not self._has_room(len(left.data), 1):
             await self._finish(batch.base_offset)
         self._draft.add(batch, left)
@@ -252,11 +252,11 @@ class Compaction:
         )
 
     async def _finish(self, end: Offset) -> None:
-        """Replace everything between the start of the draft and an offset by the draft.
+        """Replace the range from the start of the draft to `end` with the draft.
 
         Raises:
-            _Overtaken: Another node has changed that part.
-            Unavailable: The fold refused it, or a store did not respond.
+            _Overtaken: Another node has changed the range.
+            Unavailable: The fold refused the extent, or a store did not respond.
         """
         draft, self._draft = self._draft, _Draft(end)
         entries = draft.entries(self._highest_ms)
@@ -305,7 +305,7 @@ class Compaction:
         """Yield the batches between two offsets, and let other tasks run in between.
 
         Raises:
-            _Overtaken: They do not exist any more.
+            _Overtaken: The batches no longer exist.
         """
         examined_bytes = 0
         while offset < end:

@@ -1,6 +1,6 @@
-"""The compactor: chooses the partitions to compact, by the configs of their topics.
+"""The compactor: chooses which partitions to compact, based on their topic configs.
 
-    cleanup.policy              names `compact`, perhaps beside `delete`
+    cleanup.policy              includes `compact`, with or without `delete`
     min.cleanable.dirty.ratio   a partition is compacted once more than this share of it is new …
     max.compaction.lag.ms       … or its oldest new record is as old as this
     min.compaction.lag.ms       younger records are not compacted
@@ -65,7 +65,7 @@ class _Cleaned(NamedTuple):
 
 
 class Compactor:
-    """Compacts partitions on one node; `shifts` says when."""
+    """Compacts partitions on one node, as scheduled by `shifts`."""
 
     def __init__(
         self,
@@ -78,7 +78,7 @@ class Compactor:
         preference: Preference,
         settings: Settings,
     ) -> None:
-        """Nothing else may use `lane`. Without a `batch_format`, nothing is compacted."""
+        """`lane` is for this object's exclusive use. Without `batch_format`, compaction is off."""
         self._journal = journal
         self._reader = reader
         self._clock = clock
@@ -112,7 +112,7 @@ class Compactor:
             self.has_looked.set()
 
     def _dirtiest(self) -> list[TopicPartition]:
-        """Return the partitions to consider, sorted by their share of new records."""
+        """Return the candidate partitions, highest dirty ratio first."""
         state = self._journal.state
         shares: dict[TopicPartition, float] = {}
         for topic, known in state.topics.items():
@@ -130,7 +130,7 @@ class Compactor:
         return sorted(shares, key=lambda name: -shares[name])
 
     def _rules(self, configs: Mapping[str, str]) -> _Rules | None:
-        """Return the rules in a topic's configs; None if it is not compacted."""
+        """Parse the compaction rules from topic configs; None if the topic is not compacted."""
 
         def value(key: str, default: str) -> str:
             return configs.get(key, self.topic_defaults.get(key, default))
@@ -153,7 +153,7 @@ class Compactor:
             await Compaction(plan, self._reader, self._lane, self._format, self._settings).run()
 
     async def _plan(self, name: TopicPartition) -> Plan | None:
-        """Return how to compact a partition now; None if it is not due."""
+        """Return a compaction plan for a partition; None if compaction is not due."""
         state = self._journal.state
         topic, partition = state.topics.get(name.topic), state.partitions.get(name)
         rules = self._rules(topic.configs) if topic else None

@@ -1,8 +1,9 @@
 """Finds the sections of a partition in order, even if some pages cannot be read.
 
-Newer sections of a partition name the pages of older ones. If such a page is damaged or lost, the
-search goes through all pages that may have the next section, in order. If a section is missing
-between two others, and only one page between them is unreadable, that page has the section.
+A partition's newer sections point to the pages of its older sections. If a page on that path is
+damaged or lost, the search scans all pages that may hold the next section, in order. If a section
+is missing between two others, and only one page between them is unreadable, that page has the
+section.
 """
 
 from typing import NamedTuple
@@ -16,7 +17,7 @@ from tidings.types import Offset, TopicPartition
 UNKNOWN_SIZE = 0
 
 PAGES_MAX = 200
-"""Pages that one search reads. The next search continues after them."""
+"""The maximum number of pages per search. The next search resumes where this one stopped."""
 
 
 class SectionPlace(NamedTuple):
@@ -46,12 +47,12 @@ class DeadSections:
         Args:
             name: The partition, of a topic that exists or was deleted.
             spine: Its spine.
-            offset: Where the sections that were released end.
+            offset: The end offset of the released sections.
             created_page: The page that was open when the topic was created.
 
         Raises:
             Unavailable: A store did not respond.
-            Corrupt: Two pages side by side cannot be read, or one was moved meanwhile.
+            Corrupt: Two adjacent pages are unreadable, or one was moved meanwhile.
         """
         try:
             found = await self._reader.find_section(name, spine, covers(offset))

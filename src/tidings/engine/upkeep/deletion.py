@@ -15,7 +15,7 @@ async def delete_all(blobs: BlobStore, names: Sequence[str]) -> None:
     """Delete blobs in any order. A failure does not stop the others.
 
     Raises:
-        TidingsError: Some may not be deleted.
+        TidingsError: Some blobs might not have been deleted.
     """
     left = iter(names)
     failures: list[TidingsError] = []

@@ -1,11 +1,11 @@
 """The gatherer: copies the records of a quiet topic out of pages that hold little else.
 
-A page stays as long as one of its records does. A topic with a record now and then, kept for years,
-would keep thousands of pages, each with a blob and a place in every checkpoint. So once many of a
-partition's sections are in such pages, their records move together into one extent. Then the pages
+A page is retained as long as any of its records is. A low-traffic topic with years of retention
+would pin thousands of pages, each with a blob and an item in every checkpoint. So once many of a
+partition's sections are in sparse pages, their records are moved into one extent. Then the pages
 are released, as after a compaction.
 
-Every record stays, with its offset, except those of aborted transactions (P7). The extents are
+All records are kept, with their offsets, except those of aborted transactions (P7). The extents are
 marked by the lane that wrote them (`core.extents.GATHERED`), so that a topic which is compacted
 later is compacted from its beginning.
 """
@@ -28,7 +28,7 @@ from tidings.types import Offset, TopicPartition
 
 
 class Gatherer:
-    """Gathers records on one node; `shifts` says when."""
+    """Gathers records on one node, as scheduled by `shifts`."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class Gatherer:
         preference: Preference,
         settings: Settings,
     ) -> None:
-        """Nothing else may use `lane`. Without a `batch_format`, nothing is gathered."""
+        """`lane` is for this object's exclusive use. Without `batch_format`, gathering is off."""
         self._journal = journal
         self._reader = reader
         self._lane = lane
@@ -83,7 +83,7 @@ class Gatherer:
         return trees[-1] if is_new else None
 
     def _is_sparse(self, tree: SectionRef) -> bool:
-        """Whether the newest page of a tree is durable and holds little else."""
+        """Whether the newest page of a tree is durable and has few live bytes."""
         state = self._journal.state
         size = state.collection.sizes.get(tree.page)
         return (
@@ -122,8 +122,8 @@ def _end_bytes(partition: Partition) -> int:
 def _joined(extents: tuple[Extent, ...], size_bytes: int) -> tuple[Extent, ...]:
     """Return the last extents that should be merged with new records of this size.
 
-    Each is at most as large as all later ones together, so records are rarely copied and there are
-    few extents.
+    An extent is merged only if it is no larger than all later data combined, so records are rarely
+    copied and there are few extents.
     """
     count = 0
     for extent in reversed(extents):

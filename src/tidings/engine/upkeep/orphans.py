@@ -1,8 +1,9 @@
-"""Deletes orphans: stored blobs that no entry names.
+"""Deletes orphans: stored blobs that no entry refers to.
 
 A data blob is an orphan if its writer died or gave up before its entry was in the journal. An old
-checkpoint is one if the node that should have deleted it died. The state knows where orphans may be
-(see `core.blob_numbers` and `core.collection`). Several nodes may delete them at the same time.
+checkpoint is an orphan if the node that should have deleted it died. The state tracks where orphans
+may be (see `core.blob_numbers` and `core.collection`). Several nodes may delete them at the same
+time.
 
     V3  the blob of a number is deleted only once the fold has doomed the number, or has said that
         its blob is not needed any more;
@@ -20,7 +21,7 @@ from tidings.types import Slot
 
 
 class Orphans:
-    """The orphans of all nodes, dead or alive."""
+    """Collects the orphans left by any node, dead or alive."""
 
     def __init__(
         self,
@@ -49,7 +50,7 @@ class Orphans:
     async def collect(self, until_s: float) -> list[Operation]:
         """Delete some orphans; return operations that forget them and doom old reservations.
 
-        No range of numbers is started after the loop time `until_s`.
+        No further range of blob numbers is processed after the loop time `until_s`.
         """
         return [*await self._delete_doomed(until_s), *self._doom()]
 
@@ -82,7 +83,7 @@ class Orphans:
         return [ForgetCheckpoints(self._deleted_below)] if is_left else []
 
     def _doom(self) -> list[Operation]:
-        """Doom numbers that were reserved long ago. A slow writer can reserve others."""
+        """Doom blob numbers that were reserved long ago. A slow writer can reserve new ones."""
         reserved = self._journal.state.blob_numbers.reserved
         old = [
             BlobRange(origin, each.next_number, each.end_number)
@@ -105,7 +106,7 @@ class Orphans:
         return numbers
 
     def _old_doomed(self) -> list[BlobRange]:
-        """Return doomed numbers that are so old that no put of their blobs can still arrive."""
+        """Return doomed blob numbers that are too old for a put to still be in flight."""
         ranges = self._journal.state.blob_numbers.unneeded[: self._settings.collect_blobs_max]
         left = self._settings.collect_blobs_max - len(ranges)
         for doomed in self._journal.state.blob_numbers.doomed:
@@ -122,5 +123,5 @@ class Orphans:
         return is_alone and not origin.startswith(f"{self._incarnation}.")
 
     def _is_old(self, then_ms: int) -> bool:
-        """Whether a time is old, or so far in the future that a clock must have been wrong."""
+        """Whether a timestamp is old, or so far in the future that a clock must have been wrong."""
         return abs(self._clock.now_ms() - then_ms) > 1000 * self._settings.collect_orphans_after_s

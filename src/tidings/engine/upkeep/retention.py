@@ -5,11 +5,11 @@
 
 Topics whose `cleanup.policy` does not include `delete` keep everything.
 
-A batch that stays keeps all later ones. Each round looks at all partitions, and deletes all expired
-records of a partition at once. The `collector` frees their space later.
+Deletion stops at the first unexpired batch. Each round scans all partitions, and deletes all
+expired records of a partition at once. The `collector` frees their space later.
 
-The first round comes early, for programs that end soon. It applies only the configs of topics, not
-the defaults: a program that opens old data with other defaults should not lose it at once.
+The first round runs early, for short-lived programs. It applies only topic-level configs, not the
+defaults, so that opening old data with different defaults does not delete it immediately.
 """
 
 import asyncio
@@ -36,7 +36,7 @@ UNLIMITED = -1
 
 
 class Retention:
-    """Deletes expired records on one node; `shifts` says when."""
+    """Deletes expired records on one node, as scheduled by `shifts`."""
 
     def __init__(
         self,
@@ -151,12 +151,12 @@ class _Due:
     """The thresholds below which a partition's records have expired."""
 
     before_ms: int
-    """Batches whose newest record is older than this time; -1 for none."""
+    """Batches whose newest record is older than this timestamp have expired; -1 for no limit."""
     below_bytes: int
-    """Batches that end at or before this byte; -1 for none."""
+    """Batches that end at or before this byte position have expired; -1 for no limit."""
 
     def reaches_kept(self, start: Offset) -> Reaches:
-        """Return a condition for `Reader.find`: a batch at or after `start` that may stay."""
+        """Return a `Reader.find` predicate for possibly unexpired batches from `start` on."""
         return lambda part: (
             part.last_offset >= start
             and part.highest_ms >= self.before_ms

@@ -1,10 +1,10 @@
 """The rewriter: replaces pages that are mostly garbage with smaller ones.
 
-It copies the sections and record bytes that are still needed into a new blob. An operation replaces
-the page by it, and then the former blobs are deleted. If the node dies meanwhile, the new blob is
-an orphan, or the state still knows which blobs to delete.
+It copies the sections and record bytes that are still needed into a new blob. An operation switches
+the page to the new blob, and then the old blobs are deleted. If the node dies meanwhile, either the
+new blob is an orphan, or the state still knows which blobs to delete.
 
-    V5  a former blob of a page is deleted only once the journal says that it is rewritten.
+    V5  a page's old blobs are deleted only after the journal has recorded the rewrite.
 """
 
 import logging
@@ -33,7 +33,7 @@ class Rewriter:
     def __init__(
         self, journal: Journal, reader: Reader, blobs: BlobStore, lane: Lane, settings: Settings
     ) -> None:
-        """Nothing else may use `lane`."""
+        """`lane` is for this object's exclusive use."""
         self._journal = journal
         self._reader = reader
         self._blobs = blobs
@@ -101,7 +101,7 @@ class Rewriter:
     async def sweep(self, until_s: float) -> list[Operation]:
         """Delete some old blobs of rewritten pages; return an operation that forgets them.
 
-        No page is started after the loop time `until_s`.
+        No further page is processed after the loop time `until_s`.
         """
         unswept = self._journal.state.collection.unswept
         if unswept:
@@ -113,7 +113,7 @@ class Rewriter:
         return [ForgetFormerBlobs(documents)] if documents else []
 
     async def _sweep(self, number: int) -> tuple[int, str] | None:
-        """Delete a page's old blobs; return the page and the blob with its document."""
+        """Delete a page's old blobs; return the page number and its document's blob name."""
         before = self._journal.state.collection.rewritten.get(number)
         page = await self._reader.page(number)
         # Otherwise another node has deleted them.

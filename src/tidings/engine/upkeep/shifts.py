@@ -1,7 +1,7 @@
 """Schedules this node's rounds of upkeep.
 
 The preferred publisher runs most rounds. Other nodes cannot tell whether it reaches the blob store,
-so they also run rounds, fewer the lower their rank. Repeating the work is harmless.
+so they also run rounds, less often the lower they rank. Repeating the work is harmless.
 """
 
 import asyncio
@@ -9,7 +9,7 @@ import asyncio
 from tidings.engine.write.preference import Preference
 
 STAND_IN_ROUNDS = 6
-"""The second-ranked node runs one round for this many of the first; the third for twice as many."""
+"""The second-ranked node runs about one in this many rounds; the third, one in twice as many."""
 
 FIRST_ROUND_SHARE = 0.1
 """The first round starts after this fraction of an interval, because a program may exit soon."""
@@ -19,7 +19,7 @@ class Shifts:
     """The rounds of one kind of upkeep."""
 
     def __init__(self, preference: Preference, interval_s: float, *, is_alone: bool) -> None:
-        """Rounds are `interval_s` apart. A node that `is_alone` starts its first at once."""
+        """Schedule rounds `interval_s` apart. With `is_alone`, the first starts immediately."""
         self._preference = preference
         self._interval_s = interval_s
         self._early_s = 0.0 if is_alone else FIRST_ROUND_SHARE * interval_s

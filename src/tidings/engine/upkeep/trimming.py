@@ -1,4 +1,4 @@
-"""Writes index pages and checkpoints, and trims the journal: memory and start-up stay bounded.
+"""Writes index pages and checkpoints, and trims the journal to bound memory and startup time.
 
 The node that fills the last slot of a page writes the page, and any older one that is not known to
 be written. Then an operation marks them as durable, and all nodes may drop their entries from
@@ -9,7 +9,7 @@ blob store, another node takes over. Several nodes may do the same work without 
     K2  a checkpoint's blob is durable BEFORE the cell names it, and the cell only moves forward;
     K3  a page's segment is durable BEFORE the page is;
     K4  slots are trimmed only below the named checkpoint and below the end of the durable pages:
-        what their entries did is in the one, and where their records are in the others.
+        the checkpoint holds their effects, and the pages hold their records' locations.
 """
 
 import asyncio
@@ -46,19 +46,20 @@ SLOTS_AT_ONCE = 128
 """The number of slots to copy before yielding to other tasks."""
 
 TURNS = 5
-"""Event loop iterations between two steps of long work: about as many as a request needs. With only
-one, a request would wait for a step in each of its iterations.
+"""Event loop iterations between steps of a long task: about as many as a request needs.
+
+With only one, every iteration of a request would wait for a step.
 """
 
 STAND_IN_LOOKS = 20
-"""For this many intervals, a node also writes the pages of a node that failed to write one."""
+"""How many intervals a node keeps writing pages for another node that failed to write one."""
 
 DROPPED_AT_ONCE = 16
-"""Entries evicted for each folded entry. Evicting a whole page's would take ten milliseconds."""
+"""Entries evicted per folded entry. Evicting a whole page at once would take ten milliseconds."""
 
 
 class Upkeep:
-    """The pages, checkpoints and trims of one node."""
+    """Writes pages and checkpoints and trims the journal, on one node."""
 
     def __init__(
         self,
@@ -121,7 +122,7 @@ class Upkeep:
         self._dropped_slot = self._journal.state.durable_slot
 
     def _drop_moved_entries(self, state: State) -> None:
-        """Drop some entries from memory whose records can be read from segments."""
+        """Evict some cached entries whose records can be read from segments."""
         end = min(state.durable_slot, Slot(self._dropped_slot + DROPPED_AT_ONCE))
         if state.page_format.has_segments:
             for slot in range(self._dropped_slot, end):
@@ -138,7 +139,7 @@ class Upkeep:
     async def _stand_in(self) -> None:
         """Write the pages of a node that does not write them itself.
 
-        That node may have died, or cannot reach the blob store. The most preferred of the others
+        That node may have died, or cannot reach the blob store. The highest-ranked remaining node
         takes over first.
         """
         await self._journal.recovered.wait()
@@ -195,7 +196,7 @@ class Upkeep:
             )
 
     async def _write_page(self, page: Page) -> None:
-        """Write a page, and its segment before it, unless another node has written them."""
+        """Write a page's segment and then the page, unless another node has written them."""
         if self._journal.state.page_format.has_segments:
             try:
                 segment = await self._segment(page)

@@ -1,9 +1,9 @@
 """Stores the record bytes of submissions, without blocking others during a blob store outage.
 
 A submission waits for its blob, and later submissions wait behind it. So once a put has failed,
-only one blob is attempted at a time, and its submission fails as soon as others that need no blob
-are waiting. The attempt itself continues, because it shows when the store is back. A blob that it
-stores too late is deleted.
+only one blob is attempted at a time, and its submission fails as soon as operations that need no
+blob are waiting. The attempt itself continues, to detect when the store has recovered. A blob that
+is stored too late is deleted.
 """
 
 import asyncio
@@ -60,7 +60,7 @@ class BlobWriter:
         """Store a blob.
 
         Raises:
-            NotStored: It is not stored yet; a put may still be in progress.
+            NotStored: The blob is not stored yet; a put may still be in progress.
         """
         deadline_s = asyncio.get_running_loop().time() + self._settings.blob_patience_s
         if not self.is_away:

@@ -17,7 +17,7 @@ class HeldEntry(NamedTuple):
 
 
 class Ahead:
-    """Buffers early entries. It drops those beyond its bounds, since the order store has them."""
+    """Buffers early entries. Any beyond the limits are dropped, since the order store has them."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings

@@ -1,9 +1,9 @@
 """Messages between nodes: new entries, new blobs, and submissions to publish.
 
-Gossip only saves time. A node reads what it missed from the order store. The node that filled a
-slot sends its entry: at once to the nodes whose submissions are in it, and to the others at
-intervals, together with later entries. A message has all entries that its receiver is not known to
-have.
+Gossip is only an optimization. A node reads what it missed from the order store. The node that
+filled a slot sends its entry: at once to the nodes whose submissions are in it, and to the others
+at intervals, together with later entries. A message has all entries that its receiver is not known
+to have.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ class Forward(msgspec.Struct, frozen=True, array_like=True, tag=0):
     next_slot: Slot
     """The first slot that the sender has not folded."""
     submission: msgspec.Raw
-    """Already in an entry's encoding, so that the receiver need not encode it again."""
+    """The submission, encoded as in an entry so that the receiver need not re-encode it."""
 
 
 class Entries(msgspec.Struct, frozen=True, array_like=True, tag=1):

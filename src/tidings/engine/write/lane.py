@@ -1,7 +1,7 @@
-"""A lane takes submissions into the journal, numbered and one at a time.
+"""A lane numbers submissions and writes them to the journal, one at a time.
 
-Each submission goes to the preferred publisher, which may be this node. If that does not publish it
-in time, this node does.
+Each submission goes to the preferred publisher, which may be this node. If the preferred publisher
+times out, this node publishes the submission itself.
 
     B1  blobs are durable BEFORE the submission that names them is offered to a publisher;
     B2  the result of an operation is the one that the fold of the journal gave it;
@@ -139,11 +139,11 @@ class Lane:
 
     @property
     def _reserves(self) -> bool:
-        """Whether blobs can be deleted, so that their numbers are reserved."""
+        """Whether blob numbers must be reserved, which is the case if blobs can be deleted."""
         return self._journal.state.page_format.has_segments
 
     async def _next_number(self) -> int:
-        """Return an unused number for a blob. A put under an earlier number may still arrive."""
+        """Return an unused blob number. A put with an earlier number may still be in flight."""
         if not self._reserves:
             self._blob_number += 1
             return self._blob_number
@@ -160,7 +160,7 @@ class Lane:
         """Try to reserve blob numbers.
 
         Raises:
-            Unavailable: Refused, here or by the fold.
+            Unavailable: The reservation was refused, locally or by the fold.
         """
         first = self._reserved_end
         self._reserved_end = first + self._settings.blobs_reserved
@@ -201,9 +201,9 @@ class Lane:
                 raise GivenUp
 
     async def _forward(self, submission: Submission, is_wanted: IsWanted) -> bool:
-        """Have another node publish a submission, or this one if the other does not in time.
+        """Forward a submission to the preferred publisher; publish it locally on timeout.
 
-        Return False if this node is preferred, and nothing was done.
+        Return False, without doing anything, if this node is the preferred publisher.
         """
         started = self._loop.time()
         preferred = self._choose_publisher(started)
@@ -251,7 +251,7 @@ class Lane:
             outcome.set_result(None)
 
     def _observe_jump(self) -> None:
-        """End the submission if its results may be in slots that this node has skipped."""
+        """Fail the submission as indeterminate if its results may be in slots this node skipped."""
         outstanding, outcome = self._outstanding, self._outcome
         if outstanding is None or outcome is None or outcome.done():
             return

@@ -20,7 +20,7 @@ _NO_PAGES = MarkPagesDurable(-1)
 def needed_blobs(submissions: Sequence[Submission]) -> list[str]:
     """Return the names of the blobs that must be stored before submissions are published.
 
-    Of several pages the newest is enough: a store that lost an older one has lost it as well.
+    Only the newest page is listed: a store that lost an older page has lost the newest too.
     """
     return [
         *(data_blob(each.origin, each.blob_number) for each in submissions if each.blob_number > 0),

@@ -23,7 +23,7 @@ class Preference:
     def __init__(
         self, node_id: str, node_ids: Sequence[str], journal: str, settings: Settings
     ) -> None:
-        """Choose from `node_ids`, whose contents may change at any time."""
+        """Choose among `node_ids`, whose contents may change at any time."""
         self._node_id = node_id
         self._settings = settings
         self._journal = journal
@@ -64,7 +64,7 @@ class Preference:
 
     @property
     def rank(self) -> int:
-        """How many nodes are preferred to this one, suspected or not."""
+        """The number of nodes that rank above this one, including suspected nodes."""
         return self._ranking().index(self._node_id)
 
     @property
@@ -81,7 +81,7 @@ class Preference:
         self._usual_s = min(2 * self._usual_s, self._settings.forward_patience_max_s)
 
     def due_pings(self, now: float) -> list[str]:
-        """Return the suspected nodes that are due for a ping: only those preferred to this one."""
+        """Return the suspected nodes that rank above this one and are due for a ping."""
         due = [name for name in self._better() if self._suspected.get(name, now + 1) <= now]
         for name in due:
             self._suspected[name] = now + self._settings.ping_interval_s

@@ -1,4 +1,4 @@
-"""The publish loop: fills the journal's slots. This is the whole consensus.
+"""The publish loop, which fills the journal's slots. This is the entire consensus protocol.
 
 While one append is in progress, submissions gather: the node's own, and those that other nodes
 forwarded. When the append returns, all of them form the next entry. A node that loses a slot puts
@@ -48,7 +48,7 @@ from tidings.types import Slot
 logger = logging.getLogger(__name__)
 
 Refuse = Callable[[Unavailable], None]
-"""Called with the reason when a submission certainly reached neither the journal nor a node."""
+"""Called with the error when a submission definitely reached neither the journal nor a peer."""
 
 SMOOTHING = 0.2
 """The weight of the latest sample in the moving average of the append latency."""
@@ -69,10 +69,10 @@ class _Offer(NamedTuple):
     refuse: Refuse | None
     """Returns the submission to its lane, if no other node can have it (U4)."""
     is_wanted: Callable[[], bool] | None
-    """Whether all callers still wait for it; None if another node's callers do."""
+    """Returns whether all callers are still waiting; None for a submission forwarded by a peer."""
 
     def with_submission(self, submission: Submission) -> "_Offer":
-        """Return the offer of another submission instead of this one."""
+        """Return a copy of this offer with a different submission."""
         if submission is self.submission:
             return self
         return self._replace(submission=submission, encoded=encode_submission(submission))
@@ -122,16 +122,16 @@ class Publisher:
         """Publish a submission with the next entry, unless it is settled already.
 
         If the order store refuses the append, `refuse` is called, and the submission is not tried
-        again. Give it only if no other node has the submission.
+        again. Pass `refuse` only if no other node has the submission.
 
         Once `is_wanted` returns False, an empty submission of the same number may be published
-        instead. Leave it out for submissions of other nodes: these publish themselves if this node
-        does not.
+        instead. Omit `is_wanted` for forwarded submissions: their own nodes publish them if this
+        node does not.
 
-        `encoded` is what the submission was decoded from, if it was.
+        `encoded` is the submission's existing encoding, if there is one.
 
         Raises:
-            Corrupt: It has values of wrong types, and is not published.
+            Corrupt: The submission has values of the wrong type, and is not published.
         """
         waiting = self._offered.get(submission.origin)
         if waiting is None or waiting.submission.number < submission.number:
@@ -242,7 +242,7 @@ class Publisher:
             del self._offered[submission.origin]
 
     def _offer_of(self, submission: Submission) -> _Offer | None:
-        """Return how a submission is offered, unless its origin has offered a newer one."""
+        """Return a submission's offer, or None if it was withdrawn or replaced by a newer one."""
         offer = self._offered.get(submission.origin)
         return offer if offer is not None and offer.submission is submission else None
 
@@ -294,9 +294,9 @@ class Publisher:
                     return False
 
     def _leave_out_blobs(self, entry: Entry, lost: Sequence[str], *, is_refusable: bool) -> None:
-        """Offer the submissions of an entry without blobs that are lost.
+        """Offer an entry's submissions again, without their references to lost blobs.
 
-        If the entry may still arrive, lanes cannot take them back any more (U4).
+        If the entry may still reach the store, the submissions can no longer be refused (U4).
         """
         for submission in entry.submissions:
             offer = self._offer_of(submission)

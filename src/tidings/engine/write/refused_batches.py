@@ -2,7 +2,8 @@
 
 A partition rejects a batch that leaves a gap, but accepts any first sequence from a producer that
 it does not know (R4). Suppose a producer's first batch is refused while its second is in flight. If
-the second were stored, the first could never be, and librdkafka would report both as delivered.
+the second were stored, the first could never be stored, and librdkafka would report both as
+delivered.
 
     R5  a node submits no batch after it refused an earlier batch of the same producer, epoch and
         partition, until that batch is sent again or the partition knows the producer.
@@ -10,10 +11,11 @@ the second were stored, the first could never be, and librdkafka would report bo
 The submitter checks this as it forms a submission. With one lane the previous submission has its
 outcome by then, so it does not matter where a batch was waiting, or for how long.
 
-Clients resend batches in order. So one that resends a held-back batch without its predecessor has
-given up on that one. It then gets the error of any gap, after which clients raise their epoch. But
-it may skip a batch that was invalid or whose topic was missing: clients report such a batch as
-failed and continue with the next sequence, as they must be able to in a recreated topic.
+Clients resend batches in order. So a client that resends a held-back batch without its predecessor
+has given up on the predecessor. It then gets the usual out-of-order sequence error, after which
+clients bump their epoch. But a client may skip a batch that was invalid or whose topic was missing:
+clients report such a batch as failed and continue with the next sequence, as they must be able to
+in a recreated topic.
 """
 
 from collections.abc import Iterable, Sequence
@@ -35,7 +37,7 @@ KNOWN_MS_MAX: Final = PRODUCER_IDLE_MS_MAX // 2
 """A producer idle for longer counts as unknown: it may be forgotten before its batch is folded."""
 
 _NO_GAP = (Reason.BLOB_DOOMED, Reason.OUT_OF_ORDER_SEQUENCE)
-"""The lane itself retries after the first. After the second, the fold enforces the order."""
+"""The lane itself retries after `BLOB_DOOMED`; after a sequence error, the fold enforces order."""
 
 _HELD_BACK = Refused(Reason.EARLIER_BATCH_REFUSED)
 _GAP = Refused(Reason.OUT_OF_ORDER_SEQUENCE)
@@ -55,11 +57,11 @@ class _Refusal(NamedTuple):
     base_sequence: int
     may_skip: bool
     held_sequence: int | None = None
-    """The base sequence of the latest batch that was held back since."""
+    """The base sequence of the latest batch held back since the refusal."""
 
 
 class RefusedBatches:
-    """The earliest refused batch of each producer and partition that has not been stored since."""
+    """Tracks the earliest refused, still unstored batch per producer and partition."""
 
     def __init__(self, journal: Journal, clock: Clock) -> None:
         self._journal = journal
@@ -85,7 +87,7 @@ class RefusedBatches:
             del self._refusals[next(iter(self._refusals))]
 
     def note_all(self, operations: Iterable[Operation], *, may_skip: bool = False) -> None:
-        """Call `note` for the batches of idempotent producers among operations."""
+        """Call `note` for each batch from an idempotent producer in `operations`."""
         for operation in operations:
             if isinstance(operation, Append) and operation.producer is not None:
                 self.note(*operation.partition, operation.producer, may_skip=may_skip)

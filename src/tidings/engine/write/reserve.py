@@ -2,7 +2,7 @@
 
 Without a reserve, a full disk would stay full. When less than the reserve is free, operations that
 take lasting space are refused. When less than half of it is free, only operations that free space
-are accepted. Each operation says which it is (`core.space`).
+are accepted. Each operation declares its kind (`core.space`).
 """
 
 import asyncio
@@ -62,7 +62,7 @@ class Reserve:
         return self._shortage > 0
 
     def has_room_for(self, size_bytes: int) -> bool:
-        """Count bytes that are about to be written, and return False if space may be short.
+        """Account for bytes about to be written; return False if space may be short.
 
         In that case, call `look` and then `refusal_of`.
         """
@@ -75,7 +75,7 @@ class Reserve:
         """Measure the free space if it may have changed since the last time.
 
         Raises:
-            Unavailable: The store does not say how much is free.
+            Unavailable: The store did not report its free space.
         """
         if not self.has_room_for(0):
             await self._measure()
@@ -99,7 +99,7 @@ class Reserve:
         """Check that the disk has space for lasting blobs that no operation accounts for.
 
         Raises:
-            Unavailable: They would take some of the reserve, or the store does not answer.
+            Unavailable: The blobs would use up reserved space, or the store did not respond.
         """
         room = await self._measure()
         if room is not None and room.free_bytes - size_bytes < self._reserve_bytes:

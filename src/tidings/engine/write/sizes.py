@@ -10,21 +10,21 @@ BLOB_PLACE_BYTES = 128
 """An upper bound for the size of a reference to a batch in a blob."""
 
 ENVELOPE_BYTES = 256
-"""The largest size of an entry with one submission, without its operations."""
+"""The maximum overhead of an entry with one submission, excluding the operations."""
 
 ALL_IN_BLOB = -1
 """An inline limit that moves every batch into a blob."""
 
 
 class Sizes(msgspec.Struct, frozen=True, gc=False):
-    """Upper bounds, in bytes."""
+    """Upper bounds on the size of a list of operations, in bytes."""
 
     total: int
-    """With all record bytes."""
+    """The size including all record bytes."""
     inline: int
-    """In an entry, once batches that are too large for it are in a blob."""
+    """The size in an entry, with oversized batches moved to a blob."""
     bare: int
-    """In an entry, once all batches are in a blob."""
+    """The size in an entry, with all batches moved to a blob."""
     has_large_batch: bool
     """Whether any batch is too large for an entry."""
 

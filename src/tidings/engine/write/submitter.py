@@ -4,8 +4,8 @@ While all lanes are busy, the next submission gathers. With one lane, appends to
 applied in the order of their calls. With more lanes that order is lost, but operations wait less if
 publishing takes long.
 
-Requests that need a blob wait until it is stored. Every other submission has only requests that
-need none, if some are waiting behind.
+Requests that need a blob wait until it is stored. If requests that need no blob are queued behind
+them, every second submission is reserved for those requests.
 
 Every request that leaves the queue without a result from the fold is reported to `refused_batches`,
 which is consulted just before each submission (R5).
@@ -42,11 +42,13 @@ from tidings.errors import Indeterminate, InvalidRequest, TidingsError, Unavaila
 from tidings.types import TopicPartition
 
 PASSED_MAX = 1000
-"""The maximum number of requests that are scanned for ones that may overtake others."""
+"""The maximum number of queued requests scanned to find those that may overtake."""
 
 _MAY_PASS = Append, CommitOffsets, SaveGroup
-"""The frequent operations. Their callers wait for the result before they send anything that depends
-on it, except for appends to the same partition.
+"""The frequent operations, which may overtake others.
+
+Their callers wait for the result before sending anything that depends on it, except for appends to
+the same partition.
 """
 
 
@@ -58,13 +60,13 @@ class Request(msgspec.Struct, frozen=True):
     """The future that receives their results."""
     sizes: Sizes
     needs_blob: bool
-    """Whether they do not fit an entry without a blob."""
+    """Whether the operations need a blob to fit in an entry."""
     held_back: Sequence[tuple[int, Refused]] = ()
-    """Position and result of each batch that was taken out (R5), in the order of insertion."""
+    """The position and result of each held-back batch (R5), in reinsertion order."""
 
 
 class Submitter:
-    """Takes the operations of a node's clients into the journal."""
+    """Submits the operations of a node's clients to the journal."""
 
     def __init__(
         self,
@@ -184,8 +186,8 @@ class Submitter:
         """Apply operations in order, in as few submissions as possible.
 
         Raises:
-            InvalidRequest, Unavailable, Indeterminate: See `submit`; those before have been
-                applied, those after are not submitted.
+            InvalidRequest, Unavailable, Indeterminate: See `submit`; earlier parts have been
+                applied, later parts are not submitted.
         """
         results: list[Result] = []
         for part in self._parts(operations):
@@ -220,7 +222,7 @@ class Submitter:
                 await self._submit(lane, requests)
 
     def _gather(self) -> list[Request]:
-        """Take the requests of the next submission, without those whose callers have left."""
+        """Dequeue the requests for the next submission, skipping cancelled ones."""
         settings = self._settings
         if self._queued_large and not self._has_passed and not self._writer.is_away:
             passing = self._gather_passing()
@@ -292,7 +294,7 @@ class Submitter:
         self._queued_large -= request.needs_blob
 
     def _is_wanted(self, request: Request) -> bool:
-        """Whether the caller of a request still waits. If not, the request counts as refused."""
+        """Whether a request's caller is still waiting. If not, the request counts as refused."""
         if request.results.cancelled():
             self._refused_batches.note_all(request.operations)
             return False
@@ -308,7 +310,7 @@ class Submitter:
         self._stirred.set()
 
     def _fit(self, inline_bytes: int, bare_bytes: int) -> bool:
-        """Whether requests of these sizes make one submission."""
+        """Whether requests with these total sizes fit in one submission."""
         bytes_max = self._submission_bytes_max
         if inline_bytes <= bytes_max:
             return True
@@ -338,7 +340,7 @@ class Submitter:
         return self._journal.store.inline_bytes_max if needs_blob else None
 
     async def _submit(self, lane: Lane, requests: list[Request]) -> None:
-        """Submit requests, without those whose callers give up, until all have their outcome."""
+        """Submit requests until each has an outcome, dropping those that are cancelled."""
         if not self._reserve.has_room_for(sum([request.sizes.total for request in requests])):
             requests = await self._with_room(requests)
         while requests:
@@ -370,7 +372,7 @@ class Submitter:
                 self._wanting_blobs -= wants_blob
 
     def _without(self, requests: list[Request], results: Mapping[int, Refused]) -> list[Request]:
-        """Remove the operations with these results, and complete requests with none left."""
+        """Remove the held-back operations in `results`, and complete requests that become empty."""
         remaining: list[Request] = []
         start = 0
         for request in requests:
