@@ -4,8 +4,8 @@ Brokers keep running during a copy: they store blobs, rewrite pages and delete g
 therefore copied in rounds, each for a newer state. Blobs that the last state does not need are
 deleted from the destination.
 
-Stores cannot list their blobs. So that a copy can be resumed, the destination also gets lists of
-the blobs that were copied and verified.
+Stores cannot list their blobs. To make a copy resumable, lists of the copied and verified blobs are
+also written to the destination.
 """
 
 import asyncio
@@ -29,21 +29,21 @@ from tidings.types import Offset, TopicPartition
 T = TypeVar("T")
 
 CONCURRENT_BLOBS_MAX = 4
-"""Blobs that are copied concurrently. Each is held in memory, and may have hundreds of MiB."""
+"""The maximum number of concurrent blob copies. Each may hold hundreds of MiB in memory."""
 
 LIST_NAMES_MAX = 200
-"""A list is stored whenever this many more blobs have been copied."""
+"""A list of copied blobs is stored after every this many blobs."""
 
 UNIQUE_NAMES = (DATA_BLOBS, TABLE_BLOBS)
 """Prefixes of names with a random part. Other blobs are numbered by page or slot, so two histories
 that diverged after a restore store different bytes under the same name."""
 
 Failures = dict[str, str]
-"""Why blobs could not be read, by blob name."""
+"""The read error of each unreadable blob, by blob name."""
 
 
 def list_blob(number: int) -> str:
-    """The name of a list of copied blobs."""
+    """Return the blob name for a list of copied blobs."""
     return f"copied/{number}"
 
 
@@ -93,7 +93,7 @@ class BlobCopier:
         """Read the lists of an interrupted copy.
 
         Args:
-            unverified_lists: How many of the first lists may stem from another history; None for
+            unverified_lists: How many leading lists may come from a diverged history; None for
                 all. Their numbered blobs are compared with the source again.
 
         Raises:
@@ -187,7 +187,7 @@ class BlobCopier:
             await self._copy(source, name, failures if is_readable else {})
 
     async def _copy(self, source: ReadableBlobs, name: str, failures: Failures) -> bytes | None:
-        """Copy and verify a blob; return its bytes, unless it was copied before or failed."""
+        """Copy and verify a blob; return its bytes, or None if already copied or unreadable."""
         self._needed[name] = None
         if self._is_verified.get(name):
             return None
@@ -260,7 +260,7 @@ class BlobCopier:
 
 
 async def _for_each(items: Sequence[T], action: Callable[[T], Awaitable[object]]) -> None:
-    """Process items with bounded concurrency; raise the first error without its group."""
+    """Process items with bounded concurrency; raise the first error, unwrapped from its group."""
     remaining = iter(items)
 
     async def work() -> None:
@@ -276,7 +276,7 @@ async def _for_each(items: Sequence[T], action: Callable[[T], Awaitable[object]]
 
 
 def _live_pages(state: State) -> Iterator[PageKey]:
-    """Yield the durable pages that are not garbage. Without segments, none ever is."""
+    """Yield the live durable pages. If the format has no segments, all pages stay live."""
     collection = state.collection
     is_collected = state.page_format.has_segments
     for number in collection.live_sections if is_collected else range(state.durable_pages):

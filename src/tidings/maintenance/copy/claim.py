@@ -1,7 +1,8 @@
 """A process's exclusive claim on the destination of a copy.
 
-A process that seems dead may still be running when the command is started again. It must stop: once
-the new process has finished, brokers use the destination and would mistake its writes for theirs.
+A process that seems dead may still be running when the command is started again. The old process
+must be fenced: once the new one has finished, brokers use the destination and would mistake the old
+process's writes for their own.
 
     A process writes to the destination only while the cell `cluster` there holds its mark.
 """
@@ -15,18 +16,18 @@ from tidings.stores.transfer import CELL, Transfer, decode_cell, encode_cell
 
 
 class Mark(Transfer, frozen=True):
-    """The value of the cell `cluster` in a destination that is being filled."""
+    """The value of the destination's `cluster` cell while a copy is in progress."""
 
     run: str = ""
-    """The random id of the process that fills it."""
+    """The random id of the copying process."""
     durable_pages: int = 0
     """No page or segment with this number or a higher one has been copied."""
     unverified_lists: int = 0
-    """How many of the first lists of copied blobs may stem from another history of the source."""
+    """The number of leading blob lists that may come from a diverged history of the source."""
 
 
 def decode_mark(cell: bytes | None) -> Mark | None:
-    """Return the mark in the cell `cluster`; None if it is empty or holds an identity."""
+    """Return the mark in the `cluster` cell; None if the cell is empty or holds an identity."""
     if cell is None or decode_cell(cell) is None:
         return None
     return msgspec.msgpack.decode(cell, type=Mark)
@@ -43,10 +44,10 @@ class Claim:
         self._place = place
 
     async def take(self, cell: bytes | None, mark: Mark) -> None:
-        """Claim the destination, whose cell `cluster` was last seen with the value `cell`.
+        """Claim the destination, provided that its `cluster` cell still has the value `cell`.
 
         Raises:
-            InvalidRequest: Another process was faster.
+            InvalidRequest: Another process claimed it first.
             Unavailable: The store did not respond.
         """
         if not await with_retries(self._swap, cell, encode_cell(mark)):

@@ -1,6 +1,6 @@
 """Copies a journal and its blobs to other stores.
 
-A backup leaves the source as it is. In a move, the source's brokers serve until nearly everything
+A backup leaves the source unchanged. In a move, the source's brokers serve until nearly everything
 is copied. Then the source is ended: its next slot gets an end marker, beyond which no node folds,
 so nothing more is acknowledged. The rest is copied, and the destination is opened.
 
@@ -42,7 +42,7 @@ from tidings.types import Slot
 FIRST_SLOT = Slot(0)
 
 SHORT_ROUND_S = 1.0
-"""Once a round takes less than this, a move copies the rest while no broker serves."""
+"""Once a round is shorter than this, a move stops the brokers and copies the rest."""
 
 INCOMPLETE_ROUNDS_MAX = 50
 """A backup gives up after this many consecutive rounds in which the source deleted a blob just
@@ -53,7 +53,7 @@ BROKER_CELLS = (CELL, CHECKPOINT_CELL, CONFIGS_CELL, "brokers")
 
 
 class Copier:
-    """Runs one copy, from the beginning or from where an earlier process stopped."""
+    """Runs one copy, either from scratch or by resuming an interrupted one."""
 
     def __init__(
         self,
@@ -83,7 +83,7 @@ class Copier:
                 Nothing was changed.
             Unavailable: A store did not respond. The copy can be resumed.
             Corrupt: The source is unreadable.
-            Conflict: The destination turned out to hold other data.
+            Conflict: The destination was found to hold other data during the copy.
             Fenced: Another process has taken over this copy.
         """
         await self._begin(may_have_moved=False)
@@ -157,14 +157,14 @@ class Copier:
             )
 
     async def _check_prefix(self, mark: Mark) -> bool:
-        """Check that an interrupted copy can continue from the source; return whether it is proven.
+        """Check that an interrupted copy can resume; return whether it is provably a source prefix.
 
         Backups of one cluster share its id, but one may be shorter than another, or diverge after a
         restore. An entry contains its publisher's random id and a timestamp, so if the last copied
-        entry equals the source's, all earlier ones do.
+        entry equals the source's, all earlier entries match too.
 
-        A busy source may have trimmed that entry. Then it must be in the same place as before, and
-        the blobs that depend on its history are compared again.
+        A busy source may have trimmed that entry. In that case the source must have the same
+        location as before, and history-dependent blobs are compared again.
 
         Raises:
             InvalidRequest: The destination holds other data.
@@ -238,7 +238,7 @@ class Copier:
         """Copy the current contents of the source; return the blobs and slots that are unreadable.
 
         Brokers may delete a blob before it is copied. A later slot records why, so the next round
-        does not need it.
+        does not need that blob.
         """
         await self.slots.follow(source)
         await self._claim.update(durable_pages=self.slots.state.durable_pages)
@@ -269,7 +269,7 @@ class Copier:
     # Finishing ----------------------------------------------------------------------------------
 
     def _forwarding_note(self) -> Transfer:
-        """Return the note that tells brokers of the source where its data is now."""
+        """Return the note that tells the source's brokers where the data has moved."""
         mark = self._claim.mark
         return Transfer(mark.copy, self._destination.place, mark.identity, is_source=True)
 

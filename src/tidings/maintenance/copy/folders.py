@@ -34,10 +34,10 @@ from tidings.types import Slot
 T = TypeVar("T")
 
 LOCK_INTERVAL_S = 0.02
-"""How often the folder's lock is tried: faster than a supervisor restarts a broker."""
+"""The interval between attempts to lock the folder: shorter than a supervised broker restart."""
 
 REQUEST_INTERVAL_S = 1.0
-"""How often the broker is asked to stop. A starting broker discards earlier requests."""
+"""The interval between stop requests. A broker that is starting discards earlier requests."""
 
 REPORT_AFTER_S = 5.0
 """A broker stops within this time. Other programs and older versions ignore the request."""
@@ -96,7 +96,7 @@ class FolderView:
 
 
 class FolderSource:
-    """A data folder that is copied."""
+    """A data folder as the source of a copy."""
 
     def __init__(
         self, path: Path, view: FolderView, identity: Identity, report: Callable[[str], None]
@@ -137,7 +137,7 @@ async def open_folder_source(
     """Open a data folder as a source. A broker may be running on it.
 
     Raises:
-        InvalidRequest: It is not a data folder, or is an incomplete copy.
+        InvalidRequest: The path is not a data folder, or is an incomplete copy.
         Corrupt, Unavailable: It cannot be read.
     """
     try:
@@ -159,7 +159,7 @@ async def open_folder_source(
 
 
 class FolderDestination:
-    """A data folder that is filled."""
+    """A data folder as the destination of a copy."""
 
     def __init__(self, folder: Folder) -> None:
         self.place = str(folder.path.absolute())
@@ -179,7 +179,7 @@ async def open_folder_destination(
     """Open or create a folder as a destination.
 
     Raises:
-        InvalidRequest: It holds other data, or is a file.
+        InvalidRequest: The path holds other data, or is a file.
         Corrupt, Unavailable: It cannot be used.
     """
     _refuse_file(path)

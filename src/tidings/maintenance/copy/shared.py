@@ -14,7 +14,7 @@ from tidings.stores.transfer import CELL, decode_cell
 
 
 class SharedSource:
-    """The stores of a cluster that is copied."""
+    """A cluster's stores as the source of a copy."""
 
     def __init__(self, place: str, order: OrderStore, blobs: BlobStore, identity: Identity) -> None:
         self.place = place
@@ -33,7 +33,7 @@ async def open_shared_source(place: ClusterPlace) -> AsyncIterator[SharedSource]
     """Open the stores of a cluster as a source. Its brokers may be running.
 
     Raises:
-        InvalidRequest: No cluster uses them, or a URL is invalid.
+        InvalidRequest: No cluster uses the stores, or a URL is invalid.
         Unavailable, Corrupt: They cannot be read.
     """
     async with AsyncExitStack() as stack:
@@ -49,7 +49,7 @@ async def open_shared_source(place: ClusterPlace) -> AsyncIterator[SharedSource]
 
 
 class SharedDestination:
-    """The stores of a new cluster that are filled."""
+    """A new cluster's stores as the destination of a copy."""
 
     def __init__(self, place: str, order: LoadableOrderStore, blobs: SearchableBlobStore) -> None:
         self.place = place
@@ -64,7 +64,7 @@ async def open_shared_destination(place: ClusterPlace) -> AsyncIterator[SharedDe
     """Open the stores of a new cluster as a destination.
 
     Raises:
-        InvalidRequest, Unavailable, Corrupt: They cannot be used.
+        InvalidRequest, Unavailable, Corrupt: The stores cannot be used.
     """
     async with AsyncExitStack() as stack:
         order, blobs = await open_stores(stack, place.order, place.blobs)

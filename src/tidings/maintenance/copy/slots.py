@@ -21,11 +21,11 @@ from tidings.types import Slot
 
 LOAD_SLOTS_MAX = 64
 LOAD_BYTES_MAX = 4 * 1024 * 1024
-"""The limits of one write to the destination. A single entry may exceed the size."""
+"""The limits of one write to the destination. A single entry may exceed the byte limit."""
 
 
 class SlotCopier:
-    """Copies slots in order. Slots never change, so it can start over at any time."""
+    """Copies slots in order. Slots are immutable, so copying can restart at any time."""
 
     def __init__(
         self,
@@ -43,7 +43,7 @@ class SlotCopier:
         self.ended: Transfer | None = None
 
     async def start(self, source: ReadOnlyStores) -> None:
-        """Find the first slot of the journal, and load a checkpoint if earlier ones are trimmed.
+        """Find the journal's first slot, and load a checkpoint if earlier slots were trimmed.
 
         Raises:
             Unavailable, Corrupt: See `follow`.
@@ -143,7 +143,7 @@ class SlotCopier:
 
 
 async def find_start(order: ReadableOrder, trimmed: Slot, present: Slot) -> Slot:
-    """Return the first slot that is not trimmed, which is after `trimmed` and at most `present`.
+    """Return the first untrimmed slot, which is greater than `trimmed` and at most `present`.
 
     Raises:
         Unavailable: The store did not respond.
@@ -158,7 +158,7 @@ async def find_start(order: ReadableOrder, trimmed: Slot, present: Slot) -> Slot
 
 
 async def find_end(order: ReadableOrder, start: Slot) -> Slot:
-    """Return the first slot from `start` on that was empty a moment ago.
+    """Return the first empty slot at or after `start`. It may have been filled since.
 
     Raises:
         Unavailable: The store did not respond.

@@ -21,7 +21,7 @@ RETRY_TIMEOUT_S = 60.0
 
 BACKOFF_MIN_S = 0.1
 BACKOFF_MAX_S = 5.0
-"""The pause between retries doubles up to this. A warning is logged when it gets there."""
+"""The maximum pause between retries. The pause doubles, and a warning is logged at the maximum."""
 
 
 class ReadableOrder(Protocol):
@@ -56,11 +56,11 @@ class WritableStores(NamedTuple):
 
 
 class Source(Protocol):
-    """The stores that are copied."""
+    """The source stores of a copy."""
 
     @property
     def place(self) -> str:
-        """Their location, without passwords."""
+        """The location of the stores, without passwords."""
 
     @property
     def identity(self) -> Identity:
@@ -71,15 +71,15 @@ class Source(Protocol):
         """Read access, which does not disturb running brokers."""
 
     def acquire(self) -> AbstractAsyncContextManager[WritableStores]:
-        """Get write access, and wait for it if necessary."""
+        """Acquire write access, waiting if necessary."""
 
 
 class Destination(Protocol):
-    """The stores that are filled."""
+    """The destination stores of a copy."""
 
     @property
     def place(self) -> str:
-        """Their location, without passwords."""
+        """The location of the stores, without passwords."""
 
     @property
     def order(self) -> LoadableOrderStore:
@@ -97,8 +97,8 @@ async def with_retries(call: Callable[P, Awaitable[T]], *args: P.args, **kwargs:
     """Retry an idempotent call until the store responds.
 
     Raises:
-        Unavailable: It did not respond within `RETRY_TIMEOUT_S`.
-        AccessDenied: It rejects this client.
+        Unavailable: The store did not respond within `RETRY_TIMEOUT_S`.
+        AccessDenied: The store rejects this client.
     """
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + RETRY_TIMEOUT_S

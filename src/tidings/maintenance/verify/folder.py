@@ -1,7 +1,7 @@
 """Verifies a data folder that no process has open, without changing it.
 
-First every slot from the trim boundary on, every cell and every blob is checked on its own. Then a
-walk of the index shows which records are in the damaged parts.
+First, each untrimmed slot, each cell and each blob is checked individually. Then the index is
+walked to find the records that the damage affects.
 """
 
 from collections.abc import Iterator
@@ -29,7 +29,7 @@ def verify_folder(path: Path, find_malformed: FindMalformed = find_nothing) -> R
     """Read everything in a data folder; `find_malformed` checks each record batch.
 
     Raises:
-        Unavailable: It is not a data folder, is unreadable, or is open in another process.
+        Unavailable: The path is not a data folder, is unreadable, or is open in another process.
     """
     if not (path / JOURNAL_FILE).exists():
         raise Unavailable(f"{path} is not a data folder: it has no {JOURNAL_FILE}")
@@ -86,7 +86,7 @@ def _read_journal(path: Path, report: Report) -> Journal:
     """Read every row of the journal's SQLite file.
 
     Raises:
-        Corrupt: It cannot be read at all.
+        Corrupt: The file cannot be read at all.
     """
     log = wal.look(path)
     with translated(), closing(connect_reader(path)) as connection:
@@ -112,7 +112,7 @@ def _decoded(slot: Slot, data: bytes, report: Report) -> Entry:
     """Decode an entry as a broker does, and report any part that a broker would skip.
 
     Raises:
-        Corrupt: It is damaged.
+        Corrupt: The entry is damaged.
     """
     try:
         return decode_entry(data)

@@ -28,7 +28,7 @@ from tidings.maintenance.verify.report import LostRange, Report
 from tidings.types import Offset, Slot, TopicPartition
 
 FindMalformed = Callable[[bytes], str]
-"""Returns what is wrong with the records of a batch; an empty string if they are valid."""
+"""Returns a description of a malformed batch's problem; an empty string if the batch is valid."""
 
 
 def find_nothing(_batch: bytes) -> str:
@@ -54,7 +54,7 @@ class Journal:
     checkpoint: bytes | None
     """The value of the cell `checkpoint`."""
     page_format: PageFormat = IN_SEGMENTS
-    """Applies if there is no checkpoint."""
+    """The page format to use if there is no checkpoint."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,7 +225,7 @@ class _Walk:
         }
 
     def _lost_entries(self, entries: Iterable[IndexEntry]) -> list[LostRange]:
-        """Return the unreadable ranges of index entries; adjacent ones of one cause are merged."""
+        """Return the entries' unreadable ranges, merging adjacent ranges with the same cause."""
         lost: list[LostRange] = []
         for entry in entries:
             problem = self._entry_problem(entry)
