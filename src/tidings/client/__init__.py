@@ -1,23 +1,23 @@
 """A small Kafka client for the command line. It works with any broker.
 
-`tidings produce` calls `producer`, which gets the leader of a partition from `cluster` and sends
-the request over a `connection`.
+`tidings produce` calls `producer`, which looks up a partition's leader in `cluster` and sends the
+request over a `connection`.
 
-- `consumer` reads topics, `topic_source` reads them for queries, and `admin`
-  manages topics and groups.
-- `record_lines` has records as JSON, and `file_loader` sends the rows of data files.
+- `consumer` reads topics, `topic_source` reads them for queries, and `admin` manages topics and
+  groups.
+- `record_lines` converts records to and from JSON, and `file_loader` sends the rows of data files.
 - `record_filter` selects records by conditions and full-text `search`.
-- `checked_coordinator` asks the coordinators of groups from within another broker.
-- `share_offsets` has the positions of share groups.
-- `group_reader` is a member of a consumer group, for the REST proxy.
-- For the console, `topic_search` searches topics by time, `topics` describes many of them,
-  `record_counts` counts their records, and `group_details` describes the members and offsets of a
-  group.
-- `acls` manages ACLs, `users` users with a password, `quotas` quotas, and `configs` the
-  configs of topics and brokers.
-- `schemas` decodes records by the cluster's schema registry, whose topic `schema_topic` reads.
+- `checked_coordinator` sends requests to group coordinators from inside another broker.
+- `share_offsets` reads and sets share group offsets.
+- `group_reader` is a consumer group member for the REST proxy.
+- For the console, `topic_search` searches topics by time, `topics` describes topics in bulk,
+  `record_counts` counts their records, and `group_details` describes a group's members and offsets.
+- `acls` manages ACLs, `users` manages SCRAM users, `quotas` manages client quotas, and `configs`
+  manages topic and broker configs.
+- `schemas` decodes records with the cluster's schema registry, and `schema_topic` reads the
+  registry's topic.
 - `transactions` lists, describes and aborts transactions.
-- `metrics_client` reads the metrics pages of our brokers, for `brokers` and `overview`.
-- `security` has the settings for TLS and logins, and `authentication` logs in.
-- `errors` translates the errors of brokers. `rights` asks what the user may do.
+- `metrics_client` reads the metrics pages of Tidings brokers, for `brokers` and `overview`.
+- `security` holds the TLS and login settings, and `authentication` performs the login.
+- `errors` translates broker errors. `rights` queries the user's authorized operations.
 """

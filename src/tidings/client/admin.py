@@ -23,7 +23,7 @@ _PASSING = (
 """Errors of a coordinator that is still starting."""
 
 _TOPIC = 2
-"""The resource type in DescribeConfigs."""
+"""The resource type code for topics in DescribeConfigs."""
 
 
 class Partition(NamedTuple):
@@ -99,7 +99,7 @@ async def topic_configs(cluster: Cluster, topic: str) -> dict[str, str] | None:
 
 
 _SET_HERE = 1
-"""The source of a config that was set for the topic itself."""
+"""The config source code for a topic-level override."""
 
 
 async def create_topic(
@@ -111,7 +111,7 @@ async def create_topic(
     *,
     is_try: bool = False,
 ) -> None:
-    """Create a topic, or only validate it. -1 selects the broker's default.
+    """Create a topic, or only validate it with `is_try`. A count of -1 means the broker default.
 
     Raises:
         BrokerRefused: The topic exists, or is invalid.
@@ -156,10 +156,10 @@ async def offsets(
     *,
     committed: bool = False,
 ) -> dict[int, int]:
-    """Return an offset of each partition: `EARLIEST`, `LATEST`, or the first at a time.
+    """Return each partition's offset for a timestamp, or for `EARLIEST` or `LATEST`.
 
-    It is -1 if no record is at or after the time. With `committed`, a partition ends before its
-    first open transaction.
+    The offset is -1 if no record is at or after the timestamp. With `committed`, a partition ends
+    before its first open transaction.
     """
     by_partition: dict[int, int] = {}
     for leader in dict.fromkeys(leaders.values()):
@@ -230,7 +230,7 @@ def _group_info(group: str, found: Entity, kind: str) -> GroupInfo:
 async def committed(
     cluster: Cluster, group: str, topics: Mapping[str, Sequence[int]] | None = None
 ) -> dict[tuple[str, int], int]:
-    """Return the committed offsets of a group, by topic and partition, for some topics or all."""
+    """Return a group's committed offsets by topic and partition, optionally only for `topics`."""
     return {place: offset for place, (offset, _) in (await commits(cluster, group, topics)).items()}
 
 

@@ -1,4 +1,4 @@
-"""The state of the brokers of a cluster, from their metrics."""
+"""Derives the state of a cluster's brokers from their metrics."""
 
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -16,7 +16,7 @@ ASKED_AT_ONCE_MAX = 16
 
 
 class BrokerState(NamedTuple):
-    """The state of one broker. Values that its metrics lack are None."""
+    """The state of one broker. Values that are missing from its metrics are None."""
 
     node_id: int
     address: str
@@ -40,18 +40,18 @@ class BrokerState(NamedTuple):
 
 
 class ClusterState(NamedTuple):
-    """A cluster, as one of its brokers knows it."""
+    """The state of a cluster, as seen by one of its brokers."""
 
     brokers: Sequence[BrokerState]
     checkpoint_slot: int
     """The first slot that the latest checkpoint does not cover."""
     slots_since_checkpoint: int
     checkpoint_at_s: float | None
-    """Its Unix timestamp, if a broker has written a checkpoint since startup."""
+    """The latest checkpoint's Unix timestamp, if a broker has written one since startup."""
 
 
 def cluster_state(url: str, security: ClientSecurity = OPEN) -> ClusterState:
-    """Get the broker list from one broker, and then the state of each.
+    """Get the broker list from one broker, then query each broker's state.
 
     Raises:
         InvalidRequest: `url` is not an HTTP URL, or the broker is not part of a cluster.

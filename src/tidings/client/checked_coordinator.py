@@ -30,17 +30,17 @@ class CheckedCoordinator:
     def __init__(
         self, own: Coordinator, connect: Callable[[], Awaitable[Coordinator]], called: str
     ) -> None:
-        """Send requests to our `own` broker first. `called` names the group in error messages."""
+        """Send requests to the local broker, `own`, first. `called` names the group in errors."""
         self._own = own
         self._connect = connect
         self._called = called
 
     async def ask(self, module: str, **values: object) -> Entity:
-        """Return the response of our broker, or that of the coordinator if ours refers to it.
+        """Send a request to the local broker, then to the coordinator on NOT_COORDINATOR.
 
         Raises:
-            BrokerRefused: Our broker refuses a part of the request. Nothing was done.
-            Unavailable, InvalidRequest: As `Connection.ask` does.
+            BrokerRefused: The local broker refused part of the request. Nothing was done.
+            Unavailable, InvalidRequest: See `Connection.ask`.
         """
         answer = await self._own.ask(module, **values)
         codes = [code for code in _error_codes(answer) if code != ErrorCode.none]
@@ -52,7 +52,7 @@ class CheckedCoordinator:
         return await (await self._connect()).ask(module, **values)
 
     def serves(self, module: str) -> bool:
-        """Whether our broker serves an API."""
+        """Whether the local broker supports an API."""
         return self._own.serves(module)
 
 

@@ -1,4 +1,4 @@
-"""Finds the brokers of a cluster, the leaders of partitions and the coordinators of groups."""
+"""Discovers a cluster's brokers, partition leaders and group coordinators."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
@@ -37,18 +37,19 @@ class Cluster:
     ) -> None:
         """Wrap the bootstrap connection.
 
-        `home` is the node id of its broker, if this client runs inside that broker. That broker
-        serves every partition and lists all groups, so others are contacted only to change a group.
+        `home` is the bootstrap broker's node id, if this client runs inside that broker. The home
+        broker serves every partition and lists all groups, so other brokers are contacted only to
+        change a group.
         """
         self.first = first
         self.security = security
-        """The settings of all connections."""
+        """The security settings for all connections."""
         self._home = home
         self._connections: dict[Broker, Connection] = {}
         self._brokers: dict[int, Broker] = {}
 
     async def metadata(self, topics: Iterable[str] | None, *, creates: bool = False) -> Entity:
-        """Request metadata for topics, or None for all. `creates` allows auto-creation.
+        """Request metadata for `topics`, or for all if None. `creates` allows auto-creation.
 
         Raises:
             Unavailable: The broker did not respond.
@@ -61,11 +62,11 @@ class Cluster:
     async def leaders(
         self, topic: str, *, partition: int | None = None, creates: bool = False
     ) -> dict[int, int]:
-        """Return the leader of each partition of a topic, or of one, by node id.
+        """Return the leader's node id for each partition of a topic, or only for `partition`.
 
         Raises:
             BrokerRefused: There is no such topic, or it has no leader.
-            UnknownTopicOrPartition: It has no such partition.
+            UnknownTopicOrPartition: The topic has no such partition.
             Unavailable: A broker did not respond.
         """
 

@@ -23,7 +23,7 @@ class Owner(IntEnum):
 
 
 _SET_HERE = {Owner.TOPIC: (1,), Owner.BROKER: (2, 3)}
-"""The config sources for dynamic values: of a topic, of one broker, or cluster-wide."""
+"""The config source codes for dynamic values: per topic, per broker or cluster-wide."""
 
 
 class Config(NamedTuple):

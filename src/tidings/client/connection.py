@@ -1,4 +1,4 @@
-"""One connection to a broker. Requests use the newest version that both sides know."""
+"""A connection to one broker. Requests use the newest API version that both sides support."""
 
 import asyncio
 import ssl
@@ -69,7 +69,7 @@ VERSIONS = {
     "streams_group_heartbeat": (0, 0),
     "sync_group": (0, 5),
 }
-"""The API versions that this client uses: the ones that take topic names."""
+"""The API version ranges that this client uses: those that identify topics by name."""
 
 _CLIENT_ID = b"tidings"
 _HEAD = struct.Struct(">hhih")
@@ -77,7 +77,7 @@ _SIZE = struct.Struct(">i")
 
 
 class Wire(Protocol):
-    """Carries requests to a broker, and the responses back."""
+    """A transport that carries requests to a broker and returns its responses."""
 
     @property
     def is_encrypted(self) -> bool:
@@ -88,7 +88,7 @@ class Wire(Protocol):
         """Whether the transport is still open, as far as the client knows."""
 
     async def exchange(self, frame: bytes) -> bytes:
-        """Send a request and return the response, both without their size.
+        """Send a request and return the response, both without their size prefix.
 
         Raises:
             OSError, EOFError: The connection was lost.
@@ -148,7 +148,7 @@ class Connection:
 
     @property
     def is_open(self) -> bool:
-        """Whether the broker has not closed the connection, as far as is known."""
+        """Whether the connection is still open, as far as the client knows."""
         return self._wire.is_open
 
     def close(self) -> None:
@@ -156,7 +156,7 @@ class Connection:
         self._wire.close()
 
     def serves(self, module: str) -> bool:
-        """Whether the broker has a version of an API in common with this client."""
+        """Whether the broker and this client support a common version of an API."""
         return self._common_version(module) is not None
 
     def _common_version(self, module: str) -> int | None:

@@ -1,4 +1,4 @@
-"""Reads the records of a topic, to its end or forever."""
+"""Consumes a topic, either up to its end or indefinitely."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
@@ -23,7 +23,7 @@ class Consumed(NamedTuple):
     offset: int
     fields: RecordFields
     transaction: str = ""
-    """`ABORTED` or `OPEN` for an uncommitted transaction, if the reader requested that."""
+    """`ABORTED` or `OPEN` for an uncommitted record, if the reader requested transaction states."""
 
 
 ABORTED, OPEN = "aborted", "open"
@@ -38,11 +38,11 @@ async def consume(
     *,
     committed: bool = False,
 ) -> AsyncIterator[Consumed]:
-    """Yield records from `positions` on, up to `ends`, or without an end.
+    """Yield records from `positions` up to `ends`, or indefinitely if `ends` is None.
 
     `positions` is updated: it moves past a record when the caller requests the next one. With
-    `committed`, records of transactions that are open or aborted are left out; `ends` must not be
-    beyond the first open one.
+    `committed`, records of open or aborted transactions are omitted, and `ends` must not be beyond
+    the first open transaction.
 
     Raises:
         BrokerRefused: For example, an offset is out of range.
@@ -69,7 +69,7 @@ async def consume(
 
 
 class Fetched(NamedTuple):
-    """The response for a partition."""
+    """The fetch response for one partition."""
 
     partition: int
     data: bytes
@@ -78,7 +78,7 @@ class Fetched(NamedTuple):
 
 
 class Marked(NamedTuple):
-    """The response for a partition, with the state of its transactions."""
+    """The fetch response for one partition, with the state of its transactions."""
 
     partition: int
     data: bytes
@@ -97,7 +97,7 @@ async def fetch(
     partition_bytes: int = PARTITION_BYTES_MAX,
     max_wait_ms: int = MAX_WAIT_MS,
 ) -> list[Fetched]:
-    """Fetch from all leaders at the same time."""
+    """Fetch from all leaders concurrently."""
     by_leader: dict[int, list[dict[str, int]]] = {}
     for number, offset in wanted.items():
         by_leader.setdefault(leaders[number], []).append(
@@ -182,7 +182,7 @@ def _found(topic: str, partition: Entity) -> Fetched:
 
 
 def aborted_batches(data: bytes, transactions: Sequence[tuple[int, int]]) -> list[int]:
-    """Return the base offsets of the batches of aborted transactions.
+    """Return the base offsets of the batches that belong to aborted transactions.
 
     Kafka sends the producer id and first offset of each transaction. The transaction ends at that
     producer's next marker.

@@ -26,7 +26,7 @@ class Encoder(Protocol):
     """Serializes JSON with a registered schema."""
 
     def encode(self, document: bytes) -> bytes:
-        """Return the bytes for a record. Raises ValueError if the document does not fit."""
+        """Serialize a JSON document. Raises ValueError if it does not match the schema."""
 
     def field_types(self) -> Mapping[str, str]:
         """Return the CSV column types that suit the top-level fields of the schema."""
@@ -41,7 +41,7 @@ class Outgoing(NamedTuple):
     value: bytes | None
     headers: Headers = ()
     timestamp_ms: int | None = None
-    """None stands for the time of sending."""
+    """The record timestamp, or None to use the send time."""
     partition: int | None = None
 
 
@@ -52,15 +52,15 @@ class Encoders(NamedTuple):
     value: Encoder | None = None
 
     def key_bytes(self, document: bytes) -> bytes | None:
-        """Return the bytes for a key in JSON. Without a schema, a string loses its quotes."""
+        """Serialize a key given as JSON. Without a schema, a string is stored unquoted."""
         return bytes_of(document) if self.key is None else _encode(self.key, "key", document)
 
     def value_bytes(self, document: bytes) -> bytes | None:
-        """Return the bytes for a value in JSON."""
+        """Serialize a value given as JSON."""
         return document if self.value is None else _encode(self.value, "value", document)
 
     def text_key_bytes(self, text: bytes | None) -> bytes | None:
-        """Return the bytes for a key that was typed: JSON, or else a string without quotes."""
+        """Serialize a key typed by the user, either as JSON or as an unquoted string."""
         if self.key is None or text is None:
             return text
         try:
@@ -89,7 +89,7 @@ def record_of_row(row: Row, unit: str, key_field: str | None, encoders: Encoders
     """Return the record for a row.
 
     Raises:
-        InvalidRequest: The row lacks the key field, or does not fit a schema.
+        InvalidRequest: The row lacks the key field, or does not match a schema.
     """
     try:
         key = None if key_field is None else encoders.key_bytes(field_of(row.document, key_field))
@@ -118,9 +118,9 @@ class Survey:
     def __init__(self, records: Iterable[Outgoing]) -> None:
         self.count = 0
         self.largest = (0, 0)
-        """The size of the largest record, and its line."""
+        """The size and line number of the largest record."""
         self.last_partition = (-1, 0)
-        """The highest partition that a record names, and the first line that names it."""
+        """The highest partition that any record specifies, and the first line that specifies it."""
         self.first_keyless: int | None = None
         for record in records:
             self.count += 1
@@ -145,7 +145,7 @@ class Loader:
         compression: Compression = Compression.NONE,
         unit: str = "line",
     ) -> None:
-        """`unit` names the positions in error messages."""
+        """`unit` is the word for a position in error messages, such as "line" or "row"."""
         self.acknowledged = 0
         self._cluster = cluster
         self._topic = topic
@@ -155,7 +155,7 @@ class Loader:
         self._producer = Producer(cluster, topic, leaders, compression)
 
     async def check(self, survey: Survey) -> None:
-        """Raise InvalidRequest if the configs of the topic rule out one of the records."""
+        """Raise InvalidRequest if the topic's configs would reject any of the records."""
         configs = {c.name: c.value for c in await all_configs(self._cluster, self._topic) or ()}
         limit = configs.get("max.message.bytes")
         size, number = survey.largest

@@ -26,7 +26,7 @@ _LENGTH = struct.Struct(">h")
 
 
 class ListedGroup(NamedTuple):
-    """A group in a list."""
+    """A group as returned by ListGroups."""
 
     group: str
     state: str
@@ -63,18 +63,18 @@ class GroupOffset(NamedTuple):
 
     @property
     def lag(self) -> int:
-        """The number of available records that the group has not read, or 0 if it has no offset."""
+        """The number of available records not yet read; 0 if there is no committed offset."""
         begin = self.end if self.committed is None else max(self.committed, self.start)
         return max(self.end - begin, 0)
 
     @property
     def beyond_end(self) -> int:
-        """How far the committed offset lies past the end, as it can after a restore; usually 0."""
+        """How far the committed offset is past the end, which a restore can cause; usually 0."""
         return 0 if self.committed is None else max(self.committed - self.end, 0)
 
 
 async def listed_groups(cluster: Cluster) -> list[ListedGroup]:
-    """Return the groups of all brokers, by name.
+    """Return the groups of all brokers, sorted by name.
 
     Raises:
         Unavailable: A broker did not respond.
@@ -152,7 +152,7 @@ def _missing(group: str) -> BrokerRefused:
 
 
 def assigned(data: bytes) -> list[Place]:
-    """Return the partitions in a member's assignment; none if the member is not a consumer."""
+    """Return the partitions in a member's assignment; empty if the member is not a consumer."""
     cursor = Cursor(data)
     partitions: list[Place] = []
     try:
@@ -174,7 +174,7 @@ async def group_offsets(
 ) -> list[GroupOffset]:
     """Return a group's position in each partition that has a committed offset or is in `also`.
 
-    `only` restricts the result to some topics. Deleted partitions are omitted. A new group has no
+    `only` restricts the result to one topic. Deleted partitions are omitted. A new group has no
     committed offsets.
 
     Raises:
@@ -225,7 +225,7 @@ async def commit_all(cluster: Cluster, group: str, offsets: Mapping[Place, int])
     """Commit offsets of several topics for a group that has no members.
 
     Raises:
-        BrokerRefused: It has members. Offsets of some topics may have been committed.
+        BrokerRefused: The group has members. Offsets of some topics may have been committed.
     """
     by_topic: dict[str, dict[int, int]] = {}
     for (topic, number), offset in offsets.items():
@@ -238,7 +238,7 @@ async def forget_topic(cluster: Cluster, group: str, topic: str, numbers: Iterab
     """Delete a group's committed offsets for a topic.
 
     Raises:
-        BrokerRefused: It has members that read the topic.
+        BrokerRefused: The group has members that consume the topic.
     """
 
     async def tell() -> None:

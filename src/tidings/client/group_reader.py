@@ -1,8 +1,8 @@
 """A consumer that joins a group with the KIP-848 protocol, or reads assigned partitions.
 
-The caller drives it: it calls `heartbeat` regularly, `read` for records, and `seek` to move past
-the records that it has handled. Reading alone never moves a position, so an error or a lost
-response cannot skip records.
+The caller drives the consumer by calling `heartbeat` regularly, `read` for records, and `seek` to
+move past the records that it has handled. Reading alone never moves a position, so an error or a
+lost response cannot skip records.
 """
 
 import asyncio
@@ -47,16 +47,16 @@ class Read(NamedTuple):
 
 @dataclass(slots=True)
 class Poll:
-    """Records that were read, and the positions after them."""
+    """The records read by one poll, and the positions after them."""
 
     records: list[Read] = field(default_factory=list)
     positions: dict[Place, int] = field(default_factory=dict)
     size: int = 0
-    """The bytes of all keys and values."""
+    """The total size of all keys and values, in bytes."""
     is_full: bool = False
 
     async def add(self, topic: str, fetched: Fetched, start: int, bytes_max: int) -> None:
-        """Add the records from offset `start` on that fit. The first record always fits."""
+        """Add as many records from offset `start` on as fit. A poll's first record always fits."""
         place = topic, fetched.partition
         for record in records_of(*fetched):
             if record.offset < start:
@@ -86,7 +86,7 @@ class GroupReader:
     def __init__(
         self, cluster: Cluster, group: str, member_id: uuid.UUID, *, starts_at_end: bool
     ) -> None:
-        """`starts_at_end` applies to partitions without a valid committed offset."""
+        """`starts_at_end` selects the latest offset for partitions without a valid commit."""
         self._cluster = cluster
         self._group = group
         self._member_id = str(member_id)
@@ -131,7 +131,7 @@ class GroupReader:
             raise
 
     async def assign(self, places: Sequence[Place]) -> None:
-        """Read these partitions, independently of the group. Those already assigned keep going.
+        """Assign partitions manually. Partitions that are already assigned keep their positions.
 
         Raises:
             BrokerRefused: The client is not authorized, or a topic does not exist.
@@ -143,7 +143,7 @@ class GroupReader:
         self.positions = kept | await self._begins([p for p in places if p not in kept])
 
     async def check_exist(self, places: Iterable[Place]) -> None:
-        """Raise the errors of `assign` unless all partitions exist."""
+        """Check that all partitions exist, raising the same errors as `assign`."""
         for topic, numbers in _by_topic(places).items():
             leaders = await self._cluster.leaders(topic)
             for number in numbers:
@@ -236,9 +236,10 @@ class GroupReader:
         return {place: offsets[place] for place in places if place in offsets}
 
     async def offsets_at(self, times: Mapping[Place, int]) -> dict[Place, int]:
-        """Return the first offsets at or after these times, or `admin.EARLIEST` or `admin.LATEST`.
+        """Return each partition's first offset at or after its timestamp.
 
-        If a partition has no such record, the result is its end.
+        A timestamp may also be `admin.EARLIEST` or `admin.LATEST`. If no record is late enough, the
+        result is the partition's end offset.
         """
         by_time: dict[int, list[Place]] = {}
         for place, time_ms in times.items():
@@ -332,11 +333,11 @@ class GroupReader:
                 )
 
     async def committed(self, places: Iterable[Place]) -> dict[Place, tuple[int, str]]:
-        """Return the committed offsets of the group in some partitions, with their metadata."""
+        """Return the group's committed offsets and their metadata for the given partitions."""
         return await admin.commits(self._cluster, self._group, _by_topic(places))
 
     async def leave(self) -> None:
-        """Leave the group, so that others get the partitions at once."""
+        """Leave the group, so that its partitions are reassigned immediately."""
         self._topics, self._pattern, self.positions = [], "", {}
         if not self._is_member:
             return

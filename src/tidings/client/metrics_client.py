@@ -21,18 +21,18 @@ _ESCAPE = re.compile(r"\\(.)")
 
 
 class Sample(NamedTuple):
-    """One line of the page."""
+    """One sample from a metrics page."""
 
     labels: Mapping[str, str]
     value: float
 
 
 Page = Mapping[str, list[Sample]]
-"""Samples by the name of their series."""
+"""Samples by metric name."""
 
 
 class Answer(NamedTuple):
-    """The response of a broker."""
+    """A broker's HTTP response."""
 
     is_ok: bool
     text: str

@@ -26,11 +26,11 @@ class GroupLag(NamedTuple):
     topic: str
     lag: int
     change_per_s: float
-    """Above 0 if the group falls behind."""
+    """The rate of change of the lag; positive if the group is falling behind."""
 
 
 class Overview(NamedTuple):
-    """Everything that one screen shows."""
+    """The figures for one screen of broker activity."""
 
     requests: list[Calls]
     store_calls: list[Calls]
@@ -47,7 +47,7 @@ class Overview(NamedTuple):
     groups: int
     slots_since_checkpoint: int
     cpu: float
-    """The share of one core."""
+    """CPU usage, as a fraction of one core."""
     memory_bytes: int
 
 

@@ -20,7 +20,7 @@ TIMEOUT_MS = 30_000
 
 BATCH_BYTES = 256 * 1024
 BATCH_RECORDS = 2000
-"""The limits of a batch. A record that is larger gets a batch of its own."""
+"""The limits of a batch. An oversized record gets a batch of its own."""
 
 _ALL_REPLICAS = -1
 _OVERHEAD_BYTES = 16
@@ -37,7 +37,7 @@ class Outcome(NamedTuple):
     partition: int
     offset: int | None = None
     error: ProduceError | None = None
-    """`Indeterminate` if the record may be stored. After any other error it is not."""
+    """`Indeterminate` if the record may have been stored. Any other error means it was not."""
 
 
 class NotSent(Unavailable):
@@ -66,11 +66,11 @@ class Producer:
     ) -> list[Outcome]:
         """Send records in as many batches as needed, and return the outcome of each.
 
-        A record without an entry in `partitions` goes where Kafka's Java client would put its key.
+        A record without an entry in `partitions` is partitioned by key, as in Kafka's Java client.
         Records without a key share a partition, which changes with each call.
 
-        After a failure, the later records of that partition are not sent. With `skips_invalid` they
-        are, if the broker rejected a batch for its content.
+        After a failure, the later records of that partition are not sent. With `skips_invalid`,
+        sending continues if the broker rejected a batch for its content.
 
         Raises:
             UnknownTopicOrPartition: One of `partitions` does not exist. Nothing was sent.

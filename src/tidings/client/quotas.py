@@ -19,7 +19,7 @@ class Quota(NamedTuple):
 
 
 async def quotas(cluster: Cluster) -> list[Quota]:
-    """Return all quotas, in order.
+    """Return all quotas, sorted by entity.
 
     Raises:
         BrokerRefused: The user may not see them.

@@ -16,7 +16,7 @@ from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.record_batch import read_header
 
 COUNTED_BYTES_MAX = 256 * 1024
-"""The largest partition whose records are counted. For larger ones, offsets are counted."""
+"""The size limit for exact record counts. Larger partitions are estimated from their offsets."""
 
 ANSWER_BYTES_MAX = 4 * 1024 * 1024
 """The maximum bytes to fetch from a broker in one call. The rest is counted in later calls."""
@@ -26,7 +26,7 @@ PARTITIONS_MAX = 100_000
 
 
 class _Counted(NamedTuple):
-    """The records of a partition between two offsets."""
+    """A partition's record count between two offsets."""
 
     start: int
     end: int
@@ -48,7 +48,7 @@ class RecordCounts:
         ends: Mapping[Place, int],
         sizes: Mapping[Place, int],
     ) -> dict[Place, int]:
-        """Return the records of each partition in `ends`; offsets that were not read count, too.
+        """Return the record count of each partition in `ends`, counting unread offsets as records.
 
         Raises:
             Unavailable: A broker did not respond.
@@ -121,7 +121,7 @@ async def _read(
 
 
 def _continued(counted: _Counted, data: bytes) -> _Counted:
-    """Return a count that is extended by fetched batches."""
+    """Return the count extended by the fetched batches."""
     end, records = counted.end, counted.records
     try:
         for base_offset, batch in batches_of(data):

@@ -62,7 +62,7 @@ class RecordFilter:
         """Return the record if it matches.
 
         Raises:
-            InvalidRequest: It has a schema, and the extra that decodes it is not installed.
+            InvalidRequest: The record has a schema, but the extra for decoding is not installed.
         """
         if self._only_committed and record.transaction:
             return None

@@ -50,7 +50,7 @@ class RecordLine(NamedTuple):
 
 
 def json_of(record: Consumed, key: Json, value: Json) -> dict[str, Json]:
-    """Return the line for a record. `key` and `value` are its bytes, or their decoded form."""
+    """Return a record's JSON line. `key` and `value` are raw bytes or their decoded form."""
     fields = record.fields
     return {
         "partition": record.partition,
@@ -73,7 +73,7 @@ def content(data: Json) -> Json:
 
 
 def bytes_of(document: bytes) -> bytes | None:
-    """Reverse `content`. Any other JSON value stands for its own text.
+    """Invert `content`. Any other JSON value is returned as its JSON text.
 
     Raises:
         InvalidRequest: The base64 is invalid.

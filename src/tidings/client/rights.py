@@ -4,11 +4,11 @@ from tidings.client.cluster import Cluster
 from tidings.protocol.security.acls import Operation
 
 _NOT_SAID = -(2**31)
-"""The value from brokers that do not report them."""
+"""The sentinel from brokers that do not report authorized operations."""
 
 
 async def may_describe_cluster(cluster: Cluster) -> bool:
-    """Whether the user may describe the cluster. True if the broker does not report it.
+    """Whether the user may describe the cluster. True if the broker does not report permissions.
 
     Raises:
         Unavailable: A broker did not respond.
@@ -22,7 +22,10 @@ async def may_describe_cluster(cluster: Cluster) -> bool:
 
 
 async def may_read(cluster: Cluster, topic: str) -> bool:
-    """Whether the user may read a topic. True if it is missing or the broker does not report it.
+    """Whether the user may read a topic.
+
+    Returns False if the topic is missing or has a metadata error, and True if the broker does not
+    report permissions.
 
     Raises:
         Unavailable: A broker did not respond.

@@ -1,4 +1,4 @@
-"""Reads the topic of a schema registry, as any client of the cluster can."""
+"""Reads the schema registry's topic as an ordinary Kafka client."""
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster

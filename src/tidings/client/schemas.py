@@ -16,10 +16,13 @@ if TYPE_CHECKING:
     from tidings.data.schemas.topic_records import SchemaVersion
 
 REFRESH_INTERVAL_S = 1.0
-"""The minimum time between lookups of unknown ids. Any binary record can look as if it had one."""
+"""The minimum interval between lookups of unknown schema ids.
+
+Any binary record can appear to start with a schema id.
+"""
 
 CANDIDATES_MAX = 1000
-"""The most zero bytes in a batch that are checked for a schema id after them."""
+"""The maximum number of zero bytes per batch that are checked as the start of a schema id."""
 
 _PREFIX = re.compile(rb"\x00(?=(\x00...))", re.DOTALL)
 """The magic byte and an id below 2²⁴; registries count from 1."""
@@ -86,7 +89,7 @@ class RegisteredSchemas:
         return self._decoder.tell(data, header, for_change=is_exact)
 
     def to_value(self, data: bytes | None, header: bytes | None = None) -> "Decoded | None":
-        """Return a key or value with Python's types, or None if it has no known schema."""
+        """Return a key or value as Python objects, or None if it has no known schema."""
         return self._decoder.read(data, header)
 
     def schema_of(self, data: bytes | None, header: bytes | None = None) -> "SchemaVersion | None":
@@ -133,12 +136,12 @@ class RegisteredSchemas:
         """Serialize JSON. `like` is a record of the same Protobuf message type, if there is one.
 
         Raises:
-            ValueError: The schema does not exist, or the value does not fit it.
+            ValueError: The schema does not exist, or the value does not match it.
         """
         return self._decoder.encode(subject, version, text, like)
 
     def may_occur_in(self, records: bytes) -> bool:
-        """Return whether some records of a batch may have a known schema, given their bytes."""
+        """Return whether a batch's raw record bytes may contain a record with a known schema."""
         from tidings.data.schemas.decoding import header_name  # noqa: PLC0415 -- slow to import
 
         if any(header_name(part).encode() in records for part in ("key", "value")):

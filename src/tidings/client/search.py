@@ -15,13 +15,13 @@ _ALWAYS_ESCAPED = '"\\'
 """Characters that JSON must escape, besides control characters."""
 
 _PUNCTUATION = re.compile(r"\s*([:,{}\[\]])\s*")
-"""Serializers differ in the spaces that they put around these."""
+"""JSON punctuation, around which serializers differ in whitespace."""
 
 _LITERAL = re.compile(rb"[a-z0-9 _.;!?#$%()|~^-]+")
 """Characters that every JSON serializer writes unescaped and without added spaces."""
 
 _TERM = re.compile(r'(?:"[^"]*"?|[^\s"])+')
-"""A run of characters that has spaces only inside quotes."""
+"""A search term: a run of characters with whitespace only inside quotes."""
 
 _QUOTED = re.compile(r'"([^"]+)"?')
 
@@ -43,7 +43,7 @@ class Search:
             raise InvalidRequest(f"The search has too many terms (limit: {TERMS_MAX}).")
         self.terms = [quoted[1] if (quoted := _QUOTED.fullmatch(term)) else term for term in terms]
         self.literal_parts = literal_parts(" \n".join(self.terms))
-        """Bytes that occur in the lowercased bytes of every match."""
+        """Byte strings that occur in every matching record once it is lowercased."""
 
     def matches(self, text: str) -> bool:
         """Return whether a string contains all terms."""
@@ -54,7 +54,7 @@ class Search:
 
 
 def searchable_text(data: bytes | None) -> str:
-    """Return a key, value or header as the text that a search sees."""
+    """Convert a key, value or header to searchable text."""
     text = (data or b"").decode(errors="replace")
     return unescape(text) if "\\" in text and is_json(data or b"") else text
 
@@ -87,13 +87,13 @@ def _character(escape: re.Match[str]) -> str:
 
 
 def fold(text: str) -> str:
-    """Normalize a text for case-insensitive comparison."""
+    """Normalize a string for case-insensitive comparison."""
     if text.isascii():
         return text.lower()
     return unicodedata.normalize("NFC", text).lower().replace("ς", "σ")  # noqa: RUF001 -- the two forms of sigma
 
 
 def literal_parts(folded: str) -> list[bytes]:
-    """Return the parts of a folded text that appear verbatim however it is serialized."""
+    """Return the parts of a case-folded string that appear verbatim in any serialization."""
     parts = _LITERAL.findall(folded.encode(errors="replace").replace(b"?", b"\n"))
     return [stripped for part in parts if (stripped := part.strip())]

@@ -30,7 +30,7 @@ class ClientLogin:
     secret: str = field(default="", repr=False)
     """The password, or the token for OAUTHBEARER."""
     mechanism: str | None = None
-    """None: the best one that the broker offers."""
+    """The SASL mechanism, or None for the best one that the broker offers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +42,7 @@ class ClientSecurity:
 
 
 OPEN = ClientSecurity()
-"""For listeners without TLS and login."""
+"""The settings for listeners without TLS or authentication."""
 
 
 def client_context(
@@ -57,7 +57,7 @@ def client_context(
     """Return a TLS context that trusts these CAs, or by default the system's.
 
     Raises:
-        InvalidRequest: A source cannot be used; the text says why.
+        InvalidRequest: A certificate or key is unusable; the message says why.
     """
     context = ssl.create_default_context() if authorities is None else _without_authorities()
     if authorities is not None:
@@ -69,7 +69,7 @@ def client_context(
 
 
 def neighbour_context() -> ssl.SSLContext:
-    """Return a context for a broker in this process, whose certificate may have any name."""
+    """Return a TLS context for a broker in this process, without certificate verification."""
     context = _without_authorities()
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

@@ -14,7 +14,7 @@ NOT_READ_YET = -1
 async def share_group_offsets(
     cluster: Cluster, group: str, places: Sequence[Place] | None
 ) -> list[GroupOffset]:
-    """Return a share group's start offset in some partitions, or wherever it has one.
+    """Return a share group's start offsets for `places`, or all of them if `places` is None.
 
     Raises:
         BrokerRefused: There is no such group, or this client is not authorized.
@@ -38,7 +38,7 @@ async def move_share_group(cluster: Cluster, group: str, offsets: Mapping[Place,
     """Set start offsets of a share group that has no members.
 
     Raises:
-        BrokerRefused: It has members. Offsets of some topics may have been set.
+        BrokerRefused: The group has members. Offsets of some topics may have been set.
     """
     by_topic: dict[str, list[dict[str, int]]] = {}
     for (topic, number), offset in offsets.items():

@@ -40,7 +40,7 @@ MANY_BYTES = 4 * PARTITION_BYTES_MAX
 """The maximum fetch size. Large fetches help with a distant broker."""
 
 MATCHES_MAX = 1000
-"""The maximum number of matches per window. The rest are found by searching it again."""
+"""The maximum number of matches per window. The rest of the window is searched again later."""
 
 T = TypeVar("T")
 
@@ -48,12 +48,12 @@ KeptT_co = TypeVar("KeptT_co", covariant=True)
 
 
 class Filter(Protocol[KeptT_co]):
-    """Selects records. It is called in threads."""
+    """A record filter. Its methods are called from worker threads."""
 
     def may_keep(self, records: bytes | memoryview) -> bool:
-        """Whether some records of a batch may match, given their bytes.
+        """Whether a batch's raw record bytes may contain a match.
 
-        This is much faster than decoding them.
+        This check is much faster than decoding the records.
         """
 
     def keep(self, record: Consumed) -> KeptT_co | None:
@@ -70,13 +70,13 @@ class Match(NamedTuple, Generic[T]):
 
 
 class _Sifted(NamedTuple, Generic[T]):
-    """The matches in some fetched bytes."""
+    """The result of searching one partition's fetched bytes."""
 
     matches: list[Match[T]]
     looked_at: int
-    """The number of records."""
+    """The number of records searched."""
     times: list[int]
-    """The times of the first and the last record."""
+    """Record timestamps, starting with the first record's and ending with the last record's."""
     end: int
     """The offset after the last record."""
 
@@ -107,9 +107,9 @@ class Browsing(Generic[T]):
         *,
         newest_first: bool,
     ) -> None:
-        """Search `spans` of offsets, by partition."""
+        """Search the offset range that `spans` gives for each partition."""
         self.looked_at = 0
-        """The number of searched records."""
+        """The number of records searched so far."""
         self._cluster = cluster
         self._topic = topic
         self._leaders = leaders
@@ -131,7 +131,7 @@ class Browsing(Generic[T]):
 
     @property
     def reached_ms(self) -> int | None:
-        """The time up to which all partitions were searched; None if one was not searched."""
+        """The timestamp reached in all partitions; None if any has not been searched yet."""
         times = [partition.reached_ms for partition in self._partitions if partition.left]
         if not times or None in times:
             return None

@@ -17,7 +17,7 @@ from tidings.inputs.type_hints import TYPES_CONFIG
 
 @contextmanager
 def _refusals() -> Iterator[None]:
-    """Raise what a broker refuses as InvalidRequest, with the same text."""
+    """Convert broker errors to InvalidRequest, keeping the message."""
     try:
         yield
     except BrokerRefused as error:
@@ -31,7 +31,7 @@ def _refusals() -> Iterator[None]:
 
 
 class ClusterSource:
-    """Reads as the user who is logged in to the cluster."""
+    """A query source that reads topics as the authenticated user."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster

@@ -19,7 +19,7 @@ Place = tuple[str, int]
 
 
 class TopicSummary(NamedTuple):
-    """A topic in metadata."""
+    """A topic's metadata."""
 
     name: str
     leaders: dict[int, int]
@@ -33,7 +33,7 @@ class TopicSummary(NamedTuple):
 async def summaries(
     cluster: Cluster, names: Iterable[str] | None = None
 ) -> dict[str, TopicSummary]:
-    """Return the metadata of some topics or all, by name. Missing ones are left out.
+    """Return metadata by topic name, for `names` or for all topics. Missing topics are omitted.
 
     Raises:
         Unavailable: A broker did not respond.
@@ -59,7 +59,7 @@ async def summary(cluster: Cluster, name: str) -> TopicSummary:
     """Return the metadata of one topic.
 
     Raises:
-        UnknownTopicOrPartition: There is none, or it has just been deleted.
+        UnknownTopicOrPartition: The topic does not exist, or has just been deleted.
         Unavailable: A broker did not respond.
     """
     topic = (await summaries(cluster, [name])).get(name)
@@ -73,7 +73,7 @@ async def offsets_of(
 ) -> dict[Place, int]:
     """Like `admin.offsets`, but for the partitions of several topics.
 
-    Partitions without a leader, or for which it returns an error, are omitted.
+    A partition is omitted if it has no leader or its leader returns an error.
 
     Raises:
         Unavailable: A broker did not respond.
@@ -135,7 +135,7 @@ async def sizes(
 
 
 async def all_configs(cluster: Cluster, topic: str) -> list[Config] | None:
-    """Return every config of a topic, by name; None if the user may not see them.
+    """Return all of a topic's configs, sorted by name; None if the user may not see them.
 
     Raises:
         BrokerRefused: There is no such topic.
@@ -152,7 +152,7 @@ async def add_partitions(cluster: Cluster, topic: str, count: int) -> None:
     """Increase the partition count of a topic to `count`.
 
     Raises:
-        BrokerRefused: There is no such topic, or it has as many already.
+        BrokerRefused: There is no such topic, or it already has at least `count` partitions.
     """
     wanted = {"name": topic, "count": count, "assignments": None}
     connection = await cluster.controller()
@@ -173,7 +173,7 @@ async def delete_all_records(cluster: Cluster, topic: str) -> None:
 
 
 async def delete_records(cluster: Cluster, topic: str, before: Mapping[int, int]) -> None:
-    """Delete the records of each partition before an offset.
+    """Delete each partition's records below its offset in `before`.
 
     Raises:
         BrokerRefused: There is no such topic, or a partition failed. Others may have succeeded.

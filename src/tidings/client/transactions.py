@@ -30,7 +30,7 @@ class TransactionInfo(NamedTuple):
     epoch: int
     timeout_ms: int
     started_ms: int
-    """Milliseconds since 1970; -1 if it had no transaction yet."""
+    """The start time in milliseconds since the Unix epoch; -1 if there was no transaction yet."""
     partitions: list[tuple[str, int]]
     """The partitions of the open transaction."""
 
@@ -79,8 +79,8 @@ async def describe(cluster: Cluster, transactional_id: str) -> TransactionInfo:
 async def abort(cluster: Cluster, transactional_id: str) -> bool:
     """Abort the open transaction of a transactional id, and fence its producer.
 
-    Without an open transaction it does nothing, and the producer can continue. Return whether one
-    was open.
+    Return whether a transaction was open. If none was, nothing changes and the producer can
+    continue.
 
     Raises:
         BrokerRefused: There is no such id.

@@ -1,6 +1,6 @@
 """Manages the SCRAM users of any Kafka cluster.
 
-The client salts the password, so that it does not leave this process.
+The client salts and hashes the password, so the plaintext never leaves this process.
 """
 
 import secrets
