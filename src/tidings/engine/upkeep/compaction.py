@@ -8,9 +8,9 @@ extents is harmless. An extent that loses no record is not written again.
 If another node changes the partition meanwhile, the fold refuses the next extent, and compaction
 stops.
 
-    P8  a record is removed only if its key has a newer record, if its transaction was aborted, if
-        it has no key, or if it has no value and `delete.retention.ms` have passed since its first
-        compaction;
+    P8  a record is removed only if a newer record with its key is kept, if its transaction was
+        aborted, if it has no key, or if it has no value and `delete.retention.ms` have passed since
+        its first compaction;
     P9  new records enter an extent only after all older ones were compared with them. So when a
         record without value is removed, no older record of its key is left.
 """
