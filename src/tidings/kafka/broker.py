@@ -1,4 +1,4 @@
-"""The `Broker` object that all API handlers work on, and the context of a request."""
+"""The `Broker` object shared by all API handlers, and the request context."""
 
 import asyncio
 import logging
@@ -91,7 +91,7 @@ class Broker:
     """Counts Fetch requests, to rotate the partition that each reads first."""
 
     waiting_fetches: dict[tuple[int, bytes], object] = field(default_factory=dict)
-    """Fetch requests that wait for records, for identical ones to share; see `fetch_few`."""
+    """Waiting Fetch requests, whose results identical requests can share; see `fetch_few`."""
 
     fetch_sessions: FetchSessions = field(init=False)
     """The incremental fetch sessions."""
@@ -118,7 +118,7 @@ class Broker:
     """The share group state of the partitions that this broker leads."""
 
     transactions: TransactionCoordinator = field(init=False)
-    """The transactions of producers."""
+    """The transaction coordinator."""
 
     authorizer: Authorizer = field(init=False)
     """Checks ACLs."""
@@ -190,7 +190,7 @@ class Broker:
 
     @property
     def users(self) -> "Users":
-        """The users with a password."""
+        """The users who authenticate with a password."""
         if self._users is None:
             # Imported lazily, so that a broker without security starts faster.
             from tidings.kafka.security.users import Users  # noqa: PLC0415
@@ -215,7 +215,7 @@ class Broker:
         return self.authorizer.allows(Client(host, user(name)), DESCRIBE_CLUSTER)
 
     def next_fetch_turn(self) -> int:
-        """Return the number of a Fetch request, and count it."""
+        """Return the next Fetch sequence number and increment the counter."""
         turn = self.fetch_turn
         self.fetch_turn += 1
         return turn
@@ -270,7 +270,7 @@ class Turn:
 
     @property
     def is_taken(self) -> bool:
-        """Whether a request is running that the next one must wait for."""
+        """Whether a running request is holding back the next one."""
         return self._next is not None
 
     def take(self, then: Callable[[], object]) -> None:
@@ -319,7 +319,7 @@ class Context:
     answer_bytes_max: int
     """The recommended maximum size of a response with records, given the free memory."""
     turn: Turn = field(default_factory=Turn)
-    """The handler of a pipelined API ends it once the request's order is fixed."""
+    """The connection's turn, which a pipelined handler ends once the request's order is fixed."""
     refusals: Refusals = field(default_factory=Refusals)
     """The broker's counter of authorization failures."""
     is_only_asked: bool = False

@@ -20,7 +20,7 @@ class Listener(NamedTuple):
     host: str
     port: int
     name: str = ""
-    """The same on all brokers; empty for the listener without a name."""
+    """The listener name, which is the same on all brokers; empty for the unnamed listener."""
 
 
 class KnownBroker(NamedTuple):
@@ -60,7 +60,8 @@ class KnownBrokers(Protocol):
     def preferred(self, thing: str | TopicPartition, listener: Listener | None = None) -> int:
         """Return the node id of the broker that clients should use for a partition or group.
 
-        `thing` is a `partition_key` or `group_key`. With a listener, only brokers with it count.
+        `thing` is a `partition_key` or `group_key`. `listener` limits the choice to brokers that
+        have that listener.
         """
 
     async def unregister(self, node_id: int) -> None:

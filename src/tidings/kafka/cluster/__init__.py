@@ -1,4 +1,4 @@
-"""Several brokers on shared stores.
+"""Runs several brokers as a cluster on shared stores.
 
 `joining` adds a starting broker to the cluster. `presence` keeps it registered and tracks which
 other `brokers` are alive. `registrations` is the stored form of that list, and `agreed_level`

@@ -26,7 +26,7 @@ class AgreedLevel:
     """One broker's view of the highest format level that entries may use."""
 
     def __init__(self, newest_level: int, patience_s: float) -> None:
-        """Start at time 0.
+        """Start at the first level, with the grace period beginning at time 0.
 
         Args:
             newest_level: The highest level that this broker supports.

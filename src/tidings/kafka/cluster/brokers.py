@@ -1,6 +1,6 @@
 """Tracks which brokers of a cluster are alive.
 
-All registrations are in one cell of the order store. Every `beat_interval_s` a broker raises a
+All registrations are in one cell of the order store. Every `beat_interval_s` a broker increments a
 number there, its *beat*; a broker that shuts down removes its registration. Clocks of different
 machines are never compared: an observer considers a broker alive if its beat has changed within
 `session_s` of the observer's own time, and its process has not ended since.
@@ -22,7 +22,7 @@ One may have been written while the cell was being read, and the store may have 
 
 
 class Moment(NamedTuple):
-    """A time on an observer's two clocks, which stop while a missing beat would prove nothing."""
+    """A reading of an observer's two clocks, which pause while missed beats are inconclusive."""
 
     readable_s: float
     """The time during which the observer could read the other brokers' beats."""
@@ -65,7 +65,7 @@ class Sightings:
                 del self._ended[node_id]
 
     def note_linked(self, node_id: int, now: Moment) -> None:
-        """Record a connection to a registered broker while it was unable to write its beat."""
+        """Treat a connection to a registered broker as a sign of life while beats fail."""
         sighting = self._seen[node_id]
         since = sighting.since._replace(readable_s=now.readable_s)
         self._seen[node_id] = sighting._replace(since=since)

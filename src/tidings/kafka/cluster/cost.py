@@ -1,9 +1,9 @@
-"""Computes the store requests of brokers for a given traffic, from their settings.
+"""Estimates a cluster's store request rates from its traffic and settings.
 
-Cost depends on time more than on traffic: while one publish is in progress the next one gathers, so
-a cluster publishes at most once in `Limits.publish_s`, however many batches arrive. The model
-assumes that stores and network always take the same time. Tests compare it with the real calls of
-the engine.
+Cost depends on time more than on traffic: while one publish is in progress the next one
+accumulates, so a cluster publishes at most once in `Limits.publish_s`, however many batches arrive.
+The model assumes that stores and network always take the same time. Tests compare it with the real
+calls of the engine.
 """
 
 import math
@@ -19,7 +19,7 @@ INLINE_BYTES_MAX_ON_POSTGRES = 64 * KIB
 """Copies of the stores' settings, because their libraries need not be installed."""
 
 PART_BYTES = 8 * MIB
-"""Larger blobs are uploaded in parts of this size: a request for each, and two more."""
+"""The multipart upload part size. An upload takes one request per part, plus two."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,9 +67,9 @@ class Calls:
     order_bytes: float
     """Record bytes that go through the order store."""
     objects: float
-    """Blobs that are stored, and deleted with their records."""
+    """Blobs written. Each is later deleted with its records."""
     puts: float
-    """Requests to store blobs; more than blobs if they are uploaded in parts."""
+    """Blob write requests. A multipart upload makes several per blob."""
     gets: float
     """Requests to read blobs: at most one for each batch."""
     sent_blob_bytes: float
@@ -88,7 +88,7 @@ def postgres_limits(brokers: int, *, append_s: float = 0.002, put_s: float = 0.0
 
 
 def calls(traffic: Traffic, limits: Limits) -> Calls:
-    """Return the store calls of brokers."""
+    """Return the cluster's store request rates."""
     batches = traffic.bytes_per_s / traffic.batch_bytes
     blobs = _blobs(traffic, limits, batches)
     # Brokers with blobs take turns.

@@ -223,7 +223,7 @@ class Member:
 
 
 def hear(journal: Journal, slot: Slot, entry: bytes | None) -> None:
-    """Record a filled slot. If its entry is missing, gossip may deliver it shortly."""
+    """Record a filled slot. If the entry is omitted, gossip may deliver it shortly."""
     if entry is None:
         journal.note_filled(slot)
     else:

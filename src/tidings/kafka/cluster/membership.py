@@ -23,7 +23,7 @@ class ClusterMembership(Protocol):
 
     @property
     def engine(self) -> Settings:
-        """The settings of its engine."""
+        """The engine settings."""
 
     @property
     def peers(self) -> Peers:
@@ -43,7 +43,7 @@ class ClusterMembership(Protocol):
         """Wait until the other brokers list this one, so that clients may connect."""
 
     def families(self) -> Iterable[Family]:
-        """Return metrics of the cluster."""
+        """Return the cluster metrics."""
 
     async def leave(self) -> None:
         """Deregister this broker, which is about to stop."""

@@ -1,7 +1,7 @@
 """The broker that clients should use for each partition, group and transactional id.
 
-Any broker serves any partition. So preferences only spread the clients, and lead the members of a
-group to the same coordinator. Brokers that know of the same live brokers have the same preferences.
+Any broker serves any partition. Preferences only balance the load and direct a group's members to
+the same coordinator. Brokers that know of the same live brokers have the same preferences.
 """
 
 import hashlib
@@ -23,7 +23,7 @@ class Preferences:
     """A broker's cached preferences, valid until the set of live brokers changes."""
 
     def __init__(self, node_ids_on: Callable[[Listener | None], Sequence[int]]) -> None:
-        """`node_ids_on` returns the live brokers that have a listener, or all; never none."""
+        """`node_ids_on` returns the live brokers on a listener (all for None); never empty."""
         self._node_ids_on = node_ids_on
         # Node ids by the name of the listener, and group, transactional id or partition.
         self._of_things: dict[tuple[str | None, str | TopicPartition], int] = {}
@@ -87,7 +87,7 @@ class Preferences:
 
 
 def preferred(thing: str | TopicPartition, node_ids: Sequence[int]) -> int:
-    """Return the preferred broker for a group or a partition, from a list that is not empty.
+    """Return the preferred broker for a group or a partition, from a non-empty list.
 
     Rendezvous hashing (Thaler & Ravishankar 1998): when a broker dies, only its partitions and
     groups move.

@@ -1,8 +1,9 @@
 """A broker's presence in the cluster: it claims a node id, beats, watches the others, and leaves.
 
-A broker considers another one dead if it misses beats that it could have seen. Time does not count
-while the order store is unreachable or this process is suspended. While the store rejects writes,
-as a full etcd does, no broker can beat, so brokers that are connected to each other stay listed.
+A broker considers another one dead if no beat arrives while beats would have been visible. Time
+does not count while the order store is unreachable or this process is suspended. While the store
+rejects writes, as a full etcd does, no broker can beat, so brokers that are connected to each other
+stay listed.
 """
 
 import asyncio
@@ -107,7 +108,7 @@ async def _verify_dead(order: OrderStore, holder: Registration, settings: Presen
 async def _swapped(
     order: OrderStore, cell: bytes | None, brokers: Iterable[Registration], own: Registration
 ) -> bool:
-    """Write the cell if it has not changed; return whether `own` is in it now."""
+    """Compare-and-swap the cell, and return whether it now contains `own`."""
     try:
         return await order.swap_cell(CELL, cell, encode_brokers(brokers, cell))
     except Indeterminate:
@@ -256,7 +257,7 @@ class Presence:
     async def introduce(self) -> None:
         """Wait for a limited time until all others have seen that this broker serves.
 
-        If one broker lists this one and the next does not, a client closes its connections to it.
+        If brokers disagree on whether this one is listed, clients close their connections to it.
         librdkafka 2.16 may then lose a pending request, and its consumer gets no records for five
         minutes.
 
@@ -322,13 +323,13 @@ class Presence:
             )
 
     def note_ended(self, node_id: int) -> None:
-        """Consider a broker dead, because its process has ended, until it beats again."""
+        """Mark a broker whose process has exited as dead until it beats again."""
         self._sightings.note_ended(node_id)
         live = [broker for broker in self._live if self._is_alive(broker)]
         self._replace(live or [self.own])
 
     def _note_answers(self, error: Exception | None) -> None:
-        """Log once that beats fail, and once that they succeed again."""
+        """Log when beats start failing and when they recover."""
         if error is not None and not self._is_away:
             logger.warning(
                 "the heartbeat failed, so other brokers may consider this one dead: %s", error
@@ -406,7 +407,7 @@ class Presence:
     # Leaving ------------------------------------------------------------------------------------
 
     async def leave(self) -> None:
-        """Remove this broker's registration. If that fails, the others miss its beats."""
+        """Remove this broker's registration. On failure, the others detect its missing beats."""
         self._is_leaving = True
         try:
             async with asyncio.timeout(self._settings.leave_patience_s):

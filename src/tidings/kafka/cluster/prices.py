@@ -14,10 +14,10 @@ REPLICAS = 3
 """The replicas of a Kafka partition, each in another zone."""
 
 DISK_IN_USE = 0.6
-"""The share of disks that is used; the rest is a reserve."""
+"""The target disk utilization; the rest is headroom."""
 
 _ELSEWHERE = 2 / 3
-"""The share of traffic to a machine that comes from another zone."""
+"""The fraction of a machine's inbound traffic that comes from another zone."""
 
 _GB = 1e9
 
@@ -27,14 +27,14 @@ Bill = dict[str, float]
 
 @dataclass(frozen=True, slots=True)
 class Prices:
-    """In dollars, without discounts; `tidings cost` reads them from a file."""
+    """List prices in dollars; `tidings cost` reads them from a file."""
 
     million_puts: float
     million_gets: float
     object_gb_month: float
     disk_gb_month: float
     zone_gb: float
-    """A gigabyte from one zone to another; each side pays half."""
+    """The price per gigabyte of cross-zone traffic; each side pays half."""
     broker_month: float
     """A machine with 4 cores and 16 GiB."""
     order_machine_month: float
@@ -65,7 +65,7 @@ def _etcd_ways(brokers: int) -> float:
 
 
 def _gossip_ways(brokers: int) -> float:
-    """Return the same for gossip: first to the publisher, then to all brokers."""
+    """Return the zone crossings per gossiped byte: to the publisher, then to all brokers."""
     return (brokers - 1) / brokers + (brokers - 1)
 
 

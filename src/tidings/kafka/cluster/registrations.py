@@ -32,7 +32,7 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
 
     node_id: int
     incarnation: str
-    """The name of one process of the broker."""
+    """Identifies one run of the broker process."""
     host: str
     port: int
     """Where clients connect."""
@@ -41,13 +41,13 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
     rack: str | None
     beat: int
     is_serving: bool = False
-    """Whether it has read the journal. Until then the registration only reserves the node id."""
+    """Whether the broker has read the journal. Until then, this only reserves the node id."""
     metrics_port: int | None = None
-    """The port of its metrics, on the host that clients connect to; None if it has none."""
+    """The metrics port on the advertised host; None if metrics are disabled."""
     listeners: tuple[Listener, ...] = ()
-    """Where clients of its other listeners connect."""
+    """The advertised addresses of the broker's other listeners."""
     newest_level: int = FIRST_LEVEL
-    """The highest format level that it supports. Versions that know only one level omit it."""
+    """The highest supported format level. Versions that know only one level omit it."""
     listener: str = ""
     """The name of the listener at `host` and `port`; empty for the unnamed listener."""
 
@@ -67,16 +67,16 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def every_listener(self) -> tuple[Listener, ...]:
-        """Where clients connect, on each listener."""
+        """The advertised addresses of all listeners."""
         return Listener(self.host, self.port, self.listener), *self.listeners
 
     def listener_named(self, name: str) -> Listener | None:
-        """Return where clients of the listener with this name connect; None if there is none."""
+        """Return the advertised address of the named listener, or None."""
         return next((listener for listener in self.every_listener if listener.name == name), None)
 
 
 class _Surviving(msgspec.Struct, omit_defaults=True):
-    """The fields that must survive early versions."""
+    """The fields that must survive a rewrite by an early Tidings version."""
 
     newest_level: int = FIRST_LEVEL
     listener: str = ""
@@ -91,15 +91,15 @@ def decode_brokers(cell: bytes | None) -> list[Registration]:
     """Return the registrations in the cell, by node id.
 
     Raises:
-        Corrupt: It holds other data.
+        Corrupt: The cell's contents are invalid.
     """
     return list(_stored(cell))
 
 
 def encode_brokers(brokers: Iterable[Registration], former: bytes | None = None) -> bytes:
-    """Return the cell for these registrations.
+    """Encode registrations as the cell's contents.
 
-    Those that are in the former cell keep all their fields, also unknown ones.
+    Registrations found in `former` keep all their fields, including unknown ones.
     """
     stored = _stored(former)
     by_node_id = sorted(brokers, key=lambda broker: broker.node_id)
@@ -128,7 +128,7 @@ def _encoded(broker: Registration) -> msgspec.Raw:
 
 
 def _with_surviving(broker: Registration) -> Registration:
-    """Return a stored registration with the fields that an early version may have dropped."""
+    """Restore the registration fields that an early version may have dropped."""
     if not broker.listeners or broker.listeners[-1].name != _SURVIVING:
         return broker
     *named, last = broker.listeners

@@ -9,7 +9,7 @@ SWAP_PAUSE_S_MAX = 0.05
 """The maximum pause between two attempts."""
 
 PREFERENCES_MAX = 100_000
-"""Partitions and groups whose preferred brokers are kept in memory."""
+"""The maximum number of partitions and groups whose preferred broker is cached."""
 
 
 RECALL_INTERVAL_S = 0.25
@@ -26,7 +26,7 @@ class PresenceSettings:
     session_s: float = 8.0
     """A broker without a beat for this time is considered dead.
 
-    An election in the store takes less.
+    This is longer than a leader election in the order store.
     """
 
     unlinked_session_s: float = 3.0
@@ -36,13 +36,13 @@ class PresenceSettings:
     """The registration of a broker that has not beaten for this time is deleted."""
 
     absent_s: float = 600.0
-    """A broker that left still counts for this time, because it may be restarted."""
+    """How long a departed broker is remembered as absent, because it may be restarting."""
 
     introduction_s: float = 3.0
     """The maximum time that a starting broker waits for the others to list it."""
 
     introduction_look_s: float = 0.05
-    """The interval at which it checks whether they do."""
+    """How often a starting broker checks whether the others list it."""
 
     leave_patience_s: float = 2.0
     """How long a stopping broker tries to remove its registration."""

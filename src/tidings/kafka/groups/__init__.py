@@ -9,7 +9,7 @@ Members of a share group fetch from partition leaders: `sharing` delivers record
 acknowledgements, `share_partitions` tracks a group's state of each partition, and `share_sessions`
 tracks the partitions that each member fetches.
 
-- `entry_parts` splits commits of many partitions.
+- `entry_parts` splits commits that cover many partitions.
 - `turnstile` limits group requests per event loop iteration, so that other clients are served.
 - `refusals` logs that a group limit was reached.
 - `group_errors` maps group errors to Kafka error codes.

@@ -8,7 +8,7 @@ from tidings.protocol.wire.pacing import slices
 from tidings.types import TopicPartition
 
 PART_BYTES_MAX: Final = 980_000
-"""The size of a part. An entry of 1 MiB also holds a group id and a transactional id of 32 KiB."""
+"""The part size limit. Leaves room in a 1 MiB entry for 32 KiB group and transactional ids."""
 
 NAMES_PER_PART: Final = 2_000
 """The maximum number of partitions per part, if there are several parts."""
@@ -18,7 +18,7 @@ async def in_parts(
     names: Iterable[TopicPartition],
     details: Mapping[TopicPartition, tuple[int, str]] | None = None,
 ) -> AsyncIterator[Sequence[TopicPartition]]:
-    """Yield partitions in parts, in order. `details` has the metadata of commits.
+    """Yield partitions in parts, in order. `details` holds the commit metadata.
 
     If everything fits one entry, there is one part. Otherwise the parts are small, because an entry
     is folded without yielding.

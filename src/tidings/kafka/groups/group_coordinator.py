@@ -88,7 +88,7 @@ class GroupCoordinator:
         is_own: Callable[[str], bool] | None = None,
         workers: Workers = NO_THREADS,
     ) -> None:
-        """Coordinate the groups for which `is_own` is true; without it, all groups."""
+        """Coordinate the groups for which `is_own` returns True, or all groups if it is None."""
         self._log = log
         self._rng = rng
         self._limits = limits or GroupLimits()
@@ -110,7 +110,7 @@ class GroupCoordinator:
     # Membership ---------------------------------------------------------------------------------
 
     async def join(self, group_id: str, request: JoinRequest) -> JoinAnswer:
-        """Wait for the next generation.
+        """Handle a JoinGroup: wait for the next generation.
 
         Raises:
             Corrupt: The stored group cannot be read. The other methods raise this as well.
@@ -124,7 +124,7 @@ class GroupCoordinator:
         )
 
     async def sync(self, group_id: str, request: SyncRequest) -> SyncAnswer:
-        """Wait for an assignment."""
+        """Handle a SyncGroup: wait for the member's assignment."""
         return await self._ask(
             group_id,
             SyncAnswer,
@@ -190,7 +190,7 @@ class GroupCoordinator:
         return await self._ask(group_id, ConsumerAnswer, _unless_closed(ConsumerAnswer, event))
 
     def _in_share_group(self, event: Callable[[ShareGroup, Ticket, int], list[Effect]]) -> Event:
-        """Wrap an event for a possibly new share group. A group of another type rejects it."""
+        """Wrap an event to run on a share group, created if needed. Other group types fail."""
 
         def happens(live: LiveGroup, ticket: Ticket, now_ms: int) -> list[Effect]:
             group = self._groups.for_sharing(live)
@@ -379,7 +379,7 @@ class GroupCoordinator:
     async def check_fetch(self, group_id: str, member_id: str, epoch: int) -> GroupError:
         """Check whether a member of a consumer or streams group may fetch offsets now.
 
-        Other brokers have the offsets, but not the members.
+        Non-coordinators skip the check: they know the offsets but not the members.
         """
         if not await self._is_coordinator_of(group_id):
             return GroupError.NONE
@@ -436,7 +436,7 @@ class GroupCoordinator:
     async def describe(self, group_id: str) -> Description | None:
         """Return a group; None if it does not exist.
 
-        For a group of another coordinator, return its newest document.
+        If another broker coordinates the group, return its latest stored document.
         """
         if await self._is_coordinator_of(group_id):
             live = self._groups.find(group_id)
@@ -449,7 +449,7 @@ class GroupCoordinator:
         return Description(self._groups.state_of(document), document)
 
     async def list_groups(self, *, with_others: bool = False) -> dict[str, Description]:
-        """Return the groups of this coordinator, or also those of others."""
+        """Return this coordinator's groups, or all groups if `with_others` is set."""
         await self._groups.catch_up()
         descriptions = {}
         async for group_id in Pace().over([*self._log.state.groups, *self._groups]):

@@ -1,4 +1,4 @@
-"""The groups that a coordinator has in memory, with the versions of their documents.
+"""A coordinator's in-memory groups and their document versions.
 
 H1, H2 and H3 are in `tidings.kafka.groups.group_coordinator`.
 """
@@ -79,7 +79,7 @@ class LiveGroups:
         is_own: Callable[[str], bool] | None,
         workers: Workers = NO_THREADS,
     ) -> None:
-        """Load groups from `log`: those for which `is_own` is true, or all.
+        """Load from `log` the groups for which `is_own` returns True, or all if it is None.
 
         `workers` compress large documents.
         """
@@ -106,7 +106,7 @@ class LiveGroups:
     # Which groups are this coordinator's --------------------------------------------------------
 
     async def run(self) -> None:
-        """Load the groups with members, then keep them until cancelled."""
+        """Load the non-empty groups, then track ownership changes until cancelled."""
         try:
             async with asyncio.TaskGroup() as self._tasks:
                 while True:
@@ -145,7 +145,7 @@ class LiveGroups:
         return self.is_own(group_id)
 
     async def catch_up(self) -> None:
-        """Read all groups that existed when the call began.
+        """Wait until all groups that existed when the call began are visible.
 
         Raises:
             Unavailable: The order store did not respond.
@@ -180,7 +180,7 @@ class LiveGroups:
         return iter(list(self._live))
 
     def find(self, group_id: str) -> LiveGroup | None:
-        """Return a group with members, or with clients that are about to join; None for others."""
+        """Return a group if it has current or pending members, otherwise None."""
         former = self._live.get(group_id)
         if group_id not in self._log.state.groups:
             return former
@@ -245,7 +245,7 @@ class LiveGroups:
         return mixed_from(live.group.document, self._limits, self._known, loop_now_ms())
 
     def for_sharing(self, live: LiveGroup) -> ShareGroup | None:
-        """Return a group for a heartbeat of a share consumer; None if it is not a share group."""
+        """Return a group for a ShareGroupHeartbeat, or None if it is not a share group."""
         is_new = live.group.is_idle and live.group_id not in self._log.state.groups
         if isinstance(live.group, Group) and is_new:
             document = ShareGroupDocument(0, 0, {}, [])
@@ -260,7 +260,7 @@ class LiveGroups:
         return stored is not None and isinstance(document_of(stored), ShareGroupDocument)
 
     def for_streams(self, live: LiveGroup) -> StreamsGroup | None:
-        """Return a group for a heartbeat of a streams group; None if it is of another kind.
+        """Return a group for a StreamsGroupHeartbeat, or None if it has another type.
 
         A group without members becomes a streams group, and keeps its committed offsets.
         """
@@ -282,9 +282,9 @@ class LiveGroups:
         return self._restored(document).state
 
     def take_up(self, group_id: str) -> None:
-        """Save a group without members before it commits, unless this coordinator saved it last.
+        """Save an empty group before an offset commit, unless this coordinator saved it last.
 
-        That fences other coordinators. It also gives a new group a document, so that the group
+        The save fences other coordinators. It also gives a new group a document, so that the group
         outlives its last offset, as in Kafka.
         """
         if self._saved_last(group_id) or group_id in self._live:
@@ -299,7 +299,7 @@ class LiveGroups:
         return version > 0 and (not self._has_rivals or self._taken_up.get(group_id) == version)
 
     async def settled(self, group_id: str) -> LiveGroup | None:
-        """Wait while a group is being saved, and return it; None if it is not being saved.
+        """Wait for a group's in-flight save and return the group; None if there is no save.
 
         Until then the version of its document is unknown.
         """
@@ -315,7 +315,7 @@ class LiveGroups:
         return self._stored_version(group_id) if live is None else live.version
 
     def has_saved_since(self, group_id: str, version: int) -> bool:
-        """Whether this coordinator itself has replaced a version of a group's document."""
+        """Whether this coordinator has saved, or is saving, a document newer than `version`."""
         live = self._live.get(group_id)
         if live is not None and live.is_saving:
             return True

@@ -1,11 +1,11 @@
-"""The partitions of share groups that this broker leads.
+"""The share partitions that this broker leads.
 
 A group's progress in a partition is a small document that all brokers share. The leader keeps it in
 memory, together with the locks, which are not stored.
 
     H4  an acknowledgement is durable before it is answered;
-    H5  a broker saves only changes of the newest document. If another broker has saved it, this one
-        drops the partition, and clients look for its leader.
+    H5  a broker saves only changes based on the latest document. If another broker has saved it,
+        this one drops the partition, and clients look for its leader.
 """
 
 import asyncio
@@ -26,12 +26,12 @@ from tidings.kafka.groups.refusals import Refusals
 from tidings.types import TopicPartition
 
 DOCUMENTS = "share/"
-"""The prefix of the documents' names. Each holds one partition of a group."""
+"""The document name prefix. Each document holds one group's state of one partition."""
 
 STORED_BYTES_MAX = SHARED_BYTES_MAX // 2
 """The storage limit of share groups, which leaves room for users and ACLs.
 
-Beyond it, they cannot start reading new partitions.
+Once it is reached, share groups cannot start reading new partitions.
 """
 
 STORAGE_FULL = "share groups have used up their storage: delete those that nobody needs any more"
@@ -41,7 +41,7 @@ PARTITIONS_MAX = 20_000
 
 
 class ShareKey(NamedTuple):
-    """A partition as one group reads it."""
+    """Identifies a share partition by group, topic id and partition."""
 
     group_id: str
     topic_id: bytes
@@ -86,10 +86,10 @@ class ShareLog(Protocol):
 
 
 class LiveSharePartition:
-    """A partition of a group, in memory."""
+    """The in-memory state of a share partition."""
 
     def __init__(self, key: ShareKey, log: ShareLog, forget: Callable[[], None]) -> None:
-        """`begin` makes it usable."""
+        """Create the partition. Call `begin` before using it."""
         self.key = key
         self.partition: SharePartition
         # Requests that wait for its records.
@@ -107,14 +107,14 @@ class LiveSharePartition:
         self.is_given_up = False
 
     def begin(self, document: SharePartitionDocument, version: int, rules: SharingRules) -> None:
-        """Continue from a stored document, or from a new one, whose version is 0."""
+        """Initialize the state from a document. A new document has version 0."""
         self.partition = SharePartition(document, rules)
         self._version = version
         self._wanted = document
 
     @property
     def is_outdated(self) -> bool:
-        """Whether another broker has saved or removed the document since then (H5)."""
+        """Whether another broker has changed or removed the stored document (H5)."""
         stored = self._log.state.shared.by_name.get(self.key.document)
         version = stored.version if stored else 0
         # The fold may have this broker's own document before `_save` knows its version.
@@ -127,13 +127,13 @@ class LiveSharePartition:
         return self.partition.start_offset > self._wanted.start_offset
 
     async def save(self, *, takes_over: bool = False) -> None:
-        """Return once the current state is durable. Calls during a save share the next one (H4).
+        """Wait until the current state is durable (H4). Calls during a save share the next save.
 
-        With `takes_over`, it is saved although it is stored already: this fences a former leader.
+        With `takes_over`, the state is saved even if unchanged, which fences the previous leader.
 
         Raises:
-            Conflict: Another broker has saved it: this one does not lead it any more.
-            Unavailable, Indeterminate: It was not stored, or may not have been.
+            Conflict: Another broker has saved the document and now leads the partition.
+            Unavailable, Indeterminate: The save failed, or its outcome is unknown.
         """
         document = self.partition.document
         if takes_over or document != self._wanted:
@@ -179,7 +179,7 @@ class LiveSharePartition:
 
 
 class SharePartitions:
-    """All partitions of share groups in memory."""
+    """All in-memory share partitions."""
 
     def __init__(self, log: ShareLog, *, has_rivals: bool) -> None:
         """`has_rivals` is whether other brokers could lead the same partitions."""
@@ -203,8 +203,8 @@ class SharePartitions:
     ) -> LiveSharePartition:
         """Return a partition, from memory or from the journal.
 
-        A new one begins at the offset of `first_offset`. The caller must have checked that this
-        broker leads it.
+        A new partition starts at the offset that `first_offset` returns. The caller must have
+        checked that this broker leads it.
 
         Raises:
             Unavailable, Indeterminate, Conflict: It could not be loaded; try again.

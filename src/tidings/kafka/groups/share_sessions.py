@@ -1,7 +1,7 @@
 """Share sessions: the partitions that members of share groups fetch from this broker (KIP-932).
 
-With a session, a client need not name all partitions in each request. The epoch goes up with each
-request, so that a lost one is noticed.
+With a session, a client need not name all partitions in each request. The epoch increases with each
+request, so that lost requests are detected.
 """
 
 from typing import NamedTuple
@@ -36,7 +36,7 @@ class ShareSession:
         self.used_ms = 0
 
     def advance(self) -> None:
-        """Expect the next request."""
+        """Increment the expected epoch."""
         self.next_epoch = 1 if self.next_epoch == _EPOCH_MAX else self.next_epoch + 1
 
 
@@ -84,5 +84,5 @@ class ShareSessions:
         return [key for key, session in self._sessions.items() if session.client is client]
 
     def idle(self, before_ms: int) -> list[SessionKey]:
-        """Return the sessions that have been unused since a time."""
+        """Return the sessions last used before `before_ms`."""
         return [key for key, session in self._sessions.items() if session.used_ms < before_ms]

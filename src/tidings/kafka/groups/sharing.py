@@ -1,4 +1,4 @@
-"""Delivers records to the members of share groups, and takes their acknowledgements.
+"""Delivers records to the members of share groups, and processes their acknowledgements.
 
 Each broker does this for the partitions that it leads. `share_partitions` keeps a group's progress
 in them.
@@ -57,7 +57,7 @@ class Wish(NamedTuple):
     bytes_max: int
     wait_ms: int
     is_strict: bool
-    """Whether the number of records is exact; otherwise batches are delivered whole."""
+    """Whether `records_max` is a strict limit; otherwise batches are delivered whole."""
 
 
 class FetchedShare(NamedTuple):
@@ -90,7 +90,7 @@ class Sharing:
         leads: Callable[[TopicPartition], bool] | None,
         workers: Workers = NO_THREADS,
     ) -> None:
-        """`leads` returns whether this broker leads a partition; without it, it leads all."""
+        """`leads` returns whether this broker leads a partition; None means all partitions."""
         self._log = log
         self._configs = configs
         self._clock = clock
@@ -172,7 +172,7 @@ class Sharing:
     def note_departure(self, client: Client) -> None:
         """Close the sessions of a connection that has ended.
 
-        Other members can have its records at once.
+        Their locked records become available to other members immediately.
         """
         for who in self.sessions.of(client):
             self.end_session(who)
@@ -212,7 +212,7 @@ class Sharing:
         """Remove the stored state of partitions.
 
         Raises:
-            Unavailable, Indeterminate: Some of it is left, or may be.
+            Unavailable, Indeterminate: Some of the state may remain.
         """
         await self.replace({key.document: None async for key in self.stored() if is_gone(key)})
 
@@ -220,7 +220,7 @@ class Sharing:
         """Overwrite the state of partitions unconditionally; None removes it.
 
         Raises:
-            Unavailable, Indeterminate: Some partitions are unchanged, or may be.
+            Unavailable, Indeterminate: Some partitions may be unchanged.
         """
         items = list(documents.items())
         for first in range(0, len(items), SAVED_AT_ONCE):
@@ -369,7 +369,7 @@ class Sharing:
         return FetchedShare(ErrorCode.not_leader_or_follower)
 
     def _is_usable(self, live: LiveSharePartition, place: TopicPartition) -> bool:
-        """Whether this broker still leads a partition, of a topic that still exists."""
+        """Whether this broker still leads a partition and its topic still exists."""
         is_led = not live.is_given_up and not live.is_outdated
         return is_led and self._log.state.topic_ids.get(live.key.topic_id) == place.topic
 

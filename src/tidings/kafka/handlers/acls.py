@@ -191,7 +191,7 @@ def _checked(acl: Acl) -> Values:
 
 
 def _acl(creation: Entity) -> Acl:
-    """Decode the ACL of a creation.
+    """Decode one ACL from a CreateAcls request.
 
     Raises:
         InvalidRequest: It has an unknown enum value. The connection is closed, as in Kafka.

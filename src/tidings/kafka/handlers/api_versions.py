@@ -5,8 +5,8 @@ error UNSUPPORTED_VERSION, and the client retries with a lower one (KIP-511).
 
 v3: the client sends the name and version of its software (KIP-511). The response lists features of
 the cluster (KIP-584): with `transaction.version` 2 clients need no AddPartitionsToTxn (KIP-890),
-with `group.version` 1 the broker assigns the partitions of groups that want it (KIP-848), and with
-`streams.version` 1 the tasks of Kafka Streams (KIP-1071).
+with `group.version` 1 groups can use server-side partition assignment (KIP-848), and with
+`streams.version` 1 the broker assigns Kafka Streams tasks (KIP-1071).
 
 v4: the range of a supported feature may start at 0, as all of ours do. Java clients 3.3 to 3.7 fail
 on such a range, so v3 lists only the finalized features, as in Kafka (KAFKA-17011).
@@ -26,7 +26,7 @@ from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
 
 _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?")
-"""Valid names and versions of software, as in Kafka."""
+"""Matches valid client software names and versions, as in Kafka."""
 
 _FEATURE_LEVEL_0_SINCE = 4
 _NO_NODE = -1
@@ -37,7 +37,7 @@ FEATURES = (
     ("streams.version", 1),
     ("transaction.version", 2),
 )
-"""The features of the cluster, by Kafka's names."""
+"""The cluster's feature levels, by Kafka feature name."""
 
 
 def body(

@@ -1,7 +1,7 @@
 """JoinGroup v0 to v9, SyncGroup v0 to v5, Heartbeat v0 to v4, LeaveGroup v0 to v5.
 
-The requests of classic members. `tidings.core.membership` has the rules; this module handles
-fields and versions.
+These APIs form the classic group protocol. `tidings.core.membership` has the rules; this module
+handles fields and versions.
 
 JoinGroup
     v1  a rebalance timeout; before, the session timeout applies

@@ -1,6 +1,6 @@
 """ListConfigResources, v0 to v1: the resources with configs (KIP-1142).
 
-v0 lists only subscriptions to client metrics; there are none.
+v0 lists only client metrics subscriptions; there are none.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -45,7 +45,7 @@ _NAMES: dict[int, Callable[[Broker], Iterable[str]]] = {
 async def list_config_resources(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
-    """Return the names of all resources of some types, or of all types."""
+    """Return the names of all resources of the requested types, or of all types."""
     types: Sequence[int] = field(request, "resource_types", default=(_CLIENT_METRICS,))
     types = types or list(_NAMES)
     if not _NAMES.keys() >= set(types):

@@ -59,7 +59,7 @@ Values = dict[str, Any]
 
 
 class Resource(IntEnum):
-    """Types of resources with configs, with Kafka's numbers."""
+    """Config resource types. The values are Kafka's."""
 
     TOPIC = 2
     BROKER = 4
@@ -82,7 +82,7 @@ _RIGHTS_TO_ALTER: dict[int, Right] = {
 
 
 class _Source(IntEnum):
-    """The source of a value, with Kafka's numbers."""
+    """The source of a config value. The values are Kafka's."""
 
     TOPIC = 1
     BROKER = 2
@@ -94,7 +94,7 @@ class _Source(IntEnum):
 
 
 class _Operation(IntEnum):
-    """An operation on a config, with Kafka's numbers."""
+    """An incremental config operation. The values are Kafka's."""
 
     SET = 0
     DELETE = 1
@@ -139,7 +139,7 @@ Most topics have the same configs.
 """
 
 KNOWN_CONFIGS_MAX = 100
-"""The maximum size of that cache, which lives for one request."""
+"""The maximum size of the per-request `_KnownConfigs` cache."""
 
 
 async def _describe(
@@ -186,7 +186,7 @@ def _wanted_of(
 def _configs_of(
     broker: Broker, context: Context, wanted: Entity, names: Collection[str]
 ) -> Iterable[Values]:
-    """Return the configs of a resource. `names` limits those of a topic, unless it is empty."""
+    """Return a resource's configs. For a topic, a non-empty `names` filters them."""
     _check_right(context, _RIGHTS_TO_DESCRIBE, wanted)
     name = wanted.resource_name
     match wanted.resource_type:
@@ -294,9 +294,9 @@ def _unknown_resource(resource_type: int) -> Refused:
 def describe_topic_configs(
     broker: Broker, configs: Mapping[str, str], names: Collection[str] = ()
 ) -> Iterator[Values]:
-    """Yield the configs of a topic for DescribeConfigs: those with these names, or all.
+    """Yield a topic's configs for DescribeConfigs, filtered by `names` if given.
 
-    `configs` are those that were set.
+    `configs` holds the topic's overrides.
     """
     at_start = topic_defaults(broker.settings)
     changed = broker.configs.changed_topic_defaults
@@ -313,7 +313,7 @@ def describe_topic_configs(
 
 
 def _described(config: Config, values: Sequence[_Value]) -> Values:
-    """Return a config with the first of these values that is set."""
+    """Describe a config. The first of `values` that is set is the effective value."""
     given = [value for value in values if value.value is not None]
     return {
         "name": config.name,
@@ -456,7 +456,7 @@ async def _alter_topic(broker: Broker, wanted: Entity, plan: _Plan, *, validate_
 async def _alter_cluster(
     broker: Broker, wanted: Entity, plan: _Plan, *, validate_only: bool
 ) -> None:
-    """Change the configs of all brokers; as in Kafka, their resource has an empty name."""
+    """Change the cluster-wide broker configs. As in Kafka, their resource name is empty."""
     if wanted.resource_name:
         _check_broker(broker, wanted.resource_name)
     table = _Table(CLUSTER_CONFIGS, lambda configs: _parse_for_brokers(broker, configs))

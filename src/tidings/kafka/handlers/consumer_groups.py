@@ -1,4 +1,4 @@
-"""ConsumerGroupHeartbeat v0 to v1, ConsumerGroupDescribe v0 to v1: groups of KIP-848.
+"""ConsumerGroupHeartbeat v0 to v1, ConsumerGroupDescribe v0 to v1: KIP-848 consumer groups.
 
 `tidings.core.membership.consumer_group` has the rules; this module has fields and versions.
 
@@ -138,7 +138,7 @@ REASONS = {
         "another member has this group.instance.id: close it, or wait until its session expires"
     ),
 }
-"""Error messages for responses that have no more specific one."""
+"""Default error messages, used when the coordinator gives no reason."""
 
 
 def heartbeat_response(answer: ConsumerAnswer, interval_ms: int) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Fetch: reads partitions, and waits for `min_bytes` until `max_wait_ms` is over (KIP-74).
+"""Fetch: reads partitions, and waits for `min_bytes` for up to `max_wait_ms` (KIP-74).
 
 A response has at least one batch if any of the partitions has one, however small the limits are.
 Batches are returned whole: if the offset is in the middle of one, the client skips the records
@@ -10,7 +10,7 @@ session id 0, and send all their partitions each time.
 A `read_committed` client gets records up to the last stable offset, and a list of aborted
 transactions whose records it has to skip.
 
-`fetch_few` answers most requests before they come here, in the same way but without a task.
+`fetch_few` is the fast path for most requests; it gives the same responses without a task.
 """
 
 import asyncio
@@ -64,7 +64,7 @@ class _Turn(NamedTuple):
 
     context: Context
     wanted: list[Wanted]
-    """Partitions of the session are added when records arrive in them."""
+    """The partitions to read. A session's other partitions are added as records arrive."""
     first: int
     """The index of the partition that is read first.
 
@@ -236,7 +236,7 @@ async def _fetch_in_session(
 async def _fetch_arrivals(
     log: Log, turn: _Turn, fetched: list[FetchedPartition], session: Session
 ) -> list[FetchedPartition]:
-    """Wait for records in a session's partitions; return the results of all that were read."""
+    """Wait for records in a session, and return the results of all partitions read so far."""
     stirred_by = await session.wait()
     known = {item.name for item in turn.wanted}
     others = session.woken(name for name in stirred_by if name not in known)
@@ -263,7 +263,7 @@ async def _has_enough(fetched: Sequence[FetchedPartition], min_bytes: int) -> bo
 
 
 async def _fetch_all(log: Log, turn: _Turn) -> list[FetchedPartition]:
-    """Fetch from every partition once, and drop what was read before."""
+    """Fetch from every partition once, discarding earlier results."""
     turn.held.add(-turn.held.size_bytes)
     fetched = await _fetch_from(log, turn, range(len(turn.wanted)))
     return [fetched[place] for place in range(len(turn.wanted))]
@@ -290,7 +290,7 @@ async def _fetch_again(
 async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int, FetchedPartition]:
     """Fetch once from the partitions at these ascending indexes.
 
-    It starts with this turn's first partition and wraps around. It never awaits if there are few
+    Reading starts at `turn.first` and wraps around. The call never suspends if there are few
     partitions and nothing to read.
     """
     left_bytes = turn.size_bytes_max
@@ -325,7 +325,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
 async def _fetch_one(
     log: Log, item: Wanted, left_bytes: int, *, may_exceed: bool, is_committed: bool
 ) -> FetchedPartition:
-    """Read from one partition; with `may_exceed` at least one batch, if there is one."""
+    """Read from one partition. With `may_exceed`, the first batch may exceed the size limit."""
     size_bytes_max = min(item.size_bytes_max, left_bytes)
     batches: Sequence[RecordBatch] = ()
     if size_bytes_max > 0 or may_exceed:

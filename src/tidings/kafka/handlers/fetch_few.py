@@ -51,7 +51,7 @@ _EMPTY = Partition()
 """A partition that has never been written to."""
 
 _Known = dict[TopicPartition, FetchedPartition | None]
-"""The result of each partition without new records, or None if it has some."""
+"""Maps each partition to its empty result, or to None if it has new records."""
 
 _CLIENT_ID_AT = 10
 """The position of the client id in a request, after its length."""
@@ -129,7 +129,7 @@ class PendingFetch:
     def __init__(
         self, broker: Broker, client: Client, correlation_id: int, shared: "SharedFetch"
     ) -> None:
-        """Wait if there is nothing to read."""
+        """Start waiting, unless the response is already due."""
         self._broker = broker
         self._client = client
         self._correlation_id = correlation_id
@@ -202,7 +202,7 @@ class SharedFetch:
         wanted: Mapping[TopicPartition, _Wanted],
         key: FetchKey | None,
     ) -> None:
-        """Check the current state of the partitions."""
+        """Record the partitions' current state, and decide whether to wait."""
         self._broker = broker
         self._version = version
         self._asked = asked
@@ -216,7 +216,7 @@ class SharedFetch:
         # The state's next slot when all of `_known` was last renewed.
         self._slot = broker.log.state.next_slot
         self.body_bytes = 0
-        """The size of what `body` returned."""
+        """The size of the most recently encoded body."""
         is_due = asked.min_bytes <= 0 or asked.max_wait_ms <= 0 or None in self._known.values()
         self.wait_s = 0.0 if is_due else asked.max_wait_ms / 1000
         """How long a request waits; 0 once there is something to return."""
@@ -257,7 +257,7 @@ class SharedFetch:
             self._key = None
 
     def _look(self, name: TopicPartition) -> FetchedPartition | None:
-        """Return the result for a partition whose end the client has reached; None for others."""
+        """Return a partition's empty result if the client is caught up, otherwise None."""
         state, wanted = self._broker.log.state, self._wanted[name]
         partition = state.partitions.get(name, _EMPTY)
         end, stable = partition.end_offset, partition.stable_offset
@@ -280,7 +280,7 @@ class SharedFetch:
                 _wake(results)
 
     def body(self) -> Buffers | None:
-        """Return the body of the response; None if something is missing or not in memory."""
+        """Return the response body; None if a topic is gone or records are not in memory."""
         broker = self._broker
         if self._body is None or self.body_bytes > broker.large_answers.memory.answer_bytes_max:
             by_partition = self._read()
@@ -298,7 +298,7 @@ class SharedFetch:
         return self._body
 
     def _read(self) -> dict[TopicPartition, FetchedPartition] | None:
-        """Return the results for all partitions; None if something is missing or not in memory."""
+        """Return all partition results; None if a topic is gone or records are not in memory."""
         log, state = self._broker.log, self._broker.log.state
         # Nothing is awaited until the response is sent, so its records need not be counted.
         left_bytes = min(

@@ -70,7 +70,7 @@ def read_from(
 ) -> FetchedPartition:
     """Return a partition's result, given the batches that were read from an offset.
 
-    No batch is included if the first exceeds `size_bytes_max`, unless that is allowed.
+    No batch is included if the first exceeds `size_bytes_max`, unless `may_exceed` is set.
     """
     if found and not may_exceed and len(found[0].data) > size_bytes_max:
         found = ()

@@ -1,7 +1,7 @@
 """DescribeGroups v0 to v6, ListGroups v0 to v5, DeleteGroups v0 to v3.
 
 DescribeGroups
-    v3  the operations that a client may do with a group
+    v3  the client's authorized operations on a group
     v4  static members have their instance id
     v6  a missing group is an error; before, its state is Dead (KIP-1043). So is a group of another
         protocol, which has requests of its own. Older clients see such a group as a classic one
@@ -72,7 +72,7 @@ _OLDER_STATES = {
     GroupState.ASSIGNING: GroupState.PREPARING_REBALANCE,
     GroupState.RECONCILING: GroupState.COMPLETING_REBALANCE,
 }
-"""The closest classic state, for clients that know no others."""
+"""The closest classic state, for clients that know only classic states."""
 
 _OPERATIONS_NOT_ASKED = -(2**31)
 
@@ -142,7 +142,7 @@ async def _describe(broker: Broker, context: Context, group_id: str) -> dict[str
 
 
 def not_found_text(group_id: str, group_type: str, *, exists: bool) -> str:
-    """Return Kafka's text for GROUP_ID_NOT_FOUND, which has the same code for both cases."""
+    """Return Kafka's GROUP_ID_NOT_FOUND message for a missing group or one of the wrong type."""
     problem = f"is not a {group_type} group" if exists else "not found"
     return f"Group {group_id} {problem}."
 

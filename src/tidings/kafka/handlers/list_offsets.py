@@ -4,8 +4,9 @@ Negative timestamps are special: -1 is the end, -2 the start, -3 the record with
 timestamp, and -4 the start of the local log (here: the whole log). -5 is the end of the tiered
 data, and -6 the first offset pending upload (here: none).
 
-v0 returns a list of offsets from which no record since the timestamp is missed. Kafka lists segment
-starts. Here the list has the exact offset, or the end if all records are older.
+v0 returns a list of offsets from which a consumer can read without missing any record at or after
+the timestamp. Kafka lists segment starts. Here the list has the exact offset, or the end if all
+records are older.
 
 Since v2 a request has an isolation level. For `read_committed`, a partition ends at the last stable
 offset.

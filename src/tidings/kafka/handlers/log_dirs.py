@@ -5,7 +5,7 @@ DescribeLogDirs v0 to v5
     v4  total and usable bytes of the disk; always unknown here (KIP-827)
     v5  whether the log dir is cordoned; it never is (KIP-1066)
 
-AlterReplicaLogDirs v1 to v2 accepts only the log dir in which partitions are.
+AlterReplicaLogDirs v1 to v2 accepts only moves to the current log dir.
 """
 
 from collections.abc import AsyncIterator, Iterable

@@ -115,7 +115,7 @@ class _Topics:
         self._known = broker.encoded_topics.seen_from(self._view())
 
     async def row(self, name: str, topic: Topic) -> Row:
-        """Return a topic that exists and that the client may see."""
+        """Return the row of an existing topic that the client may describe."""
         if self._wants_operations:
             operations = topic_operations(self._context, name)
             return {**self._values(name, topic), **_operations(operations)}

@@ -53,13 +53,13 @@ offset.metadata.max.bytes counts the UTF-16 code units of a Java string.
 """
 
 NO_OFFSET = {"committed_offset": -1, "committed_leader_epoch": -1, "metadata": ""}
-"""The offset in the response for a partition without a committed one."""
+"""The response fields for a partition without a committed offset."""
 
 _BEFORE_EPOCHS = {
     ErrorCode.group_id_not_found: ErrorCode.illegal_generation,
     ErrorCode.stale_member_epoch: ErrorCode.unsupported_version,
 }
-"""Codes for clients that do not know member epochs."""
+"""Replacement error codes for clients that predate member epochs."""
 
 Codes = dict[TopicPartition, ErrorCode]
 
@@ -98,11 +98,11 @@ class OffsetsToCommit(NamedTuple):
     """The offsets in a request."""
 
     refused: Codes
-    """The errors of partitions, each checked individually."""
+    """The error code of each rejected partition."""
     offsets: dict[TopicPartition, Offset]
     """The offsets of the valid partitions."""
     details: dict[TopicPartition, tuple[int, str]]
-    """Their leader epochs and metadata."""
+    """The leader epoch and metadata of each valid partition."""
 
 
 async def offsets_to_commit(

@@ -1,4 +1,4 @@
-"""Batches that wait for their append without a task: those of a Produce request, or of a round."""
+"""Tracks the pending append of a Produce request or a produce round, without a task."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -62,8 +62,8 @@ class PendingAppend(Generic[T]):
     async def wait(self) -> T:
         """Wait for the response.
 
-        Cancelling the caller stops the wait; the append may still happen. The brokers of tests use
-        this, to delay a response or to replace it.
+        Cancelling the caller stops the wait; the append may still happen. Test brokers use this
+        method to delay or replace a response.
 
         Raises:
             InvalidRequest: See `answer`.
@@ -85,7 +85,7 @@ class PendingAppend(Generic[T]):
     def give_up(self) -> None:
         """See `Expirable`. Batches that have not been published yet are dropped.
 
-        Batches of an idempotent producer are kept: without them its later batches, which have not
+        Batches of an idempotent producer are kept: otherwise its later batches, which have not
         timed out, would be out of order. Some clients then begin a new epoch and send stored
         records again.
         """
@@ -97,8 +97,8 @@ class PendingAppend(Generic[T]):
     def recall(self) -> None:
         """See `Expirable`. Batches that have not been published yet are dropped.
 
-        Otherwise they would be stored twice. Those of idempotent producers are kept, because the
-        second copy is recognized.
+        Otherwise a client's retry would store them twice. Batches from idempotent producers are
+        kept, because their duplicates are detected.
         """
         if not self.results.done() and not any(batch.producer for batch in self._batches):
             self._failure = Indeterminate(f"{TAKEN_OVER}; it may be appended still")
@@ -111,7 +111,7 @@ class PendingAppend(Generic[T]):
         """Return the response. `results` must be done.
 
         Raises:
-            InvalidRequest: There is none; see the function that makes the response.
+            InvalidRequest: Raised by `answer_of` if there is no response to send.
         """
         self._bucket.pop(self, None)
         return self._answer_of(self._outcomes())

@@ -1,9 +1,9 @@
 """Produce (versions 3 to 13): checks the batches of a request and appends them together.
 
 Each batch can be refused individually. `begin` does all checks before the first await, so requests
-are appended in their order, on which idempotent producers with several requests in flight depend.
-`tidings.kafka.handlers.produce_large` handles requests that would hold the event loop for long.
-Most requests never come here: see `tidings.kafka.server.produce_rounds`.
+are appended in arrival order. Idempotent producers with several requests in flight rely on this.
+`tidings.kafka.handlers.produce_large` handles requests that would block the event loop too long.
+Most requests bypass this module: see `tidings.kafka.server.produce_rounds`.
 
 v5: log start offset. v8: the refused records and an error message. v13: topic ids.
 """
@@ -60,7 +60,7 @@ With -1 and 1, a record is on disk before it is acknowledged.
 """
 
 TIMEOUT_S_MIN = 1.0
-"""Shorter timeouts are raised to this one, because they are meant for replicas."""
+"""The minimum append timeout. Clients intend their timeout only for the wait for replicas."""
 
 BYTES_ON_LOOP_MAX = 2 * 1024 * 1024
 """A request with more decompressed record bytes would block the event loop for too long."""
@@ -69,7 +69,7 @@ PARTITIONS_ON_LOOP_MAX = 200
 """A request with more partitions would block the event loop for too long."""
 
 TRANSACTIONAL_ID_BYTES_PER_ENTRY = 512 * 1024
-"""Half of an entry. A transactional id may have 32 KiB."""
+"""The space for repeated transactional ids (up to 32 KiB each): half of an entry."""
 
 JOINS_FROM = 12
 """The first version that adds its partitions to the transaction (KIP-890)."""
@@ -122,14 +122,14 @@ class Item(NamedTuple):
 def begin(
     broker: Broker, context: Context, request: Entity, respond: Callable[[Encoded | None], T]
 ) -> PendingAppend[T]:
-    """Begin to append record batches; `respond` makes the response from the body.
+    """Start appending record batches; `respond` builds the response from the body.
 
     Raises:
-        TooSlowForLoop: Nothing was appended; `produce_large` can do it.
+        TooSlowForLoop: Nothing was appended; use `produce_large` instead.
 
-    To ask for the response raises:
-        InvalidRequest: No response is wanted (acks=0), and something was not appended: only a
-            closed connection tells the producer.
+    Retrieving the response raises:
+        InvalidRequest: A batch was not appended and acks=0, so closing the connection is the only
+            way to notify the producer.
     """
     items = _check(broker, context, request)
 
@@ -217,7 +217,7 @@ def wanted(broker: Broker, context: Context, request: Entity) -> Iterator[Wanted
 def note_refused(
     broker: Broker, topic: NamedTopic, data: Entity, *, may_skip: bool = False
 ) -> None:
-    """Tell the log about a batch that does not reach it, so that no later one overtakes it (R5)."""
+    """Report a rejected batch to the log, so that no later batch overtakes it (R5)."""
     records = data.records or b""
     if len(records) >= HEADER_BYTES:
         header = read_header(records)
@@ -230,7 +230,7 @@ def note_refused(
 def judged(
     broker: Broker, context: Context, request: Entity, records: Wanted, outcome: Accepted | Refusal
 ) -> Item:
-    """Return the outcome for a batch that its topic has accepted or refused."""
+    """Return a batch's final outcome, given the result of its topic-level validation."""
     if isinstance(outcome, Accepted):
         if outcome.header.is_transactional:
             outcome = _refuse_transaction(context, request) or outcome
@@ -262,7 +262,7 @@ def _refuse_all(request: Entity) -> Refusal | None:
 
 
 def new_batches(context: Context, request: Entity, items: Iterable[Item]) -> list[NewBatch]:
-    """Return the accepted batches, as the log takes them."""
+    """Convert the accepted items to batches for the log."""
     joins = context.api_version >= JOINS_FROM
     return [
         _new_batch(item, item.outcome, request.transactional_id, joins=joins)
@@ -346,7 +346,7 @@ def result_of(
 
 
 def raise_unless_all_appended(results: Iterable[ProducedPartition]) -> None:
-    """Raise InvalidRequest if something was not appended."""
+    """Raise InvalidRequest if any batch was not appended."""
     for partition in results:
         if partition.error_code != ErrorCode.none:
             raise InvalidRequest(

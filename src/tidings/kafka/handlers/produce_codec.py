@@ -1,8 +1,8 @@
-"""Turns a usual Produce request into appends, and their offsets into its response.
+"""Decodes a typical Produce request into appends, and encodes its response.
 
-A request is usual if it wants a response and all its batches are valid and stored unchanged.
-`tidings.kafka.handlers.produce` handles all others. `_produce.c` does the work if there was a
-compiler when Tidings was installed. Otherwise the Python code here does, with the same results.
+A request is *usual* if it expects a response and all its batches are valid and stored unchanged.
+`tidings.kafka.handlers.produce` handles all others. `_produce.c` does the work if a compiler was
+available at install time. Otherwise the equivalent Python code in this module is used.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -30,17 +30,17 @@ from tidings.protocol.wire.produce_response import (
 from tidings.types import TopicPartition
 
 VERSIONS: Final = range(3, 14)
-"""The versions of Produce that are read here. `_produce.c` has the same."""
+"""The Produce versions that this module decodes. Must match `_produce.c`."""
 
 _NATIVE_VERSION: Final = 1
-"""The version of `_produce.c` that belongs to this module."""
+"""The version of `_produce.c` that this module requires."""
 
 _WANTS_RESPONSE: Final = (-1, 1)
-"""Values of `acks`."""
+"""The `acks` values that require a response."""
 
 
 class TopicPlan(NamedTuple):
-    """What a topic accepts from one client. `_produce.c` reads the fields by position."""
+    """A topic's append rules for one client. `_produce.c` reads the fields by position."""
 
     name: str
     topic_id: bytes
@@ -54,7 +54,7 @@ class TopicPlan(NamedTuple):
 
 
 Plans = Mapping[str | bytes, TopicPlan | None]
-"""By a topic's name or id; None if the topic is missing or the client may not write to it."""
+"""Plans by topic name or id; None if the topic is missing or the client may not write to it."""
 
 
 class UsualProduce(msgspec.Struct, frozen=True, gc=False):
@@ -70,7 +70,7 @@ class UsualProduce(msgspec.Struct, frozen=True, gc=False):
 
 
 def read_in_python(frame: bytes | memoryview, plans: Plans, /) -> UsualProduce | None:
-    """Return a usual Produce request, given without its size; None for any other bytes.
+    """Decode a usual Produce request, without its size prefix; return None for anything else.
 
     Raises:
         TooSlowForLoop: From `TopicPlan.accept`.
@@ -120,7 +120,7 @@ def respond_in_python(
 ) -> bytes | None:
     """Return the whole response, size included; None unless every batch has an offset.
 
-    The outcomes of the request's batches begin at `start`. `partitions` are those of the state.
+    The outcomes of the request's batches begin at `start`. `partitions` is from the folded state.
     """
     results = []
     for position, append in enumerate(request.appends, start):
@@ -174,4 +174,4 @@ def _fastest() -> tuple[Read, Respond]:
 
 
 read, respond = _fastest()
-"""The compiled functions if they exist. The compiled `read` also declines tagged fields."""
+"""The compiled functions if they exist. The compiled `read` also returns None for tagged fields."""

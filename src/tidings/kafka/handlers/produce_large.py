@@ -1,7 +1,7 @@
-"""Produce requests of any size, without holding the event loop for long.
+"""Handles Produce requests of any size without blocking the event loop for long.
 
 Batches are decompressed and checked on other threads, and appended in parts. Until the last part
-has its place in the order, the connection begins no other request.
+is queued in the log, the connection starts no other request.
 """
 
 from collections.abc import Iterator, Sequence
@@ -32,7 +32,7 @@ from tidings.protocol.wire.schema import Entity
 from tidings.topics.append_rules import Accepted, Room, TooSlowForLoop, accept
 
 BATCHES_PER_PART = 50
-"""Batches that are checked and appended together."""
+"""The maximum number of batches that are validated and appended together."""
 
 DECOMPRESSED_RATIO_MAX = 100
 """The decompressed size of a request is limited to this multiple of its size, or to

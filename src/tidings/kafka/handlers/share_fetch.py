@@ -31,7 +31,7 @@ _NO_RECORDS = FetchedShare()
 _NO_LEADER = {"leader_id": -1, "leader_epoch": -1}
 
 Acknowledgements = dict[TopicIdPartition, list[Acknowledgement] | None]
-"""By partition; None for invalid acknowledgements."""
+"""Acknowledgements by partition; None if a partition's acknowledgements are invalid."""
 
 
 async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
@@ -211,7 +211,7 @@ async def _answer(
     outcomes: Mapping[TopicIdPartition, ErrorCode] | None = None,
     handed: Mapping[TopicIdPartition, FetchedShare] | None = None,
 ) -> dict[str, Any]:
-    """Build the response to either API. The encoder omits fields that it does not have."""
+    """Build the response to either API. The encoder omits fields that the API lacks."""
     acknowledgements, got = outcomes or {}, handed or {}
     topics: dict[bytes, list[dict[str, Any]]] = {}
     leaders: dict[int, None] = {}

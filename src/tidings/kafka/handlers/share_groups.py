@@ -225,7 +225,7 @@ async def _check_group(broker: Broker, group_id: str, *, may_be_new: bool = Fals
 async def alter_share_group_offsets(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
-    """Set the start offsets of a group without members, which may be new."""
+    """Set the start offsets of an empty share group, creating the group if needed."""
     try:
         _check_right(context, READ_GROUP, request.group_id)
         await _check_group(broker, request.group_id, may_be_new=True)
@@ -294,7 +294,7 @@ async def _altered(
 async def delete_share_group_offsets(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
-    """Delete the state of topics for a group without members."""
+    """Delete an empty share group's state for the requested topics."""
     try:
         _check_right(context, DELETE_GROUP, request.group_id)
         await _check_group(broker, request.group_id)

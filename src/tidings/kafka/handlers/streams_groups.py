@@ -1,9 +1,9 @@
-"""StreamsGroupHeartbeat v0, StreamsGroupDescribe v0: groups of Kafka Streams (KIP-1071).
+"""StreamsGroupHeartbeat v0, StreamsGroupDescribe v0: Kafka Streams groups (KIP-1071).
 
-`tidings.core.membership.streams_group` decides; this module has the fields. The broker creates the
-internal topics of an application before it answers, so that members get tasks at once.
+`tidings.core.membership.streams_group` has the rules; this module maps the fields. The broker
+creates the internal topics of an application before it responds, so that members get tasks at once.
 
-As in Kafka 4.2, there are no static members, sources by regular expression or warm-up tasks, and
+As in Kafka 4.2, there are no static members, regular-expression sources or warm-up tasks, and
 the topology of a group cannot change.
 """
 
@@ -121,7 +121,7 @@ def _check_fields(request: Entity) -> None:
     """Check the fields of a heartbeat.
 
     Raises:
-        Refused: One is invalid.
+        Refused: A field is invalid.
     """
     joins = request.member_epoch == JOINS
     tasks = (request.active_tasks, request.standby_tasks, request.warmup_tasks)
@@ -262,7 +262,7 @@ async def _find(
     """Return a streams group.
 
     Raises:
-        Refused: There is none, or the client may not describe it.
+        Refused: The group does not exist, or the client may not describe it.
     """
     check_right(context, DESCRIBE_GROUP, group_id)
     if not group_id:

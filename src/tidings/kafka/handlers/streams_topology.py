@@ -1,4 +1,4 @@
-"""Topologies of Kafka Streams applications in requests and responses."""
+"""Decodes and encodes Kafka Streams topologies."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
@@ -29,7 +29,7 @@ def read_topology(context: Context, topology: Entity) -> Topology:
     """Return a request's topology in canonical order, so that equal topologies compare equal.
 
     Raises:
-        Refused: It is invalid, or has topics that the client may not describe.
+        Refused: The topology is invalid, or has topics that the client may not describe.
     """
     parts = sorted(map(_subtopology, topology.subtopologies), key=lambda each: each.subtopology_id)
     for one, other in pairwise(parts):

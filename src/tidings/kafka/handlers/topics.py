@@ -3,8 +3,8 @@
 The topics of one request are independent: one may be refused while others are created.
 
 The stores replicate every record, and any broker serves any partition. The replication
-factor is the number of brokers that clients see for each partition. Its limits are those of a Kafka
-cluster with as many brokers.
+factor is the number of brokers that clients see for each partition. It has the same limits as in a
+Kafka cluster of the same size.
 
 CreateTopics
     v1  requests that only validate, and error messages
@@ -266,7 +266,7 @@ def _assigned(broker: Broker, topic: Entity) -> tuple[int, int]:
 
 
 def _check_assignment(broker: Broker, broker_ids: Sequence[int], factor: int) -> None:
-    """Check that an assignment lists existing brokers, and matches the replication factor."""
+    """Check that an assignment lists existing brokers and matches the replication factor."""
     check_brokers(broker, broker_ids)
     if len(broker_ids) != factor:
         raise Refused(

@@ -4,8 +4,8 @@ ListTransactions
     v1  a filter for the minimum duration of open transactions (KIP-994)
     v2  a pattern for transactional ids (KIP-1152)
 
-Each broker lists only the transactional ids for which it is preferred, because clients query all
-brokers. The console queries only its own broker.
+Each broker lists only the transactional ids for which it is the preferred coordinator, because
+clients query all brokers. The console queries only its own broker.
 """
 
 from collections.abc import Callable

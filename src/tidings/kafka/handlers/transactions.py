@@ -17,8 +17,8 @@ EndTxn v0 to v5
     v2  PRODUCER_FENCED, as above
     v5  the response has the producer id and epoch for the next transaction
 
-WriteTxnMarkers v1 and v2: Kafka's brokers send it to each other, and its tools to abort a
-transaction.
+WriteTxnMarkers v1 and v2: in Kafka, brokers send this request to each other, and admin tools send
+it to abort a transaction.
 """
 
 from collections.abc import Iterator, Sequence
@@ -236,7 +236,7 @@ _ABORTABLE_FROM = 4
 
 
 async def txn_offset_commit(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Commit offsets with a transaction: they take effect when it is committed."""
+    """Commit offsets in a transaction. They take effect when the transaction commits."""
     refusal = _refuse_offsets(context, request)
     if refusal is None and not request.group_id:
         refusal = ErrorCode.invalid_group_id

@@ -27,7 +27,7 @@ class AppendMetrics:
         self._bytes = 0
 
     def observe(self, _slot: Slot, entry: Entry, applied: list[Applied]) -> None:
-        """Count what an entry appended."""
+        """Count the batches, records and bytes that an entry appended."""
         if node_of(entry.publisher) != self._node_id:
             return
         batches = records = size_bytes = 0

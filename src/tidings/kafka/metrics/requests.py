@@ -41,7 +41,7 @@ class _Counts:
 
 
 class _CountedWork:
-    """Wraps a request without a task, and counts it when it completes."""
+    """Wraps a request that runs without a task, and counts it when it completes."""
 
     __slots__ = ("_asked", "_begun", "_begun_s", "_now_s", "results")
 
@@ -185,5 +185,5 @@ class RequestMetrics:
 
 
 def kafka_name(module: str) -> str:
-    """Return Kafka's name of an API, such as OffsetCommit, from kio's."""
+    """Convert a kio module name to the Kafka API name, such as OffsetCommit."""
     return "".join(word.capitalize() for word in module.split("_"))

@@ -1,4 +1,4 @@
-"""Puts metrics around a broker, and serves them."""
+"""Instruments a broker and serves its metrics."""
 
 import asyncio
 import socket
@@ -27,11 +27,11 @@ from tidings.web.prometheus import CONTENT_TYPE, render
 from tidings.web.supervision import supervised
 
 READY_PATIENCE_S = 2.0
-"""How long the order store may take to answer for the broker to be ready."""
+"""The timeout for the order store in a readiness check."""
 
 
 class Metrics:
-    """The counters around a broker's parts. They are made before the broker."""
+    """A broker's request and store metrics, which are created before the broker."""
 
     def __init__(self) -> None:
         self.requests = RequestMetrics(time.perf_counter)
@@ -48,10 +48,10 @@ class Metrics:
     ) -> AsyncIterator[WebAddress]:
         """Serve the metrics until the block ends; yield the address.
 
-        If clients have to authenticate, other machines need a user with the right to describe the
-        cluster, and HTTPS if the broker has a certificate.
+        If clients have to authenticate, remote access requires a user who may describe the cluster.
+        It also requires HTTPS if the broker has a certificate.
 
-        A shared blob store is probed through `blobs`, without counting.
+        A shared blob store is probed through `blobs`; the probes are not counted.
         """
         probe = BlobProbe(blobs, self.stores) if around.known else None
         appends = AppendMetrics(around.peers.node_id)
@@ -87,7 +87,7 @@ class Metrics:
 
 
 async def _begin(log: Log, appends: AppendMetrics) -> None:
-    """Count entries from now on, not those read at the start."""
+    """Start counting entries after recovery, so that replayed entries are excluded."""
     await log.wait_until_recovered()
     log.journal.observers.append(appends.observe)
 

@@ -1,4 +1,4 @@
-"""Metrics of a broker's current state. They are read at a scrape and cost nothing otherwise."""
+"""Metrics of a broker's current state. They are computed only at scrape time."""
 
 import mmap
 import time
@@ -15,7 +15,7 @@ from tidings.types import Offset, TopicPartition
 from tidings.web.prometheus import Family, Sample
 
 SERIES_MAX = 10_000
-"""The most partitions with metrics of their own, and the most partitions of groups."""
+"""The maximum number of series in each per-partition or per-group-partition metric."""
 
 
 def families(broker: Broker, connections: Connections) -> Iterator[Family]:
@@ -140,7 +140,7 @@ def _groups(broker: Broker) -> Iterator[Family]:
 
 
 def _lag(state: State, name: TopicPartition, committed: Offset) -> int:
-    """Return how many records a group still has to read, without deleted ones."""
+    """Return how many records a group still has to read, excluding deleted records."""
     return max(state.end_offset(name) - max(committed, state.log_start_offset(name)), 0)
 
 

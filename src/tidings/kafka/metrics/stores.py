@@ -21,7 +21,7 @@ from tidings.types import Slot
 from tidings.web.prometheus import Family, Histogram, Sample
 
 _ENTRY_BYTES = tuple(256.0 * 4**power for power in range(8))
-"""Upper bounds, from 256 bytes to 4 MiB."""
+"""The bucket bounds for entry sizes, from 256 bytes to 4 MiB."""
 
 
 class StoreMetrics:

@@ -35,7 +35,7 @@ class Session(NamedTuple):
     user: str
     began_s: float
     ends_s: float | None
-    """Loop time; None: the session does not end."""
+    """The expiry in loop time; None if the session never expires."""
 
 
 def _checker(settings: TokenSettings, clock: Clock) -> "TokenChecker":
@@ -76,7 +76,7 @@ class Authenticator:
             self.mechanisms = (*settings.mechanisms, OAUTHBEARER)
 
     async def prepare(self) -> None:
-        """Create the initial users that have never been stored. Logins wait while this works."""
+        """Create any initial users that were never stored. Logins wait unless storing fails."""
         await self._log.wait_until_recovered()
         for is_there in (False, True):
             # Missing users come first, because logins wait for them.
@@ -126,7 +126,7 @@ class Authenticator:
         return ScramExchange(Scram(mechanism), self._users.find, self._rng.randbytes(NONCE_BYTES))
 
     def close(self) -> None:
-        """Cancel work that waits for a thread."""
+        """Cancel the work that is queued for worker threads."""
         self._passwords.close()
         if self._tokens is not None:
             self._tokens.close()

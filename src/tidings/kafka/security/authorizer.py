@@ -130,7 +130,7 @@ class Authorizer:
         return self._acls.operations(client, resource_type, name, without_acl=self._without_acl)
 
     def _renew(self) -> None:
-        """Read the ACLs from the shared documents again, if one has changed."""
+        """Reload the ACLs if any ACL document has changed."""
         shared = self._log.state.shared
         if shared is self._shared and shared.version_of(DOCUMENTS) == self._version:
             return

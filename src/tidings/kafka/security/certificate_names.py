@@ -1,8 +1,8 @@
-"""Derives a client's user from its certificate, by `ssl.principal.mapping.rules`.
+"""Derives a user name from a client certificate, using `ssl.principal.mapping.rules`.
 
 Distinguished names are written as in Java (RFC 2253), the last part first:
-`CN=bob,OU=it,O=Example`. Java writes the number of attributes that RFC 2253 does not name, and the
-encoded value: `2.5.4.4=#0c054164616d73`.
+`CN=bob,OU=it,O=Example`. For an attribute that RFC 2253 does not name, Java writes the OID and the
+hex-encoded value: `2.5.4.4=#0c054164616d73`.
 
 Rules are separated by commas, and the first that matches the whole name wins:
 
@@ -36,7 +36,7 @@ _TEXTS = (0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1E)
 and BMPString. It decodes all of them as UTF-8."""
 
 _VERSION = 0xA0
-"""The type of the first field of a certificate, which old ones lack."""
+"""The DER tag of a certificate's version field, which old certificates omit."""
 
 _BEFORE_SUBJECT = 4
 """The number of fields between version and subject: serial, algorithm, issuer and validity."""
@@ -60,7 +60,7 @@ def distinguished_name(certificate: bytes) -> str:
     """Return the subject of a DER-encoded certificate.
 
     Raises:
-        ValueError: It is not a certificate.
+        ValueError: The data is not a certificate.
     """
     (whole,) = _values(certificate)
     fields = list(_values(next(_values(whole.content)).content))
@@ -114,7 +114,7 @@ def _number(content: bytes) -> str:
 class _Rule(NamedTuple):
     pattern: re.Pattern[str]
     replacement: str
-    """With group references in the syntax of `re`."""
+    """The replacement template, with group references in `re` syntax."""
     fold: Callable[[str], str]
 
 
@@ -135,7 +135,7 @@ class MappingRules:
             raise InvalidRequest("At least one rule is required. DEFAULT uses the full subject.")
 
     def user_of(self, name: str) -> str | None:
-        """Return the user with this distinguished name; None if no rule matches it."""
+        """Map a distinguished name to a user name; return None if no rule matches."""
         for rule in self._rules:
             match = rule.pattern.fullmatch(name)
             if match is not None:
@@ -169,7 +169,7 @@ def _read(text: str) -> Iterable[_Rule]:
 
 
 def _reference(match: re.Match[str]) -> str:
-    """Return a reference in the syntax of `re`, or an escaped character."""
+    """Translate a group reference or an escaped character to `re` syntax."""
     if match[2] is None and not match[0].startswith("\\"):
         return rf"\g<{match[1]}>"
     character = match[0][1:]

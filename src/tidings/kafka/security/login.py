@@ -1,7 +1,7 @@
 """Handles the SASL requests of a connection.
 
 SaslHandshake names a mechanism, and SaslAuthenticate carries the messages of its exchange. A client
-whose login expires does this again before that time (KIP-368).
+whose login expires re-authenticates before the expiry (KIP-368).
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from tidings.protocol.login.exchange import Accepted, Exchange, LoginRefused
 from tidings.protocol.login.plain import PLAIN
 
 Body = Mapping[str, Any]
-"""The body of a response, by kio's names."""
+"""A response body, keyed by kio's field names."""
 
 
 class Reply(NamedTuple):

@@ -1,8 +1,8 @@
 """Checks passwords against the credentials in the journal.
 
-This takes some milliseconds on a thread. The digest of a correct password is cached until the
-password changes, so that frequent logins and page requests cost little. The digest has a key that
-only this process knows.
+A check takes a few milliseconds on a worker thread. The digest of a correct password is cached
+until the password changes, so that frequent logins and page requests cost little. The digest is an
+HMAC whose key only this process knows.
 """
 
 import asyncio
@@ -56,5 +56,5 @@ class Passwords:
         return True
 
     def close(self) -> None:
-        """Cancel work that waits for the thread."""
+        """Cancel the checks that are queued for the worker thread."""
         self._thread.shutdown(wait=False, cancel_futures=True)

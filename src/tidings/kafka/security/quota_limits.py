@@ -20,14 +20,14 @@ IP = "ip"
 
 
 class Limit(StrEnum):
-    """Kinds of limits, by Kafka's names."""
+    """The quota types. The values are Kafka's config names."""
 
     PRODUCED_BYTES = "producer_byte_rate"
     """Bytes of Produce requests per second."""
     FETCHED_BYTES = "consumer_byte_rate"
     """Bytes of Fetch responses per second."""
     BUSY_TIME = "request_percentage"
-    """The share of the broker's time for a client's requests, in percent."""
+    """The percentage of the broker's time that a client's requests may use."""
     PARTITIONS = "controller_mutation_rate"
     """Partitions that are created or deleted per second."""
     CONNECTIONS = "connection_creation_rate"
@@ -38,7 +38,7 @@ _OF_IP = (Limit.CONNECTIONS,)
 _WHOLE = (Limit.PRODUCED_BYTES, Limit.FETCHED_BYTES, Limit.CONNECTIONS)
 
 Entity = tuple[tuple[str, str | None], ...]
-"""The owner of a limit: types and names, in alphabetic order; the name None is the default."""
+"""A quota entity: (type, name) pairs sorted by type. A name of None means the default."""
 
 Values = dict[Limit, float]
 
@@ -83,10 +83,10 @@ def limit_of(entity: Entity, name: str, value: float | None) -> Limit:
 
 
 Owner = tuple[str | None, str | None]
-"""The clients that share a limit: those of a user, of a client id, or of both."""
+"""The (user, client id) whose clients share a limit. None matches any value."""
 
 _DEFAULT = ""
-"""The default name in keys, where None means that the type does not matter."""
+"""Stands for the default entity in index keys, where None means that the type is absent."""
 
 
 class Limits:
@@ -101,7 +101,7 @@ class Limits:
             for limit, value in limits.items():
                 self._of[(limit, *place)] = value
         self.known = frozenset(limit for limits in values.values() for limit in limits)
-        """All kinds with at least one limit."""
+        """The quota types for which at least one limit is set."""
         # Users with limits; _DEFAULT if there are limits for all users.
         self._users = frozenset(
             dict(entity).get(USER) or _DEFAULT for entity in values if entity[0][0] != IP
@@ -111,7 +111,7 @@ class Limits:
         return iter(self._values.items())
 
     def concerns(self, user: str) -> bool:
-        """Whether requests of a user may have to be counted."""
+        """Whether any quota may apply to a user's requests."""
         return _DEFAULT in self._users or user in self._users
 
     def of(self, entity: Entity) -> Values:
@@ -149,7 +149,7 @@ class Limits:
 # Storing ----------------------------------------------------------------------------------------
 
 DOCUMENTS = "quota/"
-"""The prefix of the documents' names. Each holds the limits of one entity."""
+"""The document name prefix. Each document holds one entity's limits."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(tuple[Entity, Values]).decode
@@ -161,10 +161,10 @@ def document_name(entity: Entity) -> str:
 
 
 def document_content(entity: Entity, values: Values) -> bytes | None:
-    """Return the content of that document; None if it is not needed."""
+    """Encode an entity's limits as a document; return None if there are no limits."""
     return _encode((entity, values)) if values else None
 
 
 def read_document(content: bytes) -> tuple[Entity, Values]:
-    """Return an entity and its limits."""
+    """Decode a document into an entity and its limits."""
     return _decode(content)

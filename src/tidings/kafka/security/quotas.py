@@ -32,7 +32,7 @@ CLIENT_ID_MAX = 256
 
 
 class Purse:
-    """A token bucket for one or several clients. It holds at most `WINDOW_S` of the rate."""
+    """A token bucket for one or several clients. It holds at most `WINDOW_S` seconds of quota."""
 
     __slots__ = ("_spent_until_s",)
 
@@ -48,7 +48,7 @@ class Purse:
 
 
 class Quotas:
-    """The limits of all clients, and their use of this broker."""
+    """Tracks each client's usage of this broker against its quotas."""
 
     def __init__(self, log: Log, now_s: Callable[[], float]) -> None:
         """`now_s` is a monotonic clock."""

@@ -134,4 +134,4 @@ NEEDED: dict[str, tuple[Right, ...]] = {
     "alter_share_group_offsets": (READ_GROUP, READ_TOPIC),
     "delete_share_group_offsets": (DELETE_GROUP, READ_TOPIC),
 }
-"""By kio's names of the APIs. Where several are named, docs/security.md says which is for what."""
+"""The rights by kio API name. If an API has several, docs/acls.md says when each applies."""

@@ -57,16 +57,16 @@ _MESSAGE = re.compile(
 
 
 def require_joserfc() -> None:
-    """Check that the library is installed.
+    """Check that joserfc is installed.
 
     Raises:
-        InvalidRequest: It is not; the message says how to install it.
+        InvalidRequest: joserfc is missing; the message says how to install it.
     """
     extras.OAUTH.require("SASL/OAUTHBEARER")
 
 
 class TokenChecker:
-    """Checks tokens."""
+    """Verifies JSON Web Tokens against the provider's key set."""
 
     def __init__(self, settings: TokenSettings, now_ms: Callable[[], int]) -> None:
         """`now_ms` is the wall clock."""
@@ -87,7 +87,7 @@ class TokenChecker:
             logger.warning("users cannot log in with tokens yet: %s", refusal)
 
     def begin(self) -> "TokenExchange":
-        """Return a new login."""
+        """Start a new OAUTHBEARER exchange."""
         return TokenExchange(self)
 
     def close(self) -> None:
@@ -95,10 +95,10 @@ class TokenChecker:
         self._thread.shutdown(wait=False, cancel_futures=True)
 
     async def check(self, token: str) -> Accepted:
-        """Return the user of a token, and how long it is valid.
+        """Verify a token, and return its user and remaining lifetime.
 
         Raises:
-            LoginRefused: It is not valid.
+            LoginRefused: The token is invalid.
         """
         from joserfc import errors  # noqa: PLC0415 -- an extra
 
@@ -179,7 +179,7 @@ class TokenChecker:
 
 
 def _fitting(keys: "Sequence[Key]", key_id: object) -> "Sequence[Key]":
-    """Return the keys that a token may be signed with; key sets and tokens may leave out the id."""
+    """Return the candidate signing keys for a token. Both keys and tokens may omit the key id."""
     if key_id is None:
         return keys[:KEYS_TRIED_MAX]
     named = [key for key in keys if key.kid == key_id]

@@ -1,6 +1,7 @@
-"""The users with a password. All brokers share them, through the journal.
+"""Users who authenticate with a password. All brokers share them through the journal.
 
-A user is a small document with a credential for each SCRAM mechanism. The journal has no passwords.
+A user is a small document with a credential for each SCRAM mechanism. Passwords themselves are
+never stored.
 """
 
 import logging
@@ -25,7 +26,7 @@ from tidings.protocol.login.scram import (
 logger = logging.getLogger(__name__)
 
 DOCUMENTS = "user/"
-"""The prefix of the documents' names. Each holds one user."""
+"""The document name prefix. Each document holds one user."""
 
 INTRODUCTIONS = "first-user/"
 """The prefix of the documents that mark initial users, so that a user who is deleted later is not
@@ -64,7 +65,7 @@ class Users:
         return sorted(name.removeprefix(DOCUMENTS) for name in shared if name.startswith(DOCUMENTS))
 
     def credentials(self, name: str) -> Credentials:
-        """Return the credentials of a user; none if there is no such user."""
+        """Return a user's credentials, or an empty mapping for an unknown user."""
         document = self._log.state.shared.by_name.get(DOCUMENTS + name)
         return {} if document is None else _decode(document.content)
 
@@ -84,7 +85,7 @@ class Users:
         return scram, self.find(scram, name)
 
     def _usual_shape(self, scram: Scram) -> tuple[int, int]:
-        """Return the size of a salt and the iterations that most users have."""
+        """Return the most common salt size and iteration count among the users."""
         version = self._log.state.shared.version_of(DOCUMENTS)
         if self._shape[0] != version:
             shapes: dict[Scram, Counter[tuple[int, int]]] = {
@@ -159,7 +160,7 @@ def check_name(name: str) -> None:
     """Validate a user name.
 
     Raises:
-        InvalidRequest: It is empty or too long.
+        InvalidRequest: The name is empty or too long.
     """
     if not 0 < len(name) <= NAME_CHARACTERS_MAX:
         raise InvalidRequest(f"a user name must have 1 to {NAME_CHARACTERS_MAX} characters")

@@ -1,20 +1,20 @@
 """Connections: from a socket to a request, and from a response back to the socket.
 
-`server` accepts a client. `connection` reads its requests, starts several at a time where that
-keeps their order, and sends the responses in the order of the requests. `request_handler` decodes a
-request, calls the handler of its API and encodes the response. Usual Produce requests go to
-`produce_rounds` instead, which appends those of all connections together.
+`server` accepts a client. `connection` reads its requests, runs several concurrently where ordering
+allows, and sends the responses in the order of the requests. `request_handler` decodes a request,
+calls the handler of its API and encodes the response. Usual Produce requests go to `produce_rounds`
+instead, which batches their appends across all connections.
 
-- `entrance` receives the clients of listeners with TLS or a login. A client is a `guest` until it
-  has authenticated, and `authentication` answers it. `rejection_log` logs which clients were
-  refused. `secure_listeners` has the certificates that each listener needs.
-- `unsupported` words the error for an API or version that the broker does not support.
-- `user_watch` logs added and deleted users, and ends the connections of deleted ones.
-- `connections` bounds the memory of all connections together.
-- `socket_shutdown` reads the rest from a client's socket and ends the connection.
+- `entrance` accepts clients on TLS and SASL listeners. A client is a `guest` until it
+  has authenticated, and `authentication` handles its requests. `rejection_log` logs which clients
+  were refused. `secure_listeners` has the certificates that each listener needs.
+- `unsupported` builds the error message for an API or version that the broker does not support.
+- `user_watch` logs added and deleted users, and disconnects deleted users.
+- `connections` bounds the total memory of all connections.
+- `socket_shutdown` drains a client's socket and shuts it down.
 - `encrypted_output` sends large responses over TLS in parts.
 - `throttling` delays clients that exceed their quotas.
-- `listeners` opens the listeners, and finds the address that clients get.
-- `process` raises the limit of open files and listens for signals.
+- `listeners` opens the listeners, and determines their advertised addresses.
+- `process` raises the open file limit and handles signals.
 - `runtime` has the clock, the random numbers and the sockets. A simulation replaces them.
 """

@@ -29,7 +29,7 @@ from tidings.protocol.wire.codec import API_VERSIONS_KEY, Buffers, decode
 from tidings.protocol.wire.error_responses import refusing
 
 LOGIN_BYTES_MAX = 64 * 1024
-"""The maximum number of bytes before authentication. The largest tokens need a quarter of it."""
+"""The buffer limit for an unauthenticated client: four times the size of the largest tokens."""
 
 HANDSHAKES_MAX = 3
 """The maximum number of attempts to choose a mechanism."""
@@ -147,7 +147,7 @@ class Renewals:
         return await self._inner.answer(broker, peer, pending, answer_bytes_max)
 
     def _check(self, pending: Pending) -> None:
-        """Raise InvalidRequest if the request needs a session and that has expired."""
+        """Raise InvalidRequest if the session has expired, unless this is a SASL request."""
         if pending.api.key not in (SASL_HANDSHAKE_KEY, SASL_AUTHENTICATE_KEY) and self._has_ended():
             raise InvalidRequest("its login has ended, and it has not renewed it")
 

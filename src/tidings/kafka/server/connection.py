@@ -1,18 +1,17 @@
 """One client's connection: requests in, responses out, in the order of the requests.
 
-Requests begin in their order. Several requests of a pipelined API run at the same time, so that one
-entry of the journal takes many Produce requests of a client. If the broker checks such a request in
-several steps, the next one waits until the first has its place in the order. A request of any other
-API begins when the broker has sent all responses before it. No request begins while the client does
-not read.
+Requests start in arrival order. Requests of a pipelined API run concurrently, so that one journal
+entry can hold many Produce requests from a client. If such a request is validated in several steps,
+the next one waits until the first one's order is fixed. A request of any other API starts only
+after all earlier responses are sent. No request starts while the client is not reading responses.
 
-The broker carries out every request that it has received whole, also if the client closes the
-connection at once: a producer with `acks=0` may send, flush and exit. Then the broker drops only
-requests that change nothing. The others have `DISCONNECTED_TIMEOUT_S` to finish.
+The broker executes every fully received request, even if the client disconnects immediately: a
+producer with `acks=0` may send, flush and exit. After a disconnect, only read-only requests are
+dropped. The others have `DISCONNECTED_TIMEOUT_S` to finish.
 
 A connection holds a bounded number of bytes: waiting requests, requests in progress, the part of
 the next one that has arrived, and responses that the transport has not sent.
-`tidings.kafka.server.connections` bounds all connections together.
+`tidings.kafka.server.connections` bounds the total across all connections.
 """
 
 import asyncio
@@ -64,13 +63,13 @@ class State(IntEnum):
     """The state of a connection. From CLOSING on, it only increases."""
 
     OPEN = 0
-    """It reads requests and sends responses."""
+    """The connection reads requests and sends responses."""
     FULL = 1
     """Reading is paused until memory is available, or until the client's throttle time ends."""
     CLOSING = 2
-    """It reads no more, responds to the pending requests, and then closes."""
+    """Reading has stopped. The connection responds to pending requests and then closes."""
     CUT = 3
-    """It sends nothing more, but finishes the requests that change state."""
+    """Nothing more is sent, but requests that change state still run to completion."""
     LOST = 4
     """Like CUT, after the transport has closed."""
 
@@ -82,7 +81,7 @@ class PendingResponse(msgspec.Struct):
     size_bytes: int
     """The size of the request, including its length prefix."""
     work: asyncio.Task[None] | Begun | None = None
-    """None for a request in a round."""
+    """The task or pending operation for the request; None if it is in a produce round."""
     held_s: float = 0.0
     """How long starting the request blocked the event loop, if it has no task."""
     buffers: Buffers | None = None
@@ -104,8 +103,8 @@ class Connection(asyncio.Protocol):
     ) -> None:
         """Handle requests in `tasks`, and register with `connections`.
 
-        `listener` accepted the client; None: the broker's first. The client has authenticated as
-        `principal`.
+        `listener` accepted the client, and defaults to the broker's first listener. The client has
+        authenticated as `principal`.
         """
         self._broker = broker
         self._request_handler = request_handler
@@ -220,7 +219,8 @@ class Connection(asyncio.Protocol):
     def eof_received(self) -> bool:
         """See `asyncio.Protocol`. A client that has half-closed still gets its responses.
 
-        Requests that wait for something are the exception: most clients that stop sending are gone.
+        Requests that may wait, such as Fetch, are the exception, because most clients that stop
+        sending have disconnected.
         """
         is_encrypted = self._transport.get_extra_info("sslcontext") is not None
         if is_encrypted or not self._slots:
@@ -311,7 +311,7 @@ class Connection(asyncio.Protocol):
         self._finish_if_done()
 
     def go_on(self) -> None:
-        """See `Held`: begin the requests that may begin, and read if there is room."""
+        """See `Held`: start all eligible requests, and resume reading if memory allows."""
         while (
             self._waiting
             and not self._unsent_bytes
@@ -507,7 +507,7 @@ class Connection(asyncio.Protocol):
         self.go_on()
 
     def _release(self, size_bytes: int) -> None:
-        """Stop counting the bytes of a request."""
+        """Release a request's bytes from the memory accounting."""
         self._received_bytes -= size_bytes
         self._connections.release(size_bytes)
 

@@ -1,10 +1,10 @@
 """All connections of a broker, and the memory that they share.
 
-`BrokerSettings.memory_bytes_max` bounds the requests without a response, together with the
-responses that the broker is making or has not sent. Above it, the broker reads from one connection
-only, the *favoured* one, which is in the middle of a request. When that request has arrived whole,
-the broker favours another connection, until all have room again. This avoids a deadlock in which
-every client has sent half a request. The broker disconnects a favoured client that takes too long.
+`BrokerSettings.memory_bytes_max` bounds the total size of in-flight requests and of responses that
+are being built or are unsent. Above the limit, the broker reads only from the *favoured*
+connection, which has a partially received request. Once that request is complete, the broker
+favours another connection, until usage is within the limit again. This avoids a deadlock in which
+every client has sent half a request. A favoured client that takes too long is disconnected.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ class Held(Protocol):
         """The port at which the client reached the broker."""
 
     def is_amid_request(self) -> bool:
-        """Whether only a part of a request has arrived."""
+        """Whether a request has been partially received."""
 
     def go_on(self) -> None:
         """Retry starting requests and reading, because memory may be available now."""
@@ -51,7 +51,7 @@ class Held(Protocol):
         """Return the APIs of the requests in progress."""
 
     def stop(self) -> None:
-        """Read no more, answer the requests that have arrived, and close."""
+        """Stop reading, respond to the requests already received, and close."""
 
     def abort(self) -> None:
         """Close the connection immediately, but finish the fully received requests."""
@@ -91,7 +91,7 @@ class Connections:
         self.guests: Guests | None = None
         """The guests of listeners with TLS or a login, if there are such listeners."""
         self.produce_rounds = ProduceRounds()
-        """Appends the Produce requests of all connections together."""
+        """Batches Produce requests across all connections."""
         self.arrivals = 0
         """The number of clients that have connected since the start."""
         self.is_ending = False
@@ -129,15 +129,15 @@ class Connections:
         return True
 
     def begin(self) -> None:
-        """Begin the requests that waited for the journal to be read."""
+        """Start the requests that were waiting for journal recovery."""
         self.is_ready = True
         for connection in self._all():
             connection.go_on()
 
     def leave(self, connection: Held, held_bytes: int) -> None:
-        """Note that a client has left, and release the bytes that only it needed.
+        """Record a disconnect, and release the bytes that the remaining requests do not need.
 
-        Its requests may go on. Call `remove` when they are done.
+        The client's requests may still be running. Call `remove` when they are done.
         """
         if connection in self._open:
             del self._open[connection]
@@ -148,7 +148,7 @@ class Connections:
         self.release(held_bytes)
 
     def remove(self, connection: Held, held_bytes: int) -> None:
-        """Forget a connection without a client when its last request is done."""
+        """Remove a disconnected client's connection once its last request is done."""
         self._departed.pop(connection, None)
         self.release(held_bytes)
         if not self._open and not self._departed:
@@ -166,7 +166,7 @@ class Connections:
             self._wake()
 
     def may_read(self, connection: Held) -> bool:
-        """Whether this connection may read more. If not, call its `go_on` later."""
+        """Whether this connection may read more. If not, its `go_on` is called later."""
         if connection is self._favoured and not connection.is_amid_request():
             self._end_favour()
         if not self.is_full:
@@ -195,7 +195,7 @@ class Connections:
 
     @property
     def answer_bytes_max(self) -> int:
-        """The size up to which a response should grow: a share of the free memory."""
+        """The recommended maximum response size: a quarter of the free memory."""
         return max(0, self._settings.memory_bytes_max - self._held_bytes) // 4
 
     async def sweep(self) -> None:
@@ -227,7 +227,7 @@ class Connections:
         return [api for connection in self._all() for api in connection.requests_at_work()]
 
     async def drain(self, patience_s: float) -> list[str]:
-        """Answer the requests that have arrived, and close; cancel those that take too long.
+        """Finish received requests and close all connections; cancel requests after the timeout.
 
         Return the APIs of the cancelled requests.
         """

@@ -54,7 +54,7 @@ _REASONS = {
 """Explanations of OpenSSL's reason codes."""
 
 Admit = Callable[[Guest, ListenerSettings, str, Login | None], None]
-"""Admits a guest with its listener and principal, and its login if that must be renewed."""
+"""Admits a guest, given its listener, its principal and, if the session expires, its login."""
 
 
 class Entrance:

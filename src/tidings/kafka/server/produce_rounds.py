@@ -1,4 +1,4 @@
-"""Appends the usual Produce requests of one loop turn together, as a *round*.
+"""Batches the usual Produce requests of one event loop iteration (*turn*) into a *round*.
 
 A round is one request to the log, with one timeout and one completion. A client's rights and a
 topic's configs are looked up once per turn. `tidings.kafka.handlers.produce` handles unusual
@@ -37,16 +37,16 @@ from tidings.topics.names import INTERNAL_TOPICS
 from tidings.types import TopicPartition
 
 ROUND_BYTES_MAX: Final = 96 * 1024
-"""A round ends with the request that exceeds this size, so that it needs no blob."""
+"""A round ends once it exceeds this size, so that its records do not need a blob."""
 
 ROUND_BATCHES_MAX: Final = 500
 """A round also ends at this many batches, so that its responses do not hold the loop for long."""
 
 TRANSACTIONAL_ID_LENGTH_MAX: Final = 128
-"""Requests with a longer id are unusual: each batch repeats it in the entry."""
+"""Requests with a longer transactional id bypass rounds, because each batch repeats the id."""
 
 ZSTD_FROM: Final = 7
-"""Older versions of Produce restrict the compression, which `accept_plain` does not check."""
+"""The first Produce version that allows zstd. `accept_plain` does not check the version."""
 
 _PRODUCE: Final = API_OF_KEY[PRODUCE_KEY]
 _CORRELATION_ID_BYTES: Final = 4
@@ -56,7 +56,7 @@ ObserveRound = Callable[[int, int, int, float], None]
 
 
 class Requester(Protocol):
-    """The connection of a request. Each request gets one of these calls, in their order."""
+    """The connection that sent a request. One method is called per request, in request order."""
 
     def respond(self, ticket: Any, buffers: Buffers, /) -> None:  # noqa: ANN401 -- its own
         """Send the response."""
@@ -66,11 +66,11 @@ class Requester(Protocol):
 
 
 _Member = tuple[UsualProduce, Requester, object, Charging | None]
-"""A request in a round: its connection, its ticket there, and what charges its quotas."""
+"""A request in a round, with its connection, its ticket and its quota `Charging`, if any."""
 
 
 class _Acceptor(msgspec.Struct, frozen=True):
-    """Checks the batches of one client in this turn."""
+    """Validates one client's batches during the current turn."""
 
     broker: Broker
     client: Client
@@ -109,7 +109,7 @@ class _Acceptor(msgspec.Struct, frozen=True):
 
 
 class _Plans(dict[str | bytes, TopicPlan | None]):
-    """What topics accept from one client in this turn, looked up on first use."""
+    """One client's topic plans for the current turn, computed on first use."""
 
     def __init__(self, broker: Broker, peer: Peer, room: Room) -> None:
         self._acceptor = _Acceptor(broker, peer.client, room, broker.clock.now_ms())
@@ -158,7 +158,7 @@ class ProduceRounds:
 
     def __init__(self) -> None:
         self.observe: ObserveRound | None = None
-        """Called for each round that is answered; for the metrics."""
+        """The metrics callback, which is called for each completed round."""
         # All of this belongs to the current turn. Tests may replace the broker between two turns.
         self._broker: Broker | None = None
         self._plans: dict[Client, _Plans] = {}
@@ -223,7 +223,7 @@ class ProduceRounds:
         return True
 
     def _begin_turn(self, broker: Broker) -> bool:
-        """Prepare for the requests of this turn; return False if the broker can have no rounds."""
+        """Start a turn; return False if the broker cannot use rounds right now."""
         if self._broker is not None or broker.brokers.may_count_as_dead:
             return False
         self._broker = broker
@@ -238,7 +238,7 @@ class ProduceRounds:
         self._plans.clear()
 
     def end_round(self) -> None:
-        """Give the requests that have joined so far their place in the log's order."""
+        """Submit the current round to the log, which fixes the order of its requests."""
         current, broker = self._round, self._broker
         if current is None or broker is None:
             return

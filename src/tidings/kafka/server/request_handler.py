@@ -54,7 +54,7 @@ class Peer(NamedTuple):
     client: Client
     listener: Listener
     turn: Turn = Turn()
-    """The turn of the connection's pipelined requests."""
+    """Keeps the connection's pipelined requests in order."""
     is_only_asked: bool = False
     """Whether the client queries only this broker. Listings then include other coordinators' items.
     """
@@ -78,10 +78,10 @@ class Begun(Protocol):
     def answer(self) -> Buffers | None:
         """Return the response; None if the request needs a task after all.
 
-        Called once when `results` is done, also after `cancel`.
+        Called once when `results` is done, even after `cancel`.
 
         Raises:
-            InvalidRequest: There is none.
+            InvalidRequest: The request failed and has no response.
         """
 
     def cancel(self) -> None:
@@ -99,7 +99,7 @@ class RequestHandler(NamedTuple):
     begin: Callable[[Broker, Peer, Pending], Begun | None]
     """Begins a request; returns None if it needs a task."""
     allows_rounds: Callable[[Broker, Peer], bool] = lambda _broker, _peer: False
-    """Whether a client's usual Produce requests may bypass both now, and go to `produce_rounds`."""
+    """Whether a client's usual Produce requests may now skip both and use `produce_rounds`."""
 
 
 def accept(frame: bytes | memoryview, settings: BrokerSettings) -> Pending:
@@ -196,7 +196,7 @@ def begin(broker: Broker, peer: Peer, pending: Pending) -> Begun | None:
 
 
 def has_quotas(broker: Broker, peer: Peer) -> bool:
-    """Whether the requests of a client may have to be charged."""
+    """Whether any quota may apply to a client's requests."""
     limits = broker.quotas.limits
     return bool(limits.known) and limits.concerns(peer.client.user)
 
@@ -239,7 +239,7 @@ REQUEST_HANDLER = RequestHandler(answer, begin, allows_rounds=lambda _broker, _p
 
 
 def _unsupported_version(prefix: Prefix) -> Buffers:
-    """Return the served versions in the form that every client can read (KIP-511)."""
+    """Return the supported versions in a v0 response, which every client can read (KIP-511)."""
     ranges = [(api.key, advertised(api), api.highest) for api in APIS if api.key == prefix.api_key]
     values = api_versions.body(ranges, ErrorCode.unsupported_version)
     body = encode_response("api_versions", 0, values)

@@ -19,9 +19,9 @@ class Runtime:
 
     clock: Clock = field(default_factory=SystemClock)
     rng: random.Random = field(default_factory=random.Random)
-    """For choices that only need an even distribution."""
+    """The generator for choices that need only a uniform distribution."""
     secret_rng: random.Random = field(default_factory=random.SystemRandom)
-    """For ids and keys that must be unique and unguessable."""
+    """The generator for ids and keys that must be unique and unguessable."""
     listen: Callable[[str, int], socket.socket] = listen
     """Binds an address; see `tidings.kafka.server.listeners.listen`."""
     now_s: Callable[[], float] = time.perf_counter

@@ -22,7 +22,7 @@ class Way(NamedTuple):
 
     certificates: Certificates
     rules: MappingRules
-    """Derive a principal from a client's certificate."""
+    """The rules that derive a principal from a client certificate."""
 
 
 def tls_by_listener(settings: BrokerSettings) -> dict[str, Way]:

@@ -104,7 +104,7 @@ class Server:
     def _admit(
         self, guest: "Guest", listener: ListenerSettings, principal: str, login: "Login | None"
     ) -> None:
-        """Hand a guest over to a connection. A guest with a `login` must renew it."""
+        """Hand a guest over to a connection. `login` is given if its session expires."""
         if login is None:
             guest.give_way(self._connection(listener, principal))
             return
@@ -138,8 +138,8 @@ class Server:
     def stop_accepting(self) -> None:
         """Leave new clients in the kernel's accept queue.
 
-        Call this one loop iteration before `stop_listening`: when its server closes, asyncio leaks
-        a connection that it has just accepted.
+        Call this one loop iteration before `stop_listening`: asyncio leaks a newly accepted
+        connection if the server closes in the same iteration.
         """
         loop = asyncio.get_running_loop()
         for listener in self._listeners:

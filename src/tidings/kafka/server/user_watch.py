@@ -1,4 +1,4 @@
-"""Logs changes of users, and disconnects deleted users.
+"""Logs changes to users, and disconnects deleted users.
 
 Every broker does this for its own connections, whichever broker made the change.
 """

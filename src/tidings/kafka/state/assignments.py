@@ -1,7 +1,8 @@
 """The brokers that an operator assigned to a partition.
 
 Any broker can serve any partition, and the stores provide replication. An assignment only directs
-clients: its first live broker is their leader. Assignments are shared by all brokers.
+clients: they see its first live broker as the partition leader. Assignments are shared by all
+brokers.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,7 @@
-"""Time-outs of requests, with one timer for all that expire at about the same time.
+"""Request timeouts. Requests that expire at about the same time share one timer.
 
-Hardly any request ever times out. A timer for each would take a twentieth of the time that a small
-request takes.
+Requests rarely time out, and a timer per request would cost 5% of a small request's processing
+time.
 """
 
 import asyncio
@@ -9,28 +9,28 @@ from functools import cached_property
 from typing import Protocol
 
 STEP_S = 0.25
-"""Time-outs are rounded up to a multiple of this step."""
+"""Timeouts are rounded up to a multiple of this step."""
 
 TIMEOUT_S_MAX = 3600.0
-"""Longer time-outs are cut to this one, which bounds how many timers clients can create."""
+"""The maximum timeout, which bounds the number of timers that clients can create."""
 
 
 class Expirable(Protocol):
-    """Something that can time out."""
+    """A request that can time out."""
 
     def give_up(self) -> None:
-        """Called once, when the time-out has passed."""
+        """Called once, when the timeout expires."""
 
     def recall(self) -> None:
-        """Called when clients may send the same request to another broker, perhaps repeatedly."""
+        """Called, possibly repeatedly, when the client may resend the request to another broker."""
 
 
 TimeoutBucket = dict[Expirable, None]
-"""Everything that expires in the same step. What is done earlier removes itself."""
+"""The requests that expire in the same step. A request that finishes earlier removes itself."""
 
 
 class Deadlines:
-    """All time-outs of a broker."""
+    """A broker's request timeouts."""
 
     def __init__(self) -> None:
         # By the number of the step at whose beginning they expire.
@@ -38,11 +38,11 @@ class Deadlines:
 
     @cached_property
     def loop(self) -> asyncio.AbstractEventLoop:
-        """The running loop. It is kept, because Python 3.11 asks the kernel each time."""
+        """The running loop, cached because Python 3.11 makes a system call for each lookup."""
         return asyncio.get_running_loop()
 
     def join(self, expirable: Expirable, timeout_s: float) -> TimeoutBucket:
-        """Let something expire after a time; return the bucket from which it can remove itself."""
+        """Schedule a request's timeout; return the bucket from which it can remove itself."""
         step = int((self.loop.time() + min(timeout_s, TIMEOUT_S_MAX)) / STEP_S) + 1
         bucket = self._due.get(step)
         if bucket is None:
@@ -52,7 +52,7 @@ class Deadlines:
         return bucket
 
     def recall(self) -> None:
-        """Call `recall` of every request in progress."""
+        """Call `recall` on every in-flight request."""
         for bucket in list(self._due.values()):
             for expirable in list(bucket):
                 expirable.recall()

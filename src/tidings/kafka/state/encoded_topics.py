@@ -20,7 +20,7 @@ class EncodedTopics:
         self._partition_count = 0
 
     def seen_from(self, view: object) -> Known:
-        """Return the cached topics for a view: everything else that the bytes depend on."""
+        """Return the topics cached for `view`, the non-topic state that affects the encoding."""
         known = self._known.get(view)
         if known is None:
             if len(self._known) >= VIEWS_MAX:

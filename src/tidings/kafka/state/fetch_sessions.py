@@ -75,7 +75,7 @@ def name_in_session(topic: NamedTopic, partition: int) -> TopicPartition:
 
 
 class Session:
-    """The partitions of one client, and the state that it last saw of them."""
+    """One client's partitions, and the state of each that was last sent to the client."""
 
     def __init__(self, session_id: int, log: Log, *, has_ids: bool) -> None:
         self.session_id = session_id
@@ -134,13 +134,13 @@ class Session:
         return self.woken(self._due)
 
     async def wait(self) -> Mapping[TopicPartition, None]:
-        """Wait for records; return their partitions, which stay due until `news` finds the end."""
+        """Wait for records; return their partitions, due until `news` finds them fully read."""
         names = await self.watch.wait()
         self._due.update({name: None for name in names if name in self.wanted})
         return names
 
     def woken(self, names: Iterable[TopicPartition]) -> list[Wanted]:
-        """Return those of these partitions that are in the session, by topic."""
+        """Return the given partitions that belong to the session, sorted by topic."""
         return [self.wanted[name] for name in sorted(names) if name in self.wanted]
 
     def news(

@@ -64,7 +64,7 @@ class Held:
 
     @property
     def room_bytes(self) -> int:
-        """How many more bytes the request should hold at most."""
+        """The recommended limit on additional bytes for this request."""
         return self._memory.answer_bytes_max
 
     def __enter__(self) -> "Held":

@@ -1,7 +1,8 @@
 """Gives the visitors of a page the permissions that they would have as Kafka clients.
 
-A visitor on loopback could also connect to any listener, and a remote visitor to those that are
-reachable from there. The page requires the same authentication as those listeners.
+A local visitor could also connect to any Kafka listener, and a remote visitor to any remotely
+reachable one. The page requires the same authentication as the listeners that its visitors can
+reach.
 """
 
 import asyncio
@@ -35,7 +36,7 @@ class WebAddress(NamedTuple):
 
 
 class Protection(NamedTuple):
-    """What `tidings.web.lazy_server.serving` needs besides the application."""
+    """The security arguments for `tidings.web.lazy_server.serving`."""
 
     is_user: IsUser | None = None
     tls: ssl.SSLContext | None = None
@@ -43,9 +44,9 @@ class Protection(NamedTuple):
 
 
 def protection(broker: Broker, host: str, is_right: IsRight) -> Protection:
-    """Return the protection that admits only users, over HTTPS unless the address is loopback.
+    """Return protection that requires a login, and HTTPS unless the address is loopback.
 
-    Without a certificate there is no HTTPS, just as there is no TLS for logins.
+    If the broker has no certificate, plain HTTP is used, just as Kafka logins then use no TLS.
     """
     complaints = RejectionLog()
 

@@ -1,4 +1,4 @@
-"""What a broker serves over HTTP beside its metrics, such as the console: each part on its port."""
+"""Runs a broker's HTTP services (*parts*) other than metrics, such as the console, one per port."""
 
 import errno
 import socket
@@ -17,26 +17,26 @@ from tidings.web.supervision import supervised
 
 
 class WebPart(NamedTuple):
-    """Something that a broker serves over HTTP."""
+    """An HTTP service that a broker hosts."""
 
     name: str
-    """What the broker calls it when it says where it is."""
+    """The service name, which the broker prints with its address."""
     host: str
     port: int
-    """0 takes any that is free."""
+    """The port to listen on; 0 selects a free port."""
     option: str
     """The option that sets the port."""
     application: Callable[[Broker, Sequence[Listening]], MakeApplication]
-    """Given the running broker and its listeners."""
+    """Returns the application factory, given the running broker and its listeners."""
     takes_any_port: bool = False
-    """Whether to take another port if this one is in use, instead of refusing to start."""
+    """Whether to use a free port if this one is in use, instead of refusing to start."""
     body_bytes_max: int = BODY_BYTES_MAX
     names: Sequence[str] = ()
-    """Host names under which browsers get answers, beside localhost and those of the broker."""
+    """Allowed host names, besides localhost and the broker's advertised hosts."""
     beside: Callable[[Broker, WebAddress], Coroutine[None, None, None]] | None = None
     """A background task, given the part's address. It is restarted if it fails."""
     knows_logins: bool = False
-    """Whether the application itself refuses whoever is no user; see `tidings.web.guard.Guard`."""
+    """Whether the application enforces authentication itself; see `tidings.web.guard.Guard`."""
 
 
 class ListeningPart(NamedTuple):
@@ -50,7 +50,7 @@ def listen_for(parts: Sequence[WebPart]) -> Sequence[ListeningPart]:
     """Listen on the addresses of all parts.
 
     Raises:
-        InvalidRequest: An address cannot be used; the text says what to do.
+        InvalidRequest: An address cannot be bound. The message says what to do.
     """
     with ExitStack() as stack:
         found = [ListeningPart(part, stack.enter_context(_listen(part))) for part in parts]
@@ -72,7 +72,7 @@ def _listen(part: WebPart) -> socket.socket:
 async def serving_parts(
     parts: Sequence[ListeningPart], broker: Broker, listeners: Sequence[Listening]
 ) -> AsyncIterator[Mapping[str, WebAddress]]:
-    """Serve parts until the block ends; yield where, by their names.
+    """Serve the parts until the block ends, and yield their addresses by name.
 
     Visitors have the rights that they would have as clients.
     """

@@ -1,4 +1,4 @@
-"""TCP connections between nodes: the port `Peers`.
+"""Implements the `Peers` port with TCP connections between nodes.
 
 `tcp` keeps one connection for each pair of nodes. A message waits in `outbox` until `link` sends
 it. `handshake` proves that both nodes know the cluster's secret, and `channel` seals every frame.

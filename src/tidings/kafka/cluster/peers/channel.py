@@ -2,7 +2,7 @@
 
     bytes     what
     4         size of the body in bytes, big-endian
-    1         kind: 0 a beat (empty: only says that the sender is there), 1 a message
+    1         kind: 0 a beat (an empty keepalive), 1 a message
     size      body
     32        HMAC-SHA-256(key of this direction, number of the frame in 8 bytes + all of the above)
 
@@ -54,7 +54,7 @@ class Channel:
         self._writer.writelines([head, body, seal])
 
     async def drain(self) -> None:
-        """Wait until little unsent data is left in memory.
+        """Wait until the write buffer has drained enough to resume writing.
 
         Raises:
             OSError: The connection broke.
@@ -79,7 +79,7 @@ class Channel:
         """Return the next frame's kind and body.
 
         Raises:
-            Refused: It is too long, or its seal is wrong.
+            Refused: The frame is too long, or its seal is invalid.
             EOFError: The other side closed the connection.
             OSError: The connection broke.
         """

@@ -1,8 +1,8 @@
 """Switches an authenticated connection between two nodes to TLS.
 
 The handshake with the cluster's secret comes first, and its hello announces the certificate of each
-node. So an attacker in between cannot use another one, and the issuer and names of the certificate
-do not matter.
+node. A man in the middle therefore cannot substitute a certificate, so issuer and host names need
+no verification.
 """
 
 import hashlib
@@ -23,7 +23,7 @@ class Encryption(NamedTuple):
 
     @property
     def fingerprint(self) -> bytes:
-        """The fingerprint in the hello."""
+        """The certificate fingerprint announced in the hello frame."""
         return fingerprint(self.certificate)
 
 

@@ -9,12 +9,12 @@ four bytes (big-endian, this field not counted) and that many bytes:
     dialer    → proof     HMAC-SHA-256(secret, "tidings dialer proof" + both frames of hello)
     acceptor  → proof     HMAC-SHA-256(secret, "tidings acceptor proof" + both frames of hello)
 
-The dialer proves first, so that a stranger who connects gets nothing with which to test secrets.
-Each side chooses a nonce, so no proof can be used twice, and each proof names its role, so none can
-be sent back. The hello names the cluster, because nodes fold each other's entries: if another
+The dialer proves first, so that an unauthenticated client gets no proof to test guesses against.
+Each side chooses a nonce, so proofs cannot be replayed, and each proof names its role, so it cannot
+be reflected. The hello names the cluster, because nodes fold each other's entries: if another
 cluster took over an address, its nodes must be refused, even with the same secret.
 
-Afterwards each direction has a key of its own (`Keys`); `channel.py` goes on. Two nodes with
+Afterwards each direction has its own key (`Keys`), and `channel.py` takes over. Two nodes with
 certificates use TLS from here on (`encryption.py`). A node with a certificate refuses one without,
 because its messages must not be readable on the network.
 """
@@ -146,7 +146,7 @@ async def accept(
 
 
 def dials(one: str, other: str) -> bool:
-    """Return whether the first of two nodes is the dialer: the one with the smaller name."""
+    """Return whether `one` dials `other`. The node with the smaller name is the dialer."""
     return one < other
 
 
@@ -179,7 +179,7 @@ def _write(writer: StreamWriter, frame: bytes) -> None:
 
 
 async def _read_frame(reader: StreamReader) -> bytes:
-    """Return a frame with its length."""
+    """Read a frame, including its length prefix."""
     head = await reader.readexactly(_SIZE.size)
     (size_bytes,) = _SIZE.unpack(head)
     if size_bytes > HANDSHAKE_FRAME_BYTES_MAX:

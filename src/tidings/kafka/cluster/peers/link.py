@@ -1,4 +1,4 @@
-"""One connection to one node, from the handshake to its end."""
+"""An established connection to one node."""
 
 import asyncio
 from collections.abc import Callable
@@ -20,7 +20,7 @@ class Link:
         self._heard_at = asyncio.get_running_loop().time()
 
     async def run(self, receive: Callable[[bytes], None]) -> None:
-        """Hand each message that arrives to `receive`, and send what is in the outbox.
+        """Pass incoming messages to `receive`, and send the messages in the outbox.
 
         Raises:
             ExceptionGroup: The connection has ended; contains `Refused`, EOFError or OSError.

@@ -1,4 +1,4 @@
-"""Every bound and interval of the connections between nodes."""
+"""Limits and intervals for connections between nodes."""
 
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -9,10 +9,10 @@ SECRET_BYTES_MIN = 16
 """An impostor can test secrets offline, so they must be too long to guess."""
 
 NODE_ID_CHARACTERS_MAX = 200
-"""The longest name of a node."""
+"""The maximum length of a node name."""
 
 HANDSHAKE_FRAME_BYTES_MAX = 2048
-"""The longest frame that is read before the handshake has succeeded."""
+"""The maximum frame size during the handshake."""
 
 QUEUE_MESSAGES_MAX = 1000
 """The maximum number of queued messages per node; the oldest are dropped."""
@@ -39,7 +39,7 @@ class PeerSettings:
     """The timeout for connecting and for the handshake."""
 
     beat_interval_s: float = 1
-    """Each side of a connection sends something this often."""
+    """The keepalive interval on each side of a connection."""
 
     silence_s_max: float = 10
     """A connection is closed after this long without a complete frame."""

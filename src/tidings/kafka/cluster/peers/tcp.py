@@ -4,7 +4,7 @@ The node with the smaller name connects (`handshake.dials`), so that there is on
 If a node connects again, the new connection replaces the old one, which may belong to a process
 that died.
 
-Correctness does not depend on this: nodes read lost messages' contents from the stores.
+Correctness does not depend on delivery: if a message is lost, nodes read its data from the stores.
 """
 
 import asyncio
@@ -68,12 +68,12 @@ class TcpPeers:
         """Create the node, which is alone until `tell` is called.
 
         Args:
-            node_id: Its name, which no other node has.
+            node_id: The node's unique name.
             cluster: The name of the cluster; not secret.
             secret: The secret of the cluster.
-            rng: As hard to guess as the secret: `random.SystemRandom`.
+            rng: A cryptographically secure generator, such as `random.SystemRandom`.
             settings: Intervals.
-            encryption: Returns the certificate for TLS, which may change; None: no TLS.
+            encryption: Returns the current TLS certificate. None disables TLS.
 
         Raises:
             InvalidRequest: The secret is too short, or the name too long or empty.
@@ -130,17 +130,17 @@ class TcpPeers:
         self._dial_all()
 
     def connected(self) -> list[str]:
-        """Return the nodes to which there is a connection now."""
+        """Return the currently connected nodes."""
         return sorted(self._links)
 
     def dropped(self, node_id: str) -> int:
-        """Return how many messages to known nodes were dropped unsent."""
+        """Return the number of messages dropped from a known node's outbox."""
         outbox = self._outboxes.get(node_id)
         return outbox.dropped if outbox is not None else 0
 
     @property
     def guests(self) -> int:
-        """The number of incoming connections before their handshake."""
+        """The number of incoming connections that have not completed the handshake."""
         return len(self._guests)
 
     def send(self, node_id: str, message: bytes) -> None:
@@ -151,7 +151,7 @@ class TcpPeers:
     async def run(self, listening: socket.socket, receive: Receive) -> None:
         """Connect and serve until cancelled; then close the socket.
 
-        No connection can make this fail.
+        Connection errors never propagate to the caller.
         """
         self._receive = receive
         try:
@@ -186,7 +186,7 @@ class TcpPeers:
             link.close()
 
     def _dial_all(self) -> None:
-        """Start a task for each node to which this one connects."""
+        """Start a dialer task for each node that this node must dial."""
         if self._tasks is None or self._is_closed:
             return
         for name in self._addresses:
@@ -266,7 +266,7 @@ class TcpPeers:
     async def _talk(self, name: str, channel: Channel) -> None:
         """Carry messages until the connection ends.
 
-        An unknown node may send messages, but gets none.
+        Messages from an unknown node are accepted, but none are sent to it.
         """
         if self._is_closed:
             return
@@ -294,14 +294,14 @@ class TcpPeers:
             self._tasks.create_task(self._knock(name, self._addresses[name]))
 
     def _is_lost(self, name: str) -> bool:
-        """Whether a connection should exist and does not."""
+        """Whether a node is known but not connected."""
         return name in self._addresses and name not in self._links
 
     async def _knock(self, name: str, address: PeerAddress) -> None:
-        """Check whether a node whose connection broke still listens, and report if not.
+        """Check whether a node whose connection broke still listens; if not, notify observers.
 
-        This happens only after a connection, because a firewall may refuse connections for a node
-        that is alive.
+        Only previously connected nodes are probed, because a firewall may refuse connections for a
+        node that is alive.
         """
         for pause_s in (0.0, self._settings.retry_min_s):
             # An exiting process may close its connections before its listening socket.
