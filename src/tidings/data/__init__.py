@@ -1,4 +1,4 @@
-"""The contents of records, which the broker itself treats as bytes.
+"""Interprets record contents, which the broker itself treats as opaque bytes.
 
 - `schemas` parses Avro, Protobuf and JSON schemas, checks their compatibility and decodes values.
 - `columns` converts records to Arrow tables and Parquet files.

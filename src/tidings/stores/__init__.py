@@ -1,13 +1,13 @@
-"""Implementations of the ports `OrderStore` and `BlobStore`. None imports another.
+"""Implementations of the `OrderStore` and `BlobStore` ports; none imports another.
 
-A produce request ends in `append` of an order store. A large one first calls `put` of a blob store.
+A produce request ends in an order store's `append`. A large one first calls a blob store's `put`.
 
-- `memory` has both stores in dictionaries, and is the reference for all others.
+- `memory` keeps both stores in dictionaries, and is the reference implementation.
 - `folder` opens the data folder of a single broker: order in `sqlite`, blobs in `files`.
   `folder_lock` keeps other processes out.
 - `etcd` has an order store, `s3` a blob store, and `postgres` both.
 - `maelstrom_kv` has both on Maelstrom's key-value services.
-- `transfer` says that a journal is being copied, or has moved.
+- `transfer` records that a journal is being copied, or has moved.
 - `steps` reads many slots with several requests.
 - `threads` runs blocking calls outside the event loop.
 """

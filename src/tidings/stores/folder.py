@@ -2,8 +2,8 @@
 
 tidings.json           the version of this layout, and the cluster's id; written once
 lock                   locked by the process that has the folder open: `folder_lock`
-wanted                 there while another process waits for the folder
-journal.sqlite         the order store, `tidings.stores.sqlite`; beside it SQLite's -wal, -shm
+wanted                 exists while another process waits for the folder
+journal.sqlite         the order store, `tidings.stores.sqlite`; with SQLite's -wal and -shm
 blobs/                 the blob store: `tidings.stores.files`
 """
 
@@ -31,7 +31,7 @@ JOURNAL_FILE = "journal.sqlite"
 BLOBS_FOLDER = "blobs"
 
 FORMAT_VERSION = 2
-"""2: blobs in packs, and pages that also end by the size of their blobs."""
+"""Version 2 stores blobs in packs, and also ends a page based on the size of its blobs."""
 
 CLUSTER_ID_BYTES = 16
 
@@ -56,15 +56,15 @@ class Folder:
 
 @asynccontextmanager
 async def open_folder(path: Path, rng: Random) -> AsyncIterator[Folder]:
-    """Open or create a data folder; `rng` gives a new one its cluster id. Close it at the end.
+    """Open or create a data folder, and close it on exit; `rng` generates a new cluster id.
 
-    Opening blocks the event loop for some milliseconds: do it before anything is served.
+    Opening blocks the event loop for a few milliseconds, so call this before serving requests.
 
     Raises:
         Unavailable: Another process has it open, or it cannot be used; the message says which.
         AccessDenied: Its data has moved to other stores.
-        InvalidRequest: It is a folder of another program.
-        Corrupt: It is damaged, or of a later version.
+        InvalidRequest: The folder belongs to another program.
+        Corrupt: The folder is damaged, or was written by a later version.
     """
     async with open_any_folder(path, rng) as folder:
         refuse_moved(await folder.order.read_cell(CELL))
@@ -117,10 +117,10 @@ def _check_fillable(path: Path) -> None:
 
 
 def finish_folder(folder: Folder) -> None:
-    """Let brokers open a filled folder; blocks for some milliseconds.
+    """Mark a filled folder as ready for brokers; blocks for a few milliseconds.
 
     Raises:
-        OSError: They may not be able to.
+        OSError: The folder may not have been marked.
     """
     _write_identity(folder.path, folder.cluster_id)
 
@@ -144,8 +144,8 @@ def read_identity(path: Path) -> Identity:
     """Return the identity of a data folder.
 
     Raises:
-        FileNotFoundError: It has none.
-        Corrupt: It is damaged, or of a later version.
+        FileNotFoundError: The folder has no identity file.
+        Corrupt: The identity file is damaged, or has another format version.
     """
     data = (path / IDENTITY_FILE).read_bytes()
     try:
@@ -191,9 +191,9 @@ def _write_identity(path: Path, cluster_id: str) -> Identity:
 
 
 def _check_journal_is_there(path: Path) -> None:
-    """Refuse to create an empty journal beside blobs of another one.
+    """Refuse to create an empty journal next to the blobs of a lost journal.
 
-    The journal is created before the blobs, so a killed process leaves no such folder.
+    The journal is created before the blob folder, so a crash cannot cause this state.
     """
     journal = path / JOURNAL_FILE
     if BlobFiles(path / BLOBS_FOLDER).is_prepared and not (

@@ -3,7 +3,7 @@
 lin-kv   <journal>/<slot>         an entry, as base64 text; created once, never changed
          <journal>/cell/<name>    a cell, as base64 text
 seq-kv   <journal>/<blob name>    a blob, as base64 text; written once
-         <journal>/fresh/<node>   a new value each time, written to see the newest state
+         <journal>/fresh/<node>   written with a new value to force a fresh view
 """
 
 import asyncio
@@ -24,7 +24,7 @@ from tidings.ports import (
 from tidings.types import Json, Slot
 
 DEFINITE_CODES = (1, 10, 11, 12, 14, 20, 21, 22, 30)
-"""The error codes after which the operation did not happen and will not."""
+"""The error codes that prove that the operation did not happen and never will."""
 
 
 class CallFailed(TidingsError):
@@ -87,7 +87,7 @@ class KeyValue:
         return default if reply is None else reply["value"]
 
     async def write(self, key: str, value: Json) -> None:
-        """Set `key`, whatever its value is.
+        """Set `key` unconditionally.
 
         Raises:
             Indeterminate: Timed out; the write may still happen.
@@ -113,9 +113,9 @@ class KeyValue:
     async def create(self, key: str, value: Json) -> bool:
         """Set `key` if it does not exist; return whether it holds `value` now.
 
-        Repeating it is harmless. For a key that is only ever set by `create`, the answer is final
-        on seq-kv as well: the service leaves a view that is too old to have the key, and any view
-        with the key has its only value.
+        This call is idempotent. For a key that is only ever set by `create`, the result is final
+        even on seq-kv: the service advances past any view that is too old to contain the key, and
+        every view that contains the key has the same value.
 
         Raises:
             Indeterminate: Timed out; the key may still be set.
@@ -125,7 +125,7 @@ class KeyValue:
 
 
 TIMEOUT_S = 2.0
-"""The timeout for a service, which can be slow but is never down."""
+"""The timeout of a call to a service, which can be slow but is never down."""
 
 ENTRY_BYTES_MAX = 1024 * 1024
 
@@ -202,7 +202,7 @@ class MaelstromOrderStore:
 
 
 class MaelstromBlobStore:
-    """Blobs in seq-kv, whose reads may be stale. None is ever deleted: seq-kv has no delete."""
+    """Blobs in seq-kv, whose reads may be stale and which cannot delete."""
 
     can_delete = False
 
@@ -210,7 +210,7 @@ class MaelstromBlobStore:
         self._kv = KeyValue(caller, "seq-kv", timeout_s=TIMEOUT_S)
         self._journal = journal
         self._fresh_key = f"{journal}/fresh/{node_id}"
-        # Distinguishes this run of the node from earlier ones, whose values would change nothing.
+        # Makes this run's values differ from earlier runs', since an equal write is a no-op.
         self._life = f"{rng.getrandbits(64):016x}"
         self._fresh_count = 0
 

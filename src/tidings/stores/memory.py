@@ -1,6 +1,6 @@
-"""Stores in memory: the reference for all others, and useful in tests.
+"""In-memory stores: the reference implementation, also useful in tests.
 
-Several nodes may share a pair of them. The data ends with the process.
+Several nodes may share one pair of stores. The data is lost when the process exits.
 """
 
 from collections.abc import Sequence
@@ -37,7 +37,7 @@ class MemoryOrderStore:
         self.inline_bytes_max = inline_bytes_max
         self.is_exclusive = is_exclusive
         self._slots: dict[Slot, bytes] = {}
-        # Slots below were trimmed.
+        # All slots below this one were trimmed.
         self._trimmed = Slot(0)
         # The first slot that was never filled.
         self._end = Slot(0)

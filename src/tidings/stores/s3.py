@@ -50,7 +50,7 @@ TIMEOUT_S = 15.0
 CONNECT_TIMEOUT_S = 3.0
 
 ENDING_S = 0.05
-"""How long to wait for the thread that delivered the last response to leave Python.
+"""How long to wait for the thread that delivered the last response to stop running Python code.
 
 If the interpreter exited earlier, that thread would abort the process (with asyncio's loop, not
 with uvloop).
@@ -60,7 +60,7 @@ READ_RETRIES_MAX = 3
 """The maximum number of retries of a failed read, within its timeout."""
 
 PART_BYTES = 8 * 1024 * 1024
-"""Larger blobs are put in parts of this size, several at a time."""
+"""Larger blobs are uploaded in concurrent parts of this size."""
 
 PARTS_AT_A_TIME = 4
 
@@ -103,7 +103,7 @@ CLIENT_OPTIONS = frozenset(
         "user_agent",
     }
 )
-"""Options of the HTTP client, which the library takes separately from those of the store."""
+"""HTTP client options, which obstore takes separately from the store's options."""
 
 _OF_PROVIDERS = ("AWS_", "AZURE_", "GOOGLE_")
 """The prefixes of the environment variables from which the library reads options."""
@@ -126,16 +126,16 @@ async def open_s3(
     """Open the blob store of a journal, and check that it responds.
 
     Args:
-        url: `s3://bucket/path`, `gs://…`, `az://…`; options of obstore's may follow, such as
+        url: `s3://bucket/path`, `gs://…`, `az://…`; obstore options may follow, such as
             `?region=eu-central-1&endpoint=https://127.0.0.1:9000`, and `ca=FILE` with the
-            certificate of the server's authority. The library takes credentials from the
+            server's CA certificate. The library takes credentials from the
             environment (AWS_ACCESS_KEY_ID and so on), and options too (AWS_ENDPOINT_URL).
-        journal: Its name is in every key.
+        journal: The journal's name, which is part of every key.
         timeout_s: How long a call may take.
 
     Raises:
-        InvalidRequest: The URL, or one of its options, means nothing here.
-        Unavailable: No server answers, or it refuses this client.
+        InvalidRequest: The URL or one of its options is invalid.
+        Unavailable: No server responds, or the server rejects this client.
     """
     store = S3BlobStore(url, journal, timeout_s=timeout_s)
     try:
@@ -189,7 +189,7 @@ class S3BlobStore:
         return await self._find(get)
 
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        """See `BlobStore`. The server reads only that range, which has no checksum."""
+        """See `BlobStore`. The server reads only the range, so the checksum is not verified."""
 
         async def get() -> bytes:
             try:
@@ -202,7 +202,7 @@ class S3BlobStore:
             except _MISSES:
                 raise
             except _FAILURES:
-                # Servers refuse a range that begins where the blob ends.
+                # Servers reject a range that starts at the end of the blob.
                 if position < (await obstore.head_async(self._reader, self._key(name)))["size"]:
                     raise
                 return b""
@@ -287,7 +287,7 @@ def _store(url: str, timeout_s: float, *, retries_max: int) -> "ObjectStore":
     parts = urlsplit(url)
     if parts.scheme not in SCHEMES:
         raise InvalidRequest(f"{url!r} is not the URL of an object store, such as s3://bucket/path")
-    # Each provider has other options; the library knows them.
+    # Options differ by provider, so the library validates them.
     options: Any = dict(parse_qsl(parts.query, keep_blank_values=True))
     client: Any = {
         "timeout": timedelta(seconds=timeout_s),
@@ -315,7 +315,7 @@ def _store(url: str, timeout_s: float, *, retries_max: int) -> "ObjectStore":
 
 
 def _names_plain_http(options: Mapping[str, str]) -> bool:
-    """Whether the URL or the environment names a server that is reached without TLS."""
+    """Whether the URL or the environment specifies an endpoint without TLS."""
     variables = {
         name: value for name, value in os.environ.items() if name.startswith(_OF_PROVIDERS)
     }

@@ -1,7 +1,7 @@
 """Runs blocking calls on a few threads, so that the event loop never waits for a disk.
 
-Calls start in order. With one thread they also end in order, and their data needs no lock. The
-number of waiting calls is bounded, and so is their time.
+Calls start in order. With one thread they also finish in order, so their data needs no lock. Both
+the number of pending calls and their waiting time are bounded.
 """
 
 import asyncio
@@ -21,21 +21,21 @@ WAITING_MAX = 1024
 """The maximum number of queued and running calls; further ones are rejected."""
 
 TIMEOUT_S = 10.0
-"""How long a caller waits: longer than a busy disk takes."""
+"""The timeout of a call, which is long enough for a busy disk."""
 
 CLOSE_TIMEOUT_S = 2 * TIMEOUT_S
 """How long closing waits for earlier calls."""
 
 
 class Threads:
-    """A thread pool for the event loop that is running when it is created."""
+    """A thread pool bound to the event loop in which it is created."""
 
     def __init__(
         self, name: str, count: int = 1, *, afterwards: Callable[[], None] | None = None
     ) -> None:
         """Start `count` threads; each calls `afterwards` after completing a call."""
         self._loop = asyncio.get_running_loop()
-        # Each with the future that its caller waits for.
+        # Queued calls, each with the future that its caller awaits.
         self._calls: SimpleQueue[tuple[Callable[[], Any], asyncio.Future[Any]] | None]
         self._calls = SimpleQueue()
         self._afterwards = afterwards
@@ -53,7 +53,7 @@ class Threads:
     async def call(self, function: Callable[[], T]) -> T:
         """Run `function` on a thread, and return its result or raise its exception.
 
-        After a cancellation or a timeout the call may still be made.
+        After a cancellation or a timeout, the function may still run.
 
         Raises:
             Unavailable: Too many calls wait, or the threads were closed; the function was not

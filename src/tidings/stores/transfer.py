@@ -1,11 +1,11 @@
-"""The markers which show that a journal is being copied, or has moved.
+"""Markers that record that a journal is being copied, or has moved.
 
-Every broker reads the cell `cluster` at startup, and every node reads each slot. So both hold a
-marker that no version can mistake for something else:
+Every broker reads the `cluster` cell at startup, and every node reads each slot. So both places
+hold a marker that no version can misinterpret:
 
 - The cell holds a `Transfer` instead of the cluster's identity, so no broker starts.
-- The last slot holds one instead of an entry. No node reads past it, so nothing that was appended
-  later is acknowledged.
+- The last slot holds a `Transfer` instead of an entry. No node reads past it, so no later append is
+  acknowledged.
 """
 
 import msgspec
@@ -22,16 +22,16 @@ _MAP = 0x80
 
 
 class Transfer(msgspec.Struct, frozen=True):
-    """A journal that is copied from some stores to others. Fields may be added, with defaults."""
+    """A journal copy from one set of stores to another. New fields must have defaults."""
 
     copy: str
     """A random name for this copy operation."""
     place: str
     """The other stores, without passwords."""
     identity: bytes
-    """The identity of the cluster, as the cell holds it at other times."""
+    """The cluster identity that the cell normally holds."""
     is_source: bool
-    """Whether the journal was here and has moved. Otherwise it is still being copied to here."""
+    """True if the journal has moved away; False if it is still being copied here."""
 
     def __str__(self) -> str:
         """Return a message that says what to do."""

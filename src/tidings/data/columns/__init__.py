@@ -1,12 +1,12 @@
 """Converts records to typed columns, for queries, exports and Iceberg tables alike.
 
-`batches` turns stored record batches into Arrow arrays of bytes, and `converter` turns these into
-rows. For the key and the value it has a `column`, which works in three steps:
+`batches` turns stored record batches into binary Arrow arrays, and `converter` turns those arrays
+into rows. The key and the value each have a `column`, which works in three steps:
 
 1. It decodes records, with `json_records` or with the schemas in `registered`.
 2. `inference` derives a type from them. `types` is the type model.
 3. `fitting` fits one value into the type, and notes the fields that do not fit. Regular records
-   take a faster path through `arrays`, many at once, with the same result.
+   take a faster bulk path through `arrays`, with the same result.
 
 `export` creates an Arrow table or a Parquet file.
 """

@@ -27,7 +27,7 @@ _NO_FIELDS = pa.struct([])
 
 
 class Irregular(Exception):
-    """Some record cannot be converted together with the others."""
+    """At least one record cannot be converted in bulk."""
 
 
 class Conformed(NamedTuple):
@@ -35,7 +35,7 @@ class Conformed(NamedTuple):
 
     array: pa.Array
     dropped: dict[str, pa.BooleanArray]
-    """For each field that the type lacks, the rows that had a value in it."""
+    """For each field that the target type lacks, a mask of the rows that had a value."""
 
 
 def arrow_type(type_: Type) -> pa.DataType:
@@ -86,7 +86,7 @@ def conform(
 
 
 def _empty_objects(array: pa.Array, target: pa.DataType) -> pa.Array:
-    """Convert between the forms of an object without fields."""
+    """Convert between the representations of an empty object."""
     if target != pa.string() and target != _NO_FIELDS and not pa.types.is_map(target):
         raise Irregular
     forms = pa.array(["{}" if target == pa.string() else {}, None], target)

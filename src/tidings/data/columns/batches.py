@@ -38,7 +38,7 @@ RAW = pa.schema(
 """A record as it was produced."""
 
 TIME_MS_MIN, TIME_MS_MAX = -62_135_596_800_000, 253_402_300_800_000
-"""The years 1 to 9999. Some readers support no others."""
+"""The supported timestamps: years 1 to 9999. Some readers cannot handle other years."""
 
 NO_TIME_MS = -1
 """Kafka's timestamp for a record without one."""
@@ -72,9 +72,9 @@ class Stored(NamedTuple):
 
 
 def known_times(times: pa.Array) -> pa.Array:
-    """Return timestamps, with null where there is none or it is outside the years 1 to 9999.
+    """Replace timestamps that are missing or outside the years 1 to 9999 with null.
 
-    A producer that counts in microseconds is beyond them, and DuckDB refuses some of these times.
+    Timestamps mistakenly sent in microseconds are out of range, and DuckDB rejects some of them.
     """
     times_ms = times.cast(pa.int64())
     is_known = pc.and_(
@@ -103,12 +103,12 @@ class _Opened(NamedTuple):
 def record_batches(
     stored: Iterable[Stored], spans: Mapping[int, range] | None = None
 ) -> Iterator[pa.RecordBatch]:
-    """Yield records with the columns of `RAW`, and none outside the span of their partition.
+    """Yield batches with the `RAW` schema, limited to each partition's offset range in `spans`.
 
-    Control batches are skipped; the caller leaves out those of aborted transactions.
+    Control batches are skipped. The caller must omit the batches of aborted transactions.
 
     Raises:
-        InvalidRequest: A batch is not what its header says.
+        InvalidRequest: A batch does not match its header.
     """
     opened: list[_Opened] = []
     size = 0
@@ -135,7 +135,7 @@ def _malformed(batch: Stored) -> InvalidRequest:
 
 
 def _zeros(size: int) -> bytearray | mmap.mmap:
-    """Return a buffer. If it is large, only the pages that are written take memory and time."""
+    """Return a zeroed buffer; a large one allocates its pages only when they are written."""
     return (
         mmap.mmap(-1, size, access=mmap.ACCESS_COPY)
         if size >= _MAPPED_BYTES_MIN

@@ -21,13 +21,13 @@ from tidings.data.columns.types import BINARY, STRING, STRINGS, TEXT, Struct, Ty
 from tidings.data.schemas.decoding import header_name
 
 SINGLY_MIN, SINGLY_MAX = 32, 4096
-"""The number of records that are converted one at a time around an irregular one."""
+"""Bounds on the number of records converted individually around an irregular record."""
 
 GROUPS_MAX = 16
-"""A batch with more schemas is converted one record at a time."""
+"""A batch with more schemas than this is converted one record at a time."""
 
 FIELDS_REPORTED_MAX = 10
-"""The most fields whose misfits are reported by name."""
+"""The maximum number of fields whose misfits are reported by name."""
 
 _PLAIN = (*STRINGS, BINARY)
 
@@ -40,7 +40,7 @@ class Target(Enum):
     QUERY = auto()
     """A field gets its most common type."""
     TABLE = auto()
-    """The same, within the types and names that Iceberg can store."""
+    """Like `QUERY`, but limited to the types and names that Iceberg can store."""
     EXPORT = auto()
     """A field gets a type that fits all its values."""
 
@@ -50,9 +50,9 @@ class Decoded(NamedTuple):
 
     value: Any = None
     declared: Profile | None = None
-    """The types of its schema."""
+    """The types that the record's schema declares."""
     data: bytes | None = None
-    """Its bytes, if it is not an object and has no schema."""
+    """The raw bytes, if the record is not a JSON object and has no schema."""
 
 
 _UNDECODABLE = object()
@@ -63,9 +63,9 @@ class Converted(NamedTuple):
 
     array: pa.Array
     misfits: pa.BooleanArray
-    """The rows that differ from their record, in any field."""
+    """A mask of the rows in which any field differs from the original record."""
     fields: Sequence[str] = ()
-    """The paths of some of these fields."""
+    """The paths of some of the fields that did not fit."""
 
 
 class Column:
@@ -81,9 +81,10 @@ class Column:
         *,
         can_retype: bool = False,
     ) -> None:
-        """Convert `key` or `value`. `stored` is the type that a table has for it already.
+        """`name` is `key` or `value`; `stored` is the column's type in an existing table.
 
-        With `can_retype`, its placeholders can get any type, because the caller rewrites the table.
+        With `can_retype`, the placeholders in `stored` can take any type, because the caller
+        rewrites the table.
         """
         self.name = name
         self._schemas = schemas
@@ -105,7 +106,7 @@ class Column:
         """The type of the column so far. None if a table cannot have the column yet."""
         self.arrow_type = arrow_type(self.type)
         self.width = types.width(self._inferred)
-        # Only the fitter notices the ambiguous strings in such a field.
+        # Only the fitter detects ambiguous strings in a `JSON` field.
         self._has_json = any(part == types.JSON for _, part in types.walk(self._inferred))
         self._fitter = Fitter(self.type, self.name)
 
@@ -123,7 +124,7 @@ class Column:
         return all(part not in (None, Struct({})) for _, part in types.walk(self._inferred))
 
     def assume_null(self) -> None:
-        """Give such fields the null type, which any SQL expression accepts."""
+        """Give untyped fields the null type, which any SQL expression accepts."""
         self._unknown = types.NULL
         self._adopt(self._inferred)
 
@@ -138,7 +139,7 @@ class Column:
         ]
 
     def decode_one(self, record: bytes, schema_header: bytes | None = None) -> Decoded:
-        """Decode a key or value. Raises what `Schemas.find` raises."""
+        """Decode a key or value; errors from `Schemas.find` propagate."""
         if (record[:1] == b"\0" or schema_header) and (
             registered := self._schemas.find(record, schema_header)
         ):
@@ -200,7 +201,7 @@ class Column:
     # Many records at once ---------------------------------------------------------------------
 
     def convert(self, records: pa.BinaryArray, headers: pa.ListArray) -> Converted | None:
-        """Convert keys or values. Return None if they have changed the type.
+        """Convert keys or values; return None if they changed the column's type.
 
         Raises:
             InvalidRequest, Unavailable: See `Schemas.find`.
@@ -226,7 +227,7 @@ class Column:
     def _groups(
         self, records: pa.BinaryArray, headers: pa.ListArray
     ) -> Iterator[tuple[pa.BooleanArray, _ReadMany | None]]:
-        """Partition the records by the way in which many of them can be read at once."""
+        """Group the records by the bulk reader that can handle them."""
         yield records.is_null(), lambda nulls: Conformed(pa.nulls(len(nulls), self.arrow_type), {})
         rest = records.is_valid()
         prefixes = self._schema_prefixes(records)
@@ -263,7 +264,7 @@ class Column:
     def _convert_group(
         self, records: pa.BinaryArray, headers: pa.ListArray, read: _ReadMany | None
     ) -> Iterator[Converted]:
-        """Read many records at once, and narrow down those that have to be converted singly."""
+        """Read records in bulk, and isolate those that must be converted individually."""
         start, window, singly = 0, len(records), SINGLY_MIN
         while start < len(records):
             rows = slice(start, start + window)
@@ -278,7 +279,7 @@ class Column:
                 decoded = self.decode(records[rows], headers[rows])
                 self.learn(decoded)
                 yield self.fit(decoded)
-                # There may be more irregular records than others.
+                # Grow the window, because most records may be irregular.
                 start, singly = start + window, min(2 * singly, SINGLY_MAX)
                 window = singly
             else:
@@ -318,7 +319,7 @@ class Column:
 
 
 def schema_headers(column: str, headers: pa.ListArray) -> list[bytes | None]:
-    """Return the header that names the schema of each record, or nothing if no record has one."""
+    """Return each record's schema header; an empty list if no record has one."""
     name = header_name(column)
     if not pc.any(pc.equal(headers.flatten().field("key"), name)).as_py():
         return []

@@ -1,7 +1,7 @@
 """Converts records to rows. Queries, exports and Iceberg tables all use this.
 
-A record that differs from its row in any field keeps its original bytes in the column `raw`; a key
-in `raw_key`, and a timestamp outside the years 1 to 9999 in `raw_time`.
+If a value does not convert exactly, its original bytes are kept in the `raw` column. Likewise,
+`raw_key` keeps such a key, and `raw_time` keeps a timestamp outside the years 1 to 9999.
 """
 
 from collections import Counter
@@ -18,11 +18,11 @@ from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.columns.types import Type, hinted_types
 
 CELLS_MAX = 4 * 1024 * 1024
-"""The most fields, including null ones, of all rows in one batch."""
+"""The maximum number of fields per batch, summed over all rows and including nulls."""
 
 SAMPLE_RECORDS_MAX = 4000
 SAMPLE_BYTES_MAX = 4 * 1024 * 1024
-"""The limits of a sample, whose records are decoded one at a time."""
+"""The size limits of the type inference sample, whose records are decoded one at a time."""
 
 RAW_COLUMNS = {"value": "raw", "key": "raw_key", "time": "raw_time"}
 """The column that keeps the original of each column."""
@@ -45,30 +45,30 @@ class Converter:
         *,
         can_retype: bool = False,
     ) -> None:
-        """`hints` is the config `table.types`. For the columns of a table, see `Column`."""
+        """`hints` is the `table.types` config. For `stored` and `can_retype`, see `Column`."""
         hinted, stored = hinted_types(hints), stored or {}
         self.columns = [
             Column(name, schemas, target, hinted.get(name), stored.get(name), can_retype=can_retype)
             for name in ("key", "value")
         ]
         self.raw_columns = {name for name in RAW_COLUMNS.values() if name in stored}
-        """Those that the schema has. They are added when they are first needed."""
+        """The raw columns in the schema. Each is added when it is first needed."""
         if target is not Target.EXPORT:
             self.raw_columns.add("raw")
         self._target = target
         self._headers = _TABLE_HEADERS if target is Target.TABLE else _TEXT_HEADERS
-        # Exports are documented with milliseconds. In a query, these would round its conditions.
+        # Exports are documented to use milliseconds. In a query, that would round filter values.
         self._time = pa.timestamp("ms" if target is Target.EXPORT else "us", "UTC")
         # A query may scan a topic twice at the same time.
         self._lock = Lock()
         self.restart()
 
     def restart(self) -> None:
-        """Begin a pass over the records, with the schema that they are known to need."""
+        """Begin a new pass over the records, with the schema inferred so far."""
         self.has_changed = False
-        """Whether records of this pass need another schema. No more rows are returned then."""
+        """Whether this pass needs a different schema. Once set, no more rows are returned."""
         self.misfits: Counter[str] = Counter()
-        """For `key`, `value` and `time`, the number of rows that have their original."""
+        """For `key`, `value` and `time`, the number of rows whose original was kept."""
         self._misfit_fields: dict[str, dict[str, None]] = {name: {} for name in RAW_COLUMNS}
         types = {"time": self._time, "headers": self._headers}
         types |= {column.name: column.arrow_type for column in self.columns}
@@ -96,7 +96,7 @@ class Converter:
     def convert(
         self, batch: pa.RecordBatch, names: Collection[str] | None = None
     ) -> Iterator[pa.RecordBatch]:
-        """Yield the rows for a batch with the columns of `RAW`, with all columns or the named ones.
+        """Convert a `RAW` batch to rows, with all columns or only those in `names`.
 
         Raises:
             InvalidRequest, Unavailable: See `Schemas.find`.
@@ -125,7 +125,7 @@ class Converter:
                 return result
 
     def warnings(self, topic: str) -> list[str]:
-        """Return a sentence for each column in which records of this pass did not fit."""
+        """Return a warning for each column that had misfits in this pass."""
         return [
             f"{count:,} {name}{'s' * (count != 1)} of {topic} did not fit the column's type"
             f"{_listed(self._misfit_fields[name], name)}. "
@@ -159,7 +159,7 @@ class Converter:
             fields = self._misfit_fields[column.name]
             fields |= dict.fromkeys(converted.fields[: max(FIELDS_REPORTED_MAX - len(fields), 0)])
             if (self._target, column.name, column.arrow_type) == (Target.QUERY, "key", pa.string()):
-                # Otherwise `group by key` would take all keys that are not UTF-8 for one.
+                # Otherwise `group by key` would treat all non-UTF-8 keys as equal.
                 arrays["key"] = pc.coalesce(converted.array, _as_text(originals, _escaped))
         return arrays
 
@@ -176,8 +176,8 @@ class Converter:
     def _convert_headers(self, headers: pa.ListArray) -> pa.Array:
         """Convert header values to strings.
 
-        For those that are not UTF-8, a query has escapes, a table has the field `raw`, and an
-        export has bytes throughout.
+        If a value is not UTF-8, a query escapes it, a table keeps it in the `raw` field, and an
+        export switches all header values to bytes.
         """
         if self._headers == HEADERS:
             return headers

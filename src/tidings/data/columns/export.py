@@ -26,7 +26,7 @@ def to_parquet(
 ) -> int:
     """Write batches with the columns of `RAW` to a file, and return the number of rows.
 
-    The file appears when it is complete. Until then, temporary files are named after `scratch`.
+    The file appears only once it is complete. Temporary files are named after `scratch`.
 
     Raises:
         InvalidRequest: The file cannot be written.

@@ -1,7 +1,6 @@
 """Fits decoded values into a type, one value at a time.
 
-This defines the conversion. The paths that convert many records at once give the same results, or
-leave the record to this module.
+This module defines the conversion. The bulk paths either give the same results or fall back to it.
 """
 
 import json
@@ -28,13 +27,13 @@ from tidings.data.columns.types import EXACT_MAX, LONG_MAX, List, Map, Scalar, S
 from tidings.data.schemas.parsed import RoundedTime
 
 Fit = Callable[[Any], Any]
-"""Takes a value that is not None, and returns it as `pyarrow.array` expects it."""
+"""Converts a non-null value to the form that `pyarrow.array` expects."""
 
 _NANOSECONDS = re.compile(r"[.,][0-9]{6}0*[1-9]")
 
 
 class Misfit(Exception):
-    """A value has no exact form in its type."""
+    """A value cannot be represented exactly in the target type."""
 
     def __init__(self, substitute: object = None) -> None:
         super().__init__()
@@ -43,7 +42,7 @@ class Misfit(Exception):
 
 
 class Fitter:
-    """Fits values into one type. A field that does not fit costs only that field."""
+    """Fits values into one type; a field that does not fit leaves the other fields intact."""
 
     def __init__(self, type_: Type, path: str) -> None:
         self.misfits: list[str] = []
@@ -217,7 +216,7 @@ def _text(value: object) -> str:
 
 
 def to_json(value: object, inexact: list[object]) -> str:
-    """Encode a decoded value as JSON, and add the parts that lose something to `inexact`."""
+    """Encode a decoded value as JSON, and append any lossily encoded parts to `inexact`."""
     match value:
         case dict():
             if isinstance(value, RepeatedKeys):

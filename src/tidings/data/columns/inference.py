@@ -32,12 +32,12 @@ from tidings.data.columns.types import (
 from tidings.inputs.type_hints import DEPTH_MAX
 
 KEYS_MAX = 1000
-"""An object with more distinct keys is a map."""
+"""An object with more distinct keys than this is treated as a map."""
 
 FIELDS_MAX = 10_000
-"""The most fields of a column, including nested ones."""
+"""The maximum number of fields in a column, including nested ones."""
 
-# A profile counts these besides the scalar types.
+# Kinds that a profile counts in addition to the scalar types.
 OBJECT, ARRAY, DECIMAL = Scalar("object"), Scalar("array"), Scalar(types.DECIMAL)
 INTEGER = Scalar("integer")
 """An integer that fits both a long and a double. `LONG` counts the larger ones."""
@@ -57,7 +57,7 @@ _KINDS: dict[type, Scalar] = {
 
 
 class Profile:
-    """The types that a field has had, and how often."""
+    """Counts how often each type has occurred in a field."""
 
     __slots__ = ("counts", "entries", "fields", "integer_digits", "items", "scale")
 
@@ -65,9 +65,9 @@ class Profile:
         self.counts: Counter[Scalar] = Counter()
         self.fields: dict[str, Profile] = {}
         self.items: Profile | None = None
-        """The items of its lists."""
+        """The profile of the field's list items."""
         self.entries: Profile | None = None
-        """The values of its objects, once these are known to be maps."""
+        """The profile of the map values, once the field's objects are known to be maps."""
         self.integer_digits = self.scale = 0
 
     def add(self, value: Any, depth: int = 0) -> None:  # noqa: ANN401 -- any decoded value
@@ -112,7 +112,7 @@ class Profile:
         self.scale = max(self.scale, scale)
 
     def add_extremes(self, array: pa.Array) -> None:
-        """Count the integers of converted values that rule out a later change to double."""
+        """Count any already converted integers that are too large for a later change to double."""
         if pa.types.is_struct(array.type):
             for name, child in zip(array.type.names, array.flatten(), strict=True):
                 if name in self.fields:
@@ -124,17 +124,17 @@ class Profile:
                 self.add(extreme)
 
     def field(self, name: str) -> "Profile":
-        """Return the profile of a field of its objects."""
+        """Return the profile of a nested field."""
         if name in self.fields:
             return self.fields[name]
-        # Arrow's C interface cannot pass on a name with NUL.
+        # Arrow's C interface cannot represent a name that contains NUL.
         if self.entries or len(self.fields) == KEYS_MAX or "\0" in name or not is_unicode(name):
             return self.as_map()
         self.fields[name] = Profile()
         return self.fields[name]
 
     def as_map(self) -> "Profile":
-        """Treat its objects as maps, and return the profile of their values."""
+        """Treat this field's objects as maps, and return the profile of their values."""
         if self.entries is None:
             self.entries = Profile()
             for field in self.fields.values():
@@ -158,7 +158,7 @@ class Profile:
 
 
 def infer(profile: Profile, current: Type, *, fits_all: bool) -> Type:
-    """Return the type of a column, given the type that it has had so far.
+    """Infer the type of a column from its profile and its current type.
 
     If a field has values of several types, `fits_all` makes it a string. Otherwise the most common
     type wins, and the field keeps it: later values only add fields, or widen numbers.

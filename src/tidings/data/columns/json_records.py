@@ -15,10 +15,10 @@ from tidings.data.columns.arrays import Irregular, arrow_type
 from tidings.data.columns.types import List, Struct, Type
 
 DOUBLE_DIGITS = 17
-"""The most significant digits that any program prints for a double."""
+"""The maximum number of significant digits that any program prints for a double."""
 
 _SAFE_CHARACTERS = 15
-"""A number with no more characters survives the conversion to a double and back."""
+"""A number of at most this many characters round-trips through a double."""
 
 _TOO_MANY_DIGITS = r"\.0*[1-9]\d{{17}}|[1-9](?:{})".format(
     "|".join(rf"\d{{{count}}}\.\d{{{DOUBLE_DIGITS - count}}}" for count in range(DOUBLE_DIGITS))
@@ -33,7 +33,7 @@ class LongNumber(Decimal):
 
 
 class RepeatedKeys(dict[str, Any]):
-    """An object in which a key occurred twice. It has the last value."""
+    """An object with a duplicate key; the last value wins."""
 
 
 def _number(text: str) -> float | LongNumber:
@@ -64,7 +64,7 @@ def parse_json(text: str) -> Any:  # noqa: ANN401 -- any JSON
 
 
 def is_unicode(text: str) -> bool:
-    """Return False if a string has half of a surrogate pair, which JSON allows and UTF-8 lacks."""
+    """Return False if a string has a lone surrogate, which JSON allows but UTF-8 does not."""
     try:
         text.encode()
     except UnicodeEncodeError:
@@ -73,7 +73,7 @@ def is_unicode(text: str) -> bool:
 
 
 def are_objects(records: pa.BinaryArray) -> pa.BooleanArray:
-    """Return which records begin and end like a JSON object."""
+    """Return a mask of the records that begin and end like a JSON object."""
     braced = pc.and_(pc.starts_with(records, b"{"), pc.ends_with(records, b"}"))
     if pc.all(braced).as_py():
         return braced
@@ -87,8 +87,8 @@ def parse_objects(records: pa.BinaryArray, struct: Struct) -> pa.StructArray:
     Raises:
         Irregular, ArrowException: A record has other fields or types, or may have lost digits.
     """
-    # Each record begins and ends with a brace, and JSON has no line break inside a string. So two
-    # records never parse as one, and the row count reveals one that parses as two.
+    # Each record begins and ends with a brace, and JSON strings contain no line breaks. So two
+    # records never parse as one, and the row count reveals a record that parses as two.
     bounds = pa.array([0, len(records)], pa.int32())
     lines = pc.binary_join(pa.ListArray.from_arrays(bounds, records.cast(pa.string())), "\n")
     data = lines[0].as_buffer()

@@ -12,7 +12,7 @@ import msgspec
 from tidings.inputs.type_hints import PRECISION_MAX, Inside, parse_hints
 
 EXACT_MAX = 2**53
-"""A double represents every integer up to this one."""
+"""A double can represent every integer up to this value exactly."""
 
 LONG_MAX = 2**63 - 1
 
@@ -51,21 +51,21 @@ BOOLEAN, LONG, DOUBLE, STRING, BINARY = map(
 DATE, TIME, TIMESTAMP, TIMESTAMPTZ = map(Scalar, ("date", "time", "timestamp", "timestamptz"))
 
 JSON = Scalar("json")
-"""A string column for values of any type. Strings are unchanged, and the rest is in JSON.
+"""A string column for values of any type: strings are kept as is, other values become JSON.
 
-A string that is itself valid JSON, such as "5", is ambiguous there, so `raw` keeps its record.
+A string that is itself valid JSON, such as "5", is ambiguous, so its record is kept in `raw`.
 """
 
 TEXT = Scalar("text")
-"""Like `JSON`, where the user wants a string and the original type does not matter."""
+"""Like `JSON`, but the user asked for a string, so the original type does not matter."""
 
 NULL = Scalar("null")
 """A column that is known to have no values."""
 
 UNTYPED, EMPTY = Scalar("untyped"), Scalar("empty")
-"""The strings with which a table stands in for `None` and for an object without fields.
+"""String placeholders that a table uses for `None` and for an object without fields.
 
-Iceberg has neither, and an empty list or object still differs from a missing one.
+Iceberg has neither type, and an empty list or object must still differ from a missing one.
 """
 
 STRINGS = (STRING, JSON, TEXT)
@@ -81,7 +81,7 @@ def decimal(integer_digits: int, scale: int) -> Scalar:
 
 
 def hinted_types(config: str) -> dict[str, Type]:
-    """Return the parts of `key` and `value` whose types the config `table.types` sets."""
+    """Return the partial `key` and `value` types that the `table.types` config specifies."""
     columns: dict[str, Type] = {}
     for (column, *steps), name, precision, scale in parse_hints(config):
         type_: Type = {"": None, "string": TEXT}.get(name, Scalar(name, precision, scale))
@@ -112,7 +112,7 @@ def pinned(inferred: Type, fixed: Type) -> Type:
 
 
 def promoted(stored: Type, inferred: Type) -> Type:
-    """Return the type of a table's column after the changes to `inferred` that Iceberg allows."""
+    """Evolve a stored column type toward `inferred`, as far as Iceberg allows."""
     match stored, inferred:
         case None, _:
             return inferred
@@ -162,9 +162,9 @@ def filled(type_: Type, unknown: Scalar = STRING) -> Type:
 def storable(type_: Type, stored: Type) -> Type:
     """Return the part of a type that can be added to an Iceberg column of the type `stored`.
 
-    A stored type is permanent, so a field without a type is left out unless its object has no
-    others. So is a field that readers would confuse with another one: `ID` after `id`, or `a.b`
-    after a field `b` inside `a`.
+    A stored type is permanent, so an untyped field is omitted unless its object has no typed
+    fields. A field that readers would confuse with an earlier one is omitted too: `ID` after `id`,
+    or `a.b` after a field `b` inside `a`.
     """
     owners = {_folded(path): path for path, _ in reversed([*walk(stored)])}
 
@@ -201,7 +201,7 @@ def storable(type_: Type, stored: Type) -> Type:
                 is_free = claim((*path, "key")) and claim(inside)
                 return Map(kept_item) if is_free and (kept_item := prune(item, inside)) else None
             case _:
-                # Spark cannot read a table that has a time of day.
+                # Spark cannot read a table with a time-of-day column.
                 return TEXT if part == TIME else part
 
     return None if type_ is None else prune(type_, ())

@@ -1,21 +1,21 @@
-"""Schemas of records, and the topic that stores them. Only protoc does I/O.
+"""Record schemas and the topic that stores them; only protoc does I/O.
 
-- `topic_records` has the records of the topic `_schemas`, and `catalog` the state that follows from
-  them.
-- `guids` names schemas by their content.
-- `parsed` is the interface of all formats, and `formats` finds the format of a schema.
-- `avro`: `avro_types` reads schemas, `avro_schema_writer` writes them, `avro_compatibility`
-  compares them. `avro_reader` reads values for programs, and `avro_json` for people, who may change
-  them.
-- `json_text` reads and writes JSON within bounds.
-- `json_schema`: `json_loader` reads schemas into `json_parts`. Its readers are `json_classic` for
-  early drafts and `json_modern` for later ones; `json_reader` and `java_patterns` have what they
-  share. `json_rules` compares them as other
-  registries do. `json_containment` proves that every old value fits, with the help of `json_node`,
-  `json_limits` and `json_equality`. `json_patterns` matches regular expressions.
-- `protobuf`; `proto_compiler` runs protoc, `proto_text` writes .proto files, `proto_built_in` has
-  those that need no reference. `proto_compatibility` compares them, `proto_order` makes those the
-  same that differ only in their order, `proto_json` and `varints` read messages.
+- `topic_records` defines the records of the `_schemas` topic, and `catalog` builds the registry
+  state from them.
+- `guids` derives a schema's GUID from its content.
+- `parsed` is the interface that all formats implement, and `formats` dispatches to them.
+- `avro`: `avro_types` parses schemas, `avro_schema_writer` serializes them, and
+  `avro_compatibility` compares them. `avro_reader` decodes values for programs, and `avro_json`
+  converts them to and from editable JSON.
+- `json_text` parses and serializes JSON within limits.
+- `json_schema`: `json_loader` parses schemas into `json_parts`, using `json_classic` for early
+  drafts and `json_modern` for later ones; both share `json_reader` and `java_patterns`.
+  `json_rules` compares schemas as other registries do. `json_containment` proves that every old
+  value is still valid, using `json_node`, `json_limits` and `json_equality`. `json_patterns`
+  matches regular expressions.
+- `protobuf`: `proto_compiler` runs protoc, `proto_text` writes .proto files, and `proto_built_in`
+  provides the files that can be imported without a reference. `proto_compatibility` compares
+  schemas, `proto_order` normalizes their order, and `proto_json` and `varints` read messages.
 - `decoding` turns the bytes of a record into a value, and `encoding` turns JSON into bytes.
 
 The formats require the `registry` extra.

@@ -24,7 +24,7 @@ from tidings.data.schemas.avro_types import MISSING, AvroType, branch_name
 from tidings.types import Json
 
 EMPTY_MAX: Final = 1_000_000
-"""The maximum number of zero-length values, such as nulls. A short record could claim any number.
+"""The maximum number of zero-length values, such as nulls; a short record can claim any count.
 """
 
 BYTES_MAX: Final = 64 * 1024 * 1024
@@ -204,7 +204,7 @@ def payload_of(value: Json, schema: AvroType) -> bytes:
     """Return the bytes of a value in the readable dialect, or of a result of `from_standard`.
 
     Raises:
-        ValueError: It does not fit the schema; the text names the place.
+        ValueError: The value does not match the schema. The message gives the location.
     """
     payload = bytearray()
     _write(payload, value, schema, "the value")
@@ -289,8 +289,8 @@ def _write_record(out: bytearray, value: Mapping[str, Json], schema: AvroType, w
 def from_standard(value: Json, schema: AvroType) -> Json:
     """Prepare a value in the standard dialect, or the default of a field, for `payload_of`.
 
-    A union need not name its member. Most values that do not fit are left for `payload_of` to
-    report, and the others raise ValueError.
+    Naming the member of a union is optional. Most invalid values are left for `payload_of` to
+    report; the others raise ValueError.
     """
     match schema.kind, value:
         case (("bytes" | "fixed"), str()):

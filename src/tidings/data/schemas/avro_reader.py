@@ -57,7 +57,7 @@ def _runtime(schema: AvroType, names: dict[int, str]) -> Json:
 
 
 def is_endless(schema: AvroType) -> bool:
-    """Return whether a short record can encode any number of values, or any depth.
+    """Return whether a short record can encode an unbounded number or depth of values.
 
     Such a record would make fastavro exhaust the memory, or overflow the stack and crash.
     """

@@ -68,7 +68,7 @@ def _field(field: AvroField, kind: Json) -> Json:
 
 
 def _reference(name: str, space: str) -> str:
-    """Return the name by which a type is referenced from a namespace."""
+    """Return the name used to refer to a type from within the namespace `space`."""
     # Java drops the dot of an alias without a namespace.
     outside, _, short = (name := name.removeprefix(".")).rpartition(".")
     return short if outside == space and short not in PRIMITIVES else name
@@ -104,7 +104,7 @@ def _normalized(schema: AvroType, known: set[str]) -> Json:
     if schema.doc:
         document["doc"] = schema.doc
     if schema.aliases:
-        # As `canonical` writes them, and Java then reads them.
+        # Match how Java reads the aliases that `canonical` writes.
         document["aliases"] = sorted(
             schema.space + alias if alias.startswith(".") else alias for alias in schema.aliases
         )

@@ -1,8 +1,8 @@
 """The type graph of an Avro schema.
 
 Every reference to a named type is the same object, so a recursive schema is a cycle. The rules are
-those of Avro's Java library, which other registries use. Some apply only to new schemas, so that
-schemas accepted by an older registry stay usable.
+those of Avro's Java library, which other registries use. Some rules apply only to new schemas, so
+that schemas accepted by an older registry stay usable.
 """
 
 import re
@@ -54,7 +54,7 @@ class AvroField:
 
 @dataclass(slots=True, eq=False)
 class AvroType:
-    """A type."""
+    """A node in the type graph."""
 
     kind: str
     """The name of a primitive type, or record, enum, fixed, array, map or union."""
@@ -126,7 +126,7 @@ _SIZES: Final = {"uuid": 16, "duration": 12}
 
 
 class AvroReader:
-    """Reads schemas, each of which can use the types of those before it."""
+    """Parses a sequence of schemas, each of which can use the types defined by earlier ones."""
 
     def __init__(self) -> None:
         self.types: dict[str, AvroType] = {}
@@ -351,14 +351,14 @@ def _default_fits(record: AvroType, place: int, known: _Known) -> bool:
     """Return whether a field has a default that is valid for its type."""
     key = id(record), place
     if key not in known:
-        known[key] = False  # A default that contains itself has no end.
+        known[key] = False  # A default that contains itself would be infinite.
         default = record.fields[place].default
         known[key] = default is not MISSING and _fits(default, record.parts[place], known)
     return known[key]
 
 
 def _fits(value: Json, kind: AvroType, known: _Known) -> bool:
-    """Return whether a default in JSON is a value of a type."""
+    """Return whether a JSON default is valid for a type."""
     match kind.kind:
         case "string" | "bytes" | "enum" | "fixed":
             return isinstance(value, str)

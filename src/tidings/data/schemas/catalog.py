@@ -68,7 +68,7 @@ class Catalog:
         """The settings of subjects, and the global ones."""
 
         self.removals = 0
-        """The number of removed or replaced versions. After each, an id may mean another schema."""
+        """The number of removed or replaced versions; each may change what an id refers to."""
 
         # Versions by context and id.
         self._by_id: dict[tuple[str, int], dict[tuple[str, int], None]] = {}
@@ -115,8 +115,8 @@ class Catalog:
     def owner(self, context: str, schema_id: int) -> SchemaVersion | None:
         """Return the schema with this id, or None if the id is unused (I3).
 
-        If a backup was restored on top of newer schemas, an id may have two. A schema that is not
-        deleted wins, and then the one that was written last.
+        If a backup was restored on top of newer schemas, two schemas may share an id. Schemas that
+        are not deleted take precedence, and among those the last one written.
         """
         versions = self.with_id(context, schema_id)
         last = versions[-1] if versions else None

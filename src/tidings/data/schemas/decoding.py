@@ -96,7 +96,7 @@ class Decoder:
         return bool(self._catalog.with_id(DEFAULT_CONTEXT, schema_id))
 
     def prepare(self, schema: SchemaVersion) -> None:
-        """Parse a schema. The first one of a format takes up to half a second."""
+        """Parse a schema in advance; the first schema of each format takes up to half a second."""
         with suppress(Unavailable):
             self._parse(schema)
 

@@ -17,7 +17,7 @@ TEXT_MAX = 8 * 1024 * 1024
 """The cache limit, in characters of schema text. The parsed form is about 20 times as large."""
 
 IDENTITIES_MAX = 100_000
-"""The maximum number of cached identities, which spare most schemas from being parsed again."""
+"""The maximum number of cached identities; the cache avoids reparsing most schemas."""
 
 _Key = tuple[str, str, tuple[tuple[str, bytes], ...]]
 """Everything that a parsed schema depends on: format, text and the identities of its references."""
@@ -99,7 +99,8 @@ class Parser:
                 found[place] = outcome
                 if not isinstance(outcome, InvalidSchema):
                     self._remember(key, outcome)
-                    # This is the text that is stored, and later compared with the next version.
+                    # Also cache the canonical text, which is stored and compared with the next
+                    # version.
                     self._remember((key[0], outcome.text, key[2]), outcome)
         return [outcome for outcome in found if outcome is not None]
 

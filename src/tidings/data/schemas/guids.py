@@ -1,6 +1,6 @@
 """Schema GUIDs: digests that are the same in every registry.
 
-A record may carry a GUID in a header instead of an id in front of its value.
+A record may carry a GUID in a header instead of a schema id before its value.
 """
 
 import hashlib

@@ -49,7 +49,7 @@ class _Old(NamedTuple):
     parts: tuple[Node, ...]
     types: frozenset[str]
     split: frozenset[int] = frozenset()
-    """The `id`s of the alternatives that were already split, with one member in `parts`."""
+    """The `id`s of the alternatives already split, each of which has one member in `parts`."""
 
     def required(self) -> frozenset[str]:
         """Return the properties that every object has."""
@@ -111,7 +111,7 @@ class Containment:
         # Deduplicate: a schema, and so its problems, may occur in many places.
         problems = list(dict.fromkeys(self._judge(new, old, path)))
         if problems:
-            # Results since then may depend on this assumption.
+            # Discard later results, which may depend on this failed assumption.
             for assumption in list(self._assumed)[assumed_count:]:
                 del self._assumed[assumption]
             self._failed[key] = problems
@@ -138,7 +138,7 @@ class Containment:
     # One conjunct of the new schema -------------------------------------------------------------
 
     def _rule(self, rule: Node, old: _Old, path: str) -> Iterator[str]:
-        """Yield what one conjunct of the new schema forbids that the old one allowed."""
+        """Yield the ways in which one conjunct of the new schema rejects old values."""
         if rule.schema is True:
             return
         if rule.schema is False:
@@ -276,7 +276,7 @@ class Containment:
         yield from self._dependencies(rule, old, path)
 
     def _other_properties(self, rule: Node, old: _Old, path: str) -> Iterator[str]:
-        """Compare the schemas of properties by pattern, and of all other properties."""
+        """Compare the schemas for pattern properties and additional properties."""
         patterns: Mapping[str, Json] = rule.get("patternProperties") or {}
         named = rule.get("properties") or {}
         old_names = dict.fromkeys(

@@ -29,7 +29,7 @@ _DRAFTS: Final = {
 }
 
 DEFAULT_DRAFT: Final = 7
-"""The draft of schemas without `$schema`, or with an unknown one."""
+"""The draft assumed for a schema whose `$schema` is missing or unknown."""
 
 
 def draft_of(document: Json) -> int:
@@ -73,7 +73,7 @@ class Loader:
         self._is_modern = draft >= 2019
         self._id = "id" if draft == 4 else "$id"
         self._targets = Targets(documents, self._id, is_modern=self._is_modern)
-        # Reference targets by name, and the ones that still have to be read.
+        # Reference targets by name, and the targets that are still unread.
         self._known: dict[str, Part] = {}
         self._waiting: list[tuple[Part, Json, str, str, str]] = []
 

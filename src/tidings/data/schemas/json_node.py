@@ -18,7 +18,7 @@ TYPES: Mapping[str, frozenset[str]] = {
     "array": frozenset({"array"}),
     "object": frozenset({"object"}),
 }
-"""The types of JSON Schema, each as a set of disjoint types."""
+"""Each JSON Schema type as a set of disjoint basic types."""
 
 EVERY_TYPE = frozenset[str]().union(*TYPES.values())
 
@@ -28,7 +28,7 @@ class Document:
     """A schema with all schemas that it refers to."""
 
     validator: Json
-    """One of jsonschema's validators for the whole document."""
+    """A jsonschema validator for the whole document."""
     specification: Specification[Any]
     refs_are_alone: bool
     """Whether a `$ref` hides its sibling keywords, as it does up to draft 7."""
@@ -42,7 +42,7 @@ class Node(NamedTuple):
     document: Document
 
     def part(self, schema: Json) -> "Node":
-        """Return a schema inside this one."""
+        """Return the node for a subschema of this node."""
         if not isinstance(schema, dict) or not isinstance(schema.get("$id", schema.get("id")), str):
             return Node(schema, self.resolver, self.document)
         resource = self.document.specification.create_resource(schema)
@@ -70,7 +70,7 @@ class Node(NamedTuple):
 
 
 def conjuncts(node: Node) -> list[Node]:
-    """Return all schemas that apply together with this one, by `$ref` and `allOf`."""
+    """Return all schemas that apply together with this one through `$ref` and `allOf`."""
     parts: list[Node] = []
     waiting = [node]
     seen: set[int] = set()

@@ -36,7 +36,7 @@ class Part:
     connect_type: Json = None
     """The value of Kafka Connect's `connect.type`."""
     source: object = None
-    """Equal for two parts with the same source text."""
+    """A key that is equal for parts with the same source text."""
 
     def target(self) -> "Part":
         """Follow references, and return the final part."""
@@ -51,7 +51,7 @@ REFERENCES_MAX: Final = 100
 
 
 def wrong(where: str, what: str, value: Json) -> NoReturn:
-    """Raise InvalidSchema for a keyword's value."""
+    """Raise InvalidSchema for an invalid keyword value."""
     shown = repr(value)
     raise InvalidSchema(f"{where}: {shown if len(shown) < 80 else shown[:80] + '…'} is not {what}")
 
@@ -169,7 +169,8 @@ class Targets:
                 value, base = waiting.pop()
                 if isinstance(value, dict):
                     named = value.get(self._id_keyword)
-                    # Since 2019 an id has no fragment, and anchors have their own keyword.
+                    # Since draft 2019-09, an id has no fragment, and anchors have their own
+                    # keyword.
                     if isinstance(named, str) and not (self._is_modern and named[:1] == "#"):
                         base = urljoin(base, named)
                         by_name.setdefault(named.removesuffix("#") or named, (value, base))

@@ -18,7 +18,7 @@ from tidings.core.name_pattern import InvalidPattern, NamePattern, compile_patte
 from tidings.types import Json
 
 WAYS_MAX: Final = 10_000_000
-"""The maximum number of backtracking paths for `re`, which takes less than a second."""
+"""The maximum number of backtracking paths allowed for `re`; this takes under a second."""
 
 _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
 
@@ -26,9 +26,9 @@ _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
 class _Compiled(NamedTuple):
     pattern: re.Pattern[str]
     repeats: int
-    """The number of quantifiers. Each multiplies the paths by the length of the string."""
+    """The number of quantifiers; each multiplies the path count by the string length."""
     choices: float
-    """The number of alternatives and optional items. Each doubles the paths."""
+    """The number of alternatives and optional items; each doubles the path count."""
 
 
 def matches(pattern: str, text: str) -> bool:

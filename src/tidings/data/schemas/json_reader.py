@@ -17,7 +17,7 @@ OF_NUMBERS: Final = ("minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum
 
 
 class Loading(Protocol):
-    """Reads subschemas. Implemented by `json_loading.Loader`."""
+    """Reads subschemas. Implemented by `json_loader.Loader`."""
 
     draft: int
 

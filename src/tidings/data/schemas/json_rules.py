@@ -17,7 +17,7 @@ from tidings.data.schemas.json_text import compact
 from tidings.types import Json
 
 STEPS_MAX: Final = 100_000
-"""The maximum number of pairs per comparison, which takes about a second."""
+"""The maximum number of part pairs per comparison; this many take about a second."""
 
 _HIGHER_IS_STRICTER: Final = (
     *("minimum", "exclusiveMinimum", "minLength", "minItems", "minProperties", "minContains"),
@@ -48,8 +48,8 @@ class _Rules:
         self._steps = 0
         # The old parts on the current path, so that a recursive schema is compared once.
         self._around: set[int] = set()
-        # Those that the current comparison reached again. Only results that depend on no enclosing
-        # part are cached in `_known`.
+        # The enclosing parts that the current comparison reached again. Only results that depend on
+        # no enclosing part are cached in `_known`.
         self._met: set[int] = set()
         self._known: dict[tuple[int, int], list[str]] = {}
 
@@ -130,7 +130,7 @@ class _Rules:
             case "array":
                 yield from self._array(new.rules, old.rules, where)
             case _:
-                pass  # Nothing else is compared, such as conditions.
+                pass  # Other kinds, such as conditions, are not compared.
 
     # Combinations -------------------------------------------------------------------------------
 
@@ -316,7 +316,7 @@ def _numbers(new: Mapping[str, Json], old: Mapping[str, Json], where: str) -> It
 
 
 def _goes_with(new: Part, old: Part) -> bool:
-    """Return whether a combination may replace one of another kind."""
+    """Return whether the new combination's criterion may replace the old one's."""
     is_one, was_one = len(new.parts) == 1, len(old.parts) == 1
     return (
         new.criterion in (old.criterion, ANY_OF)
@@ -334,7 +334,7 @@ def _distinct(parts: Sequence[Part]) -> list[Part]:
 
 
 def _matched(fits: Sequence[Sequence[int]]) -> int:
-    """Return the size of a maximum matching. `fits` has the candidates of each old member."""
+    """Return the size of a maximum matching; `fits` lists each old member's candidates."""
     taken: dict[int, int] = {}
 
     def find(old: int, tried: set[int]) -> bool:

@@ -95,7 +95,7 @@ class JsonSchema:
         return json.loads(payload)
 
     def told(self, payload: bytes) -> str:
-        """See `ParsedSchema`: the text itself."""
+        """See `ParsedSchema`. The payload is already JSON, and is returned as is."""
         return payload.decode()
 
     def encode(self, text: str, like: bytes | None = None) -> bytes:
@@ -187,7 +187,7 @@ def _without_draft(document: Json) -> Json:
 
 
 def _registry(base: str, references: Sequence[Referenced], draft: int) -> "Registry[Json]":
-    """Return the targets of references, by their names and by their URLs relative to `base`."""
+    """Return a registry of reference targets, by name and by URL relative to `base`."""
     resources: dict[str, Resource[Json]] = {}
     waiting = [(base, reference) for reference in references]
     while waiting:

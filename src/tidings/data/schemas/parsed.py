@@ -37,9 +37,9 @@ class ParsedSchema(Protocol):
         """
 
     def objections(self, writer: "ParsedSchema", *, is_lenient: bool = False) -> Sequence[str]:
-        """Return the problems that other registries would report although `misreads` has none.
+        """Return the problems that other registries would report even if `misreads` finds none.
 
-        This warns users who also run such a registry: the change passes here but fails there.
+        This warns users who also run another registry that a change accepted here would fail there.
         """
 
     def rendered(self, form: str) -> str:

@@ -40,7 +40,7 @@ package confluent.type;
 message Variant { bytes metadata = 1; bytes value = 2; }
 """,
 }
-"""The files that serializers import besides Google's."""
+"""The non-Google files that serializers import."""
 
 
 def google_file(name: str) -> FileDescriptorProto | None:

@@ -118,12 +118,12 @@ class _Comparison:
         outside: str,
         files: tuple[int, int] = (-1, -1),
     ) -> Iterator[str]:
-        """Yield the problems of the messages at one level."""
+        """Yield the problems in the messages at one nesting level."""
         by_name = {message.name: message for message in ours}
         for message in theirs:
             name = f"{outside}.{message.name}"
             if message.options.map_entry:
-                continue  # Its field is compared.
+                continue  # Map entries are compared through their map field.
             if message.name in by_name:
                 yield from self._message(by_name[message.name], message, name, files)
             else:
@@ -251,7 +251,7 @@ def _entry(kind: _Type | None) -> DescriptorProto | None:
 
 
 def _local(field: FieldDescriptorProto, kind: _Type) -> str:
-    """Return a field's type name without its package, since messages may move between them."""
+    """Return a field's type name without its package, since messages may change packages."""
     return field.type_name.removeprefix(f".{kind.package}" if kind.package else "")
 
 

@@ -1,7 +1,7 @@
 """Compiles .proto text with protoc, which comes with grpcio-tools.
 
-protoc writes its errors to the standard error of its process, so it runs in a child process. That
-takes 80 ms to start and 1 ms for a file, so it is kept for a while.
+protoc writes its errors to the process's standard error, so it runs in a child process. The child
+takes 80 ms to start and 1 ms per file, so it is reused until it has been idle for `IDLE_S`.
 """
 
 import atexit
@@ -34,7 +34,7 @@ class Job(NamedTuple):
 
     text: str
     imports: bytes
-    """A FileDescriptorSet with everything that it imports."""
+    """A FileDescriptorSet with all of the file's imports."""
 
 
 _JOBS: Final = msgspec.msgpack.Decoder(list[Job])

@@ -27,7 +27,7 @@ _WRAPPERS: Final = (
     *("StringValue", "UInt32Value", "UInt64Value"),
 )
 _NON_FINITE: Final = {"NaN": float("nan"), "Infinity": float("inf"), "-Infinity": float("-inf")}
-"""The non-finite numbers, which JSON lacks, by their names in Protobuf's mapping."""
+"""The non-finite numbers that JSON lacks, keyed by their names in Protobuf's JSON mapping."""
 
 Field: TypeAlias = Any
 """A field descriptor. Protobuf's Python and C implementations use different classes."""

@@ -1,7 +1,7 @@
-"""Renders a descriptor as .proto text, which people read and other registries store.
+"""Renders a descriptor as .proto text, the form that people read and other registries store.
 
-Python's serializers register descriptors. The caller compiles the text and compares the result with
-the descriptor, so that no schema changes its meaning.
+Python's serializers register descriptors instead of text. The caller compiles the rendered text and
+compares the result with the descriptor, to ensure that the meaning is unchanged.
 """
 
 import json
@@ -120,7 +120,7 @@ class _Writer:
     def _by_choice(
         message: DescriptorProto,
     ) -> Iterator[tuple[int | None, list[FieldDescriptorProto]]]:
-        """Yield the fields, with each oneof's fields grouped at the position of its first."""
+        """Yield the fields, with each oneof's fields grouped at the position of its first field."""
         seen = set()
         for field in message.field:
             if not field.HasField("oneof_index") or field.proto3_optional:

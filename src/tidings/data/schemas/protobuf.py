@@ -31,7 +31,7 @@ MessageType: TypeAlias = Any
 """A message descriptor. Protobuf's Python and C implementations use different classes."""
 
 _FIRST = b"\0"
-"""The indexes of the first message."""
+"""The encoded message indexes that select the first message."""
 
 
 class ProtobufSchema:
@@ -42,7 +42,7 @@ class ProtobufSchema:
         self.text = text
         self.references = source.references
         self.file = _plain(file)
-        # All direct and indirect imports, in the order in which they can be loaded.
+        # All direct and indirect imports, in dependency order.
         self.imports = _imports(source, file.dependency)
         ordered = in_order(self.file).SerializeToString(deterministic=True)
         self.identity = identity_of(ordered, source.references)
@@ -194,7 +194,7 @@ def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
 
 
 def _readable(source: Source) -> str | InvalidSchema:
-    """Return the .proto text of a schema, also of one that is given as a descriptor."""
+    """Return a schema's .proto text, rendering it if the schema is a descriptor."""
     descriptor = _descriptor(source.text)
     if descriptor is None:
         return source.text
@@ -255,7 +255,7 @@ def _imports(source: Source, names: Iterable[str]) -> dict[str, FileDescriptorPr
 
 
 def _add_built_in(name: str, found: dict[str, FileDescriptorProto]) -> None:
-    """Add a built-in file. protoc reports one that is missing."""
+    """Add a built-in file; an unknown name is left for protoc to report."""
     file = None if name in found else google_file(name) or _confluent_file(name)
     if file is not None:
         for dependency in file.dependency:
@@ -289,5 +289,5 @@ def _pool_of(files: Iterable[FileDescriptorProto]) -> DescriptorPool:
 
 
 def _errors(told: str) -> str:
-    """Return the errors of protoc, without the path of the folder."""
+    """Return protoc's errors without the temporary folder's path."""
     return re.sub(rf"\S*{re.escape(FILE_NAME)}:", "line ", told).replace("\n", "; ")

@@ -1,19 +1,19 @@
-"""The message indexes in front of a Protobuf record: which message of the schema it is."""
+"""The message indexes before a Protobuf payload, which select a message type in the schema."""
 
 from collections.abc import Sequence
 
 _DEPTH_MAX = 100
-"""Messages inside messages; protoc's own limit is lower."""
+"""The maximum message nesting depth; protoc's own limit is lower."""
 
 
 def read_indexes(payload: bytes) -> tuple[list[int], int]:
-    """Return the indexes, one for each level of nesting, and where the message begins.
+    """Return the indexes, one per nesting level, and the position where the message begins.
 
-    They are zigzag varints: the count, then each. A single 0 stands for the first message. Old
-    serializers wrote them as plain varints, which then look negative.
+    The encoding is a count followed by the indexes, all as zigzag varints. A single 0 selects the
+    first message. Old serializers wrote plain varints, which look negative when decoded as zigzag.
 
     Raises:
-        ValueError: There are none.
+        ValueError: The payload has no valid message indexes.
     """
     numbers, position = _read(payload, 0, 1)
     count = _signed(numbers[0])
@@ -28,7 +28,7 @@ def read_indexes(payload: bytes) -> tuple[list[int], int]:
 
 
 def write_indexes(indexes: Sequence[int]) -> bytes:
-    """Return the bytes that `read_indexes` reads."""
+    """Encode message indexes; the inverse of `read_indexes`."""
     if list(indexes) == [0]:
         return b"\0"
     data = bytearray()

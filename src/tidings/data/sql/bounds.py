@@ -1,7 +1,7 @@
 """Derives the partitions, offsets and times that a filter can match.
 
-DuckDB passes a filter as an Arrow expression, and Arrow can tell whether it may hold for any record
-in a given range. So a binary search finds the bounds, whatever the form of the filter.
+DuckDB passes a filter as an Arrow expression, and Arrow can tell whether the filter may match any
+record in a given range. So a binary search finds the bounds for any form of filter.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -14,8 +14,8 @@ from pyarrow import fs
 from tidings.data.columns.batches import TIME_MS_MAX
 
 LATE_MS = 3_600_000
-"""Timestamps in a partition are assumed to be nearly in order. A query for an earlier time may miss
-a record that arrived more than this late.
+"""Timestamps in a partition are assumed to be nearly in order. A query with an upper time bound
+may miss a record that is out of order by more than this.
 """
 
 _FORMAT, _FILES = ds.ParquetFileFormat(), fs.LocalFileSystem()
@@ -26,7 +26,7 @@ class Bounds:
     """The bounds that a filter sets on partitions, offsets and times."""
 
     def __init__(self, condition: pc.Expression, schema: pa.Schema) -> None:
-        """Take a filter on a table with this schema."""
+        """Wrap a filter on a table with the given schema."""
         self._condition = condition
         self._schema = schema
         self._text = str(condition)
@@ -36,7 +36,7 @@ class Bounds:
         return column in self._text
 
     def narrow(self, spans: Mapping[int, range]) -> dict[int, range]:
-        """Return the offsets of each partition that may match, and no others."""
+        """Narrow each partition's offset range to the offsets that may match."""
         remaining = {number: span for number, span in spans.items() if span}
         if self.mentions("partition"):
             allowed = self._may([_partition == number for number in remaining])
@@ -87,7 +87,7 @@ class Bounds:
         return first, last
 
     def _may(self, places: Sequence[pc.Expression]) -> list[bool]:
-        """For each condition on records, return whether any such record may match the filter."""
+        """For each condition, return whether a record that satisfies it may match the filter."""
         # The files do not exist. Arrow only evaluates their partition expressions.
         files = [
             _FORMAT.make_fragment(str(number), _FILES, partition_expression=place)
@@ -109,7 +109,7 @@ def _last_where(
 ) -> list[int]:
     """Search several ranges at once for the last number that satisfies a condition.
 
-    The condition holds for the first number of each range, and up to some later one.
+    In each range, the condition must hold from the first number up to some point, and not beyond.
     """
     lows, highs = list(firsts), list(lasts)
     while any(low < high for low, high in zip(lows, highs, strict=True)):

@@ -37,7 +37,7 @@ from tidings.data.sql.source import Part
 from tidings.errors import InvalidRequest, TidingsError
 
 ROWS_MAX = 1000
-"""The most rows of a result that is displayed."""
+"""The maximum number of rows in a displayed result."""
 
 RESULT_BYTES_MAX = 8 * 1024 * 1024
 """A displayed result is truncated at this size."""
@@ -49,19 +49,19 @@ TEXT_CHARACTERS_MAX = 10_000
 """A displayed string is truncated at this length."""
 
 MEMORY_BYTES_MAX = 4 * 1024**3
-"""The limit of the address space. Nearly half of it is in use before a query begins."""
+"""The address space limit. Nearly half of it is in use before a query begins."""
 
 CPU_S_MAX = 120
-"""The limit of CPU time, as a backstop for the parent's timeout."""
+"""The CPU time limit, as a backstop for the parent's timeout."""
 
 NICENESS = 10
-"""Brokers on this machine have priority."""
+"""Lowers this process's priority, so that brokers on the same machine come first."""
 
 CONFIG = {
     "autoload_known_extensions": "false",
     "allow_community_extensions": "false",
     "memory_limit": "512MB",
-    "temp_directory": "",  # a largest size of 0 still lets it write gigabytes
+    "temp_directory": "",  # a size limit of 0 would still allow gigabytes of spill files
     "threads": "1",
 }
 
@@ -76,7 +76,7 @@ class ParentReader:
     def __init__(self, channel: Channel) -> None:
         self._channel = channel
         self.progress: Callable[[], Progress] | None = None
-        """Returns what to report before each read."""
+        """Returns the progress to report before each read."""
 
     def _call(self, method: msgspec.Struct, result_type: type[T]) -> T:
         self._channel.send(method)
@@ -127,7 +127,7 @@ def main() -> None:
     except Exception as error:  # noqa: BLE001 -- nobody reads what this process prints
         done = Done(reason=f"the query failed: {type(error).__name__}: {error}")
     channel.send(done)
-    # Skip the cleanup of DuckDB.
+    # Skip DuckDB's cleanup.
     os._exit(0)
 
 
@@ -136,7 +136,7 @@ def _limit() -> None:
         import resource  # noqa: PLC0415 -- Windows has none
 
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-        # DuckDB opens no files. If it did, it could write nothing.
+        # Defense in depth: even if DuckDB opened a file, it could not write to it.
         resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
         resource.setrlimit(resource.RLIMIT_CPU, (CPU_S_MAX, CPU_S_MAX))
         if sys.platform == "linux":

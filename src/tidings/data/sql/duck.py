@@ -1,4 +1,4 @@
-"""Opens DuckDB, reads its results and parses its errors, in both major versions."""
+"""Opens DuckDB, reads its results and parses its errors, for both DuckDB 1 and 2."""
 
 import itertools
 import re
@@ -12,13 +12,13 @@ IS_VERSION_1 = duckdb.__version__.startswith("1.")
 """Whether this is DuckDB 1, whose interface for Arrow differs from that of DuckDB 2."""
 
 _CONFIG = {
-    # Otherwise a query can read the variables of this program.
+    # Otherwise a query could read this program's Python variables.
     "python_enable_replacements": "false",
     # Otherwise DuckDB downloads an extension if a topic's name ends like a file name.
     "autoinstall_known_extensions": "false",
 }
 if not IS_VERSION_1:
-    # The default is four for each core, up to 256, to read remote files.
+    # The default, meant for remote files, is four per core, up to 256.
     _CONFIG["async_threads"] = "4"
 
 _MACROS = """
@@ -30,7 +30,7 @@ _MACROS = """
         - CASE WHEN hex(data) >= '8' THEN power(2, 8 * octet_length(data))::HUGEINT ELSE 0 END
     )::BIGINT END;
 """
-"""`header` returns the value of a header, and `number` decodes Kafka's integer serializers."""
+"""`header` returns a header's value; `number` decodes the output of Kafka's integer serializers."""
 
 # A query cannot produce these kinds of errors from the contents of records.
 _NO_TABLE = re.compile(r'Catalog Error: Table with name "?(.+?)"? does not exist')
@@ -55,9 +55,9 @@ def read(
     Close the reader before using the connection again.
     """
     if IS_VERSION_1:
-        # Its relations would run some statements twice.
+        # In DuckDB 1, the relational API would run some statements twice.
         result: Any = connection.execute(query)
-        # DuckDB 1.4 has only the second.
+        # DuckDB 1.4 has only `fetch_record_batch`.
         open_reader = getattr(result, "to_arrow_reader", None) or result.fetch_record_batch
         return open_reader(batch_rows)
     # With `execute`, the first row arrives only after the query has ended.
@@ -65,7 +65,7 @@ def read(
 
 
 def with_unique_names(rows: pa.RecordBatchReader) -> pa.RecordBatchReader:
-    """Number columns of the same name, as DuckDB does in tables: `id`, `id_1`."""
+    """Add numeric suffixes to duplicate column names, as DuckDB does in tables: `id`, `id_1`."""
     names: dict[str, None] = {}
     for name in rows.schema.names:
         options = itertools.chain([name], (f"{name}_{number}" for number in itertools.count(1)))
@@ -80,24 +80,24 @@ def with_unique_names(rows: pa.RecordBatchReader) -> pa.RecordBatchReader:
 
 
 def missing_table(error: duckdb.Error) -> str | None:
-    """Return the name in an error about an unknown table, or None."""
+    """Return the table name from an unknown-table error, or None."""
     match = _NO_TABLE.match(str(error)) or _NO_FILE.match(str(error))
     return None if match is None else match[1]
 
 
 def is_file(error: duckdb.Error) -> bool:
-    """Return whether DuckDB took the unknown table for a file."""
+    """Return whether DuckDB interpreted the unknown table name as a file path."""
     return _NO_FILE.match(str(error)) is not None
 
 
 def missing_field(error: duckdb.Error) -> str | None:
-    """Return the name in an error about an unknown field of a struct, or None."""
+    """Return the field name from an unknown-struct-field error, or None."""
     match = _NO_FIELD.match(str(error))
     return None if match is None else match[1]
 
 
 def missing_column(error: duckdb.Error) -> str | None:
-    """Return the name in an error about an unknown column, or None."""
+    """Return the column name from an unknown-column error, or None."""
     match = _NO_COLUMN.match(str(error))
     return None if match is None else match[1]
 

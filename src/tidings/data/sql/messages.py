@@ -20,10 +20,10 @@ class QueryRequest(msgspec.Struct, frozen=True):
 
     query: str = ""
     fields_of: str = ""
-    """A topic whose fields to return, instead of running a query."""
+    """If set, return this topic's fields instead of running a query."""
     time_zone: str = "UTC"
     download: str = ""
-    """`csv` or `jsonl` for the whole result as a file, instead of its first rows."""
+    """`csv` or `jsonl` to return the whole result as a file, instead of only its first rows."""
 
 
 class Response(msgspec.Struct, frozen=True):
@@ -85,7 +85,7 @@ class Done(msgspec.Struct, tag=True, frozen=True):
 
 
 Method = Topics | TopicId | TypeHints | Spans | OffsetsAt | Read
-"""The calls of a child."""
+"""The `Source` calls that a child can make."""
 
 ChildMessage = Method | Progress | Done
-"""All messages of a child."""
+"""All messages that a child can send."""

@@ -17,7 +17,7 @@ _KEYWORDS = re.compile(
     "unpivot|using|variadic|verbose|when|where|window|with",
     re.IGNORECASE,
 )
-"""The words that must be quoted in the name of a table or column."""
+"""The keywords that must be quoted when used as a table or column name."""
 
 _PLAIN = re.compile(r"[a-z_][a-z0-9_]*", re.IGNORECASE)
 
@@ -35,7 +35,7 @@ _TOKEN = re.compile(
     """,
     re.VERBOSE | re.IGNORECASE | re.DOTALL,
 )
-"""One of `_TEXTS`, the name of a topic, or the column `offset`. The latter is not followed by a
+"""Matches one of `_TEXTS`, a topic name, or the `offset` column. The column is not followed by a
 number, unlike the keyword in `LIMIT 10 OFFSET 20`.
 """
 
@@ -47,7 +47,7 @@ _FIELD = re.compile(
 def quoted(query: str, topics: Callable[[], Sequence[str]]) -> str:
     """Quote the column `offset`, and topic names such as `orders.v1` and `my-topic`.
 
-    SQL would parse these as a keyword, a qualified name and a subtraction.
+    Unquoted, SQL would parse them as a keyword, a qualified name and a subtraction.
     """
 
     def replace(found: re.Match[str]) -> str:
@@ -77,7 +77,7 @@ def identifier(name: str) -> str:
 def distinct(kind: pa.DataType) -> pa.DataType:
     """Rename the fields that differ only in case, which SQL cannot tell apart.
 
-    As in DuckDB's JSON reader, the later ones are numbered: `userId`, `userid_1`.
+    As in DuckDB's JSON reader, later duplicates get a numeric suffix: `userId`, `userid_1`.
     """
     if pa.types.is_list(kind):
         return pa.list_(distinct(kind.value_type))
@@ -111,7 +111,7 @@ def numbered(kind: pa.DataType, others: pa.DataType) -> Iterator[tuple[str, str]
 
 
 def with_numbered(query: str, names: Mapping[str, str]) -> str:
-    """Replace field names in a query, wherever it spells them with exactly this case."""
+    """Replace field names in a query according to `names`, matching case-sensitively."""
 
     def replace(found: re.Match[str]) -> str:
         field = found["field"] or ""
@@ -146,7 +146,7 @@ _TYPES = {
     "map": pa.types.is_map,
     "object": pa.types.is_struct,
 }
-"""The names of types that the console shows."""
+"""The type names that the console displays."""
 
 
 def type_name(kind: pa.DataType) -> str:

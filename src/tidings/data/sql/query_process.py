@@ -27,20 +27,20 @@ from tidings.data.sql.source import Source
 from tidings.errors import TidingsError, Unavailable
 
 QUERIES_MAX = 2
-"""The most concurrent queries."""
+"""The maximum number of concurrent queries."""
 
 TIMEOUT_S = 60.0
 """The time limit of a query."""
 
 SPARE_S = 120.0
-"""How long a spare process is kept. Starting one takes half a second, so it is started early."""
+"""How long a spare process is kept. It is started in advance, as startup takes half a second."""
 
 _TOO_LONG = (
     f"the query took more than {TIMEOUT_S:.0f} seconds. Read fewer records, for example with a "
     "condition on time"
 )
 _OUT_OF_MEMORY = ("SIGABRT", "SIGKILL")
-"""The signals that end a process without memory: its own, or the system's."""
+"""The signals that indicate an out-of-memory exit: an abort, or a kill by the system."""
 
 _MESSAGES: msgspec.msgpack.Decoder[ChildMessage] = msgspec.msgpack.Decoder(ChildMessage)
 
@@ -60,7 +60,7 @@ class Queries:
         """Yield the progress of a query, then its result. Closing the iterator stops the query.
 
         Raises:
-            Unavailable: Other queries are running.
+            Unavailable: `QUERIES_MAX` queries are already running.
         """
         if self._running >= QUERIES_MAX:
             raise Unavailable(f"{QUERIES_MAX} queries are running: wait until one has finished")
@@ -76,7 +76,7 @@ class Queries:
             self._running -= 1
 
     async def prepare(self) -> None:
-        """Start a process for the next query, unless there is one."""
+        """Start a spare process for the next query, unless one already exists."""
         if self._spare is not None or self._is_preparing:
             return
         self._is_preparing = True

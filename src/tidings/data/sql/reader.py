@@ -21,7 +21,7 @@ from tidings.protocol.batches.fetched import batches_of, end_of
 from tidings.protocol.batches.record_batch import read_header
 
 FIRST_BYTES, MOST_BYTES = 64 * 1024, 1024 * 1024
-"""The bytes to fetch from each partition: few at first, so that the first rows arrive soon."""
+"""The fetch size per partition, which starts small so that the first rows arrive quickly."""
 
 T = TypeVar("T")
 
@@ -29,9 +29,9 @@ T = TypeVar("T")
 def read_batches(
     reader: Reader, topic: str, spans: Mapping[int, range], last_ms: int = TIME_MS_MAX
 ) -> Iterator[pa.RecordBatch]:
-    """Yield the records at these offsets of each partition, with the columns of `RAW`.
+    """Yield the records in each partition's offset range, with the `RAW` schema.
 
-    A partition ends early once a whole fetch is later than `last_ms` by more than `LATE_MS`.
+    Reading a partition stops early once a whole fetch is more than `LATE_MS` past `last_ms`.
     """
     positions = {number: span.start for number, span in spans.items() if span}
     size = FIRST_BYTES
@@ -40,7 +40,7 @@ def read_batches(
         size = min(4 * size, MOST_BYTES)
         ends = {part.partition: end_of(part.data) for part in parts}
         if not any(ends.values()):
-            return  # What was left was deleted.
+            return  # The remaining records were deleted.
         yield from record_batches(stored_in(parts), spans)
         for part in parts:
             number, end = part.partition, ends[part.partition]
@@ -51,7 +51,7 @@ def read_batches(
 
 
 def read_catalog(reader: Reader) -> Catalog:
-    """Return the registered schemas. It is empty for a user who may not read them."""
+    """Return the schema catalog, which is empty if the user may not read schemas."""
     catalog = Catalog()
     with suppress(InvalidRequest):
         if SCHEMAS in reader.topics():
@@ -79,7 +79,7 @@ async def export_topic(
 
 
 def stored_in(parts: Iterable[Part]) -> Iterator[Stored]:
-    """Yield the batches without those of aborted transactions."""
+    """Yield the stored batches, skipping those of aborted transactions."""
     for part in parts:
         for base_offset, data in batches_of(part.data):
             if base_offset not in part.aborted:

@@ -16,13 +16,13 @@ from tidings.errors import InvalidRequest
 Write = Callable[[pa.RecordBatchReader, IO[bytes]], None]
 
 _NOT_FINITE = {math.inf: "Infinity", -math.inf: "-Infinity"}
-"""JSON has no such numbers, and msgspec would write null."""
+"""Names for the infinities, which JSON lacks and msgspec would write as null."""
 
 _FORMULA = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
-"""The beginnings that OWASP lists under CSV injection, including their full-width forms."""
+"""The cell prefixes that OWASP lists under CSV injection, including full-width forms."""
 
 _SPECIAL = re.compile(r'[",;\t\r\n]')
-"""A cell with one of these is quoted. Spreadsheets also split lines at semicolons and tabs."""
+"""Characters that force quoting. Spreadsheets also split lines at semicolons and tabs."""
 
 _encode = msgspec.json.Encoder(decimal_format="number").encode
 
@@ -97,7 +97,7 @@ def as_text(value: Any) -> str:  # noqa: ANN401 -- see `as_json`
             return value
         case _:
             encoded = _encode(as_json(value)).decode()
-            is_quoted = encoded.startswith('"')  # as times are
+            is_quoted = encoded.startswith('"')  # for example, a timestamp
             return str(msgspec.json.decode(encoded)) if is_quoted else encoded
 
 
@@ -139,7 +139,7 @@ def write_parquet(rows: pa.RecordBatchReader, file: IO[bytes]) -> None:
     """Write a Parquet file.
 
     Raises:
-        InvalidRequest: It has no such type.
+        InvalidRequest: A column has a type that Parquet cannot store.
     """
     try:
         with pq.ParquetWriter(file, rows.schema, compression="zstd") as writer:

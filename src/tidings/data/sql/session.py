@@ -29,13 +29,13 @@ from tidings.errors import (
 )
 
 BATCH_ROWS = 10_000
-"""The rows in one batch of a result. DuckDB keeps reading until a batch is full."""
+"""The number of rows per result batch. DuckDB keeps reading until a batch is full."""
 
 STOP_PAUSE_S = 0.1
 """The interval at which a query is interrupted until it stops."""
 
 ATTEMPTS_MAX = 1000
-"""The most attempts of a query. It restarts for each topic it names, and when columns change."""
+"""The maximum attempts per query, which restarts for each topic and when columns change."""
 
 _SHOW = re.compile(r"\s*show\s+(all\s+)?(tables|topics)\s*;?\s*", re.IGNORECASE)
 
@@ -187,8 +187,8 @@ class Session:
         try:
             return await asyncio.shield(asking)
         except asyncio.CancelledError:
-            # Wait for the thread before the connection is closed. A query that has not begun misses
-            # an interrupt, so repeat it.
+            # Wait for the thread before the connection is closed. Repeat the interrupt, because a
+            # query that has not started yet would miss it.
             while not asking.done():
                 self.stop()
                 with suppress(Exception):
@@ -237,7 +237,7 @@ class Session:
             return take(duck.with_unique_names(rows))
 
     def _add_missing(self, query: str, error: duckdb.Error) -> bool:
-        """Register the topic that an error reports as a missing table. False for other errors.
+        """Register the topic named in a missing-table error; return False for other errors.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
@@ -281,10 +281,10 @@ class Session:
         self._connection.unregister(name)
 
     def _survey(self, error: duckdb.Error) -> bool:
-        """Examine all records if the sample's types may have caused an error; True if they did."""
+        """Examine all records if sampling may explain an error; return whether to retry."""
         tables = list(self.tables.values())
         if (column := duck.missing_column(error)) is not None:
-            # These are in the schema only once a record needs them, or a query.
+            # Raw columns enter the schema only when a record or a query needs them.
             if column not in RAW_COLUMNS.values():
                 return False
             lacking = [table for table in tables if column not in table.converter.raw_columns]
@@ -301,7 +301,7 @@ class Session:
         return any(table.converter.has_changed for table in self.tables.values())
 
     def warnings(self) -> list[str]:
-        """Return a sentence for each column of the last query in which records did not fit."""
+        """Return a warning for each column that had misfits in the last query."""
         tables = self.tables.items()
         return [warning for name, table in tables for warning in table.converter.warnings(name)]
 

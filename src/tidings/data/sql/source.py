@@ -36,7 +36,7 @@ class Source(Protocol):
         """Return the first offset at or after a time, for each partition that has one."""
 
     async def read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
-        """Return some batches from `positions` on, about `size` bytes of each partition."""
+        """Return batches starting at `positions`, about `size` bytes per partition."""
 
 
 class Reader(Protocol):

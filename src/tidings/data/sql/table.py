@@ -18,11 +18,14 @@ from tidings.protocol.batches.fetched import end_of
 
 SAMPLED_PARTITIONS_MAX = 16
 SAMPLED_RECORDS = 200
-"""The sample is `FIRST_BYTES` from the start of a partition, and from this far before its end."""
+"""Sampling reads `FIRST_BYTES` at a partition's start, and again this many records from its end."""
 
 GROWTH_RECORDS = 100_000
-"""After a record that changes the schema, a scan examines this many more, or as many as it has
-read. So a query restarts early, and only a few times."""
+"""The minimum number of further records that a scan examines after a schema change.
+
+A scan that has already read more than this examines as many again, so that a query restarts early
+and only a few times.
+"""
 
 
 class TopicTable:
@@ -37,7 +40,7 @@ class TopicTable:
         self.topic = topic
         self.records_read = 0
         self.is_stopped = False
-        """Set this to abort the scans."""
+        """Set this to True to abort running scans."""
         self.failure: Exception | None = None
         """The exception that ended a scan."""
         self._reader = reader
@@ -60,7 +63,7 @@ class TopicTable:
 
     @property
     def names(self) -> list[tuple[str, str]]:
-        """The name of each field in the records and in SQL; see `distinct`."""
+        """Each field's name in the records, paired with its name in SQL; see `distinct`."""
         types = [self.converter.schema.field(name).type for name in ("key", "value")]
         return [names for type_ in types for names in numbered(type_, distinct(type_))]
 
@@ -77,7 +80,7 @@ class TopicTable:
         oldest = {number: span.start for number, span in spans.items()}
         parts = self._reader.read(self.topic, oldest, FIRST_BYTES)
         batches = list(record_batches(stored_in(parts), spans))
-        # No record is counted twice.
+        # Start after the first read, so that no record is counted twice.
         tails = {
             part.partition: range(max(end_of(part.data), stop - SAMPLED_RECORDS), stop)
             for part in parts
@@ -88,7 +91,7 @@ class TopicTable:
         return batches + list(record_batches(stored_in(parts), tails))
 
     def was_recreated(self) -> bool:
-        """Return whether another topic has this name now. Records may have come from both."""
+        """Return whether the topic was recreated, so that records may come from both topics."""
         try:
             return self._reader.topic_id(self.topic) != self._topic_id
         except TidingsError:
@@ -121,7 +124,7 @@ class TopicTable:
         try:
             yield from self._scan(columns, condition)
         except Exception as error:
-            # DuckDB would pass on only its message.
+            # Keep the exception, because DuckDB would pass on only its message.
             self.failure = error
             raise
 
@@ -168,7 +171,7 @@ class TopicTable:
 
 
 def _renamed(rows: pa.RecordBatch, schema: pa.Schema) -> pa.RecordBatch:
-    """Give the fields of rows the names that they have in the schema."""
+    """Rename the nested fields in `rows` to match `schema`."""
     for name in ("key", "value"):
         if name in rows.schema.names and rows[name].type != schema.field(name).type:
             column = rows[name].view(schema.field(name).type)

@@ -4,7 +4,7 @@ An append is a transaction that `order` builds. `client` sends it to the member 
 chooses, and translates errors.
 
 - `keys` names slots, cells and the boundary.
-- `messages` encodes and decodes the few messages of etcd's API that are used.
+- `messages` encodes and decodes the few etcd API messages that are used.
 - `watcher` watches for new slots.
 - `address` parses `etcd://` URLs.
 """

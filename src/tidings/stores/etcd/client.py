@@ -51,8 +51,8 @@ REFUSALS = (
 )
 """Status codes that prove that a request changed nothing and never will.
 
-etcd returns them before it proposes a request to the cluster, or when it finds a request forbidden
-or invalid before the first change. DATA_LOSS is the alarm for a corrupt member, under which it
+etcd returns them before it proposes a request to the cluster, or when it rejects a request as
+forbidden or invalid before changing anything. DATA_LOSS is the corruption alarm, during which etcd
 applies nothing. Any other code leaves the outcome unknown: UNAVAILABLE (`no leader`, `request timed
 out`), DEADLINE_EXCEEDED, CANCELLED, UNKNOWN and INTERNAL can occur while the proposal is in
 progress. For RESOURCE_EXHAUSTED, see `REFUSED_TEXTS`.
@@ -60,10 +60,10 @@ progress. For RESOURCE_EXHAUSTED, see `REFUSED_TEXTS`.
 
 TOO_LARGE = ("request is too large", "received message larger than max")
 REFUSED_TEXTS = (*TOO_LARGE, "too many requests", LEARNER)
-"""Error messages that prove the same, whatever their code.
+"""Error messages that prove that a request was not executed, whatever the status code.
 
-Other RESOURCE_EXHAUSTED errors do not: see `NO_SPACE`, and a proxy returns that code after aborting
-a call.
+Other RESOURCE_EXHAUSTED errors are no proof: see `NO_SPACE`. A proxy also returns that code after
+aborting a call.
 """
 
 NO_SPACE = "database space exceeded"
@@ -113,8 +113,8 @@ class EtcdClient:
     async def call(self, method: str, request: bytes, *, may_repeat: bool = False) -> bytes:
         """Send a request to one member and return the response.
 
-        With `may_repeat`, the request is retried on other members until one responds. It must then
-        be idempotent, however late it arrives.
+        With `may_repeat`, the request is retried on other members until one responds. The request
+        must then be idempotent, even if an attempt arrives late.
 
         Raises:
             InvalidRequest: It is too large for the cluster, and was not executed.

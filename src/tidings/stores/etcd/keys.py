@@ -1,4 +1,4 @@
-"""Slot numbers in keys. They are padded to 20 digits, so that keys sort in slot order."""
+"""Encodes slot numbers in keys, padded to 20 digits so that keys sort in slot order."""
 
 from tidings.errors import Corrupt
 from tidings.stores.etcd.messages import KeyValue

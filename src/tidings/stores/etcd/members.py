@@ -1,9 +1,9 @@
-"""Chooses the member for the next call from the outcomes of earlier ones. Does no I/O.
+"""Chooses the member for the next call based on earlier outcomes, without any I/O.
 
 Calls go to the *current* member as long as it responds. A member that times out is avoided for
-`AVOID_S`, unless all members are. Each timeout doubles that member's timeout, so that a slow or
-briefly leaderless cluster is not flooded with retries. A response within the initial timeout resets
-it.
+`AVOID_S`, unless all members are avoided. Each time a member times out, its timeout doubles, so
+that a slow or briefly leaderless cluster is not flooded with retries. A response within the initial
+timeout resets the backoff.
 """
 
 import asyncio
@@ -11,23 +11,23 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 TIMEOUT_SHARE = 0.1
-"""A member's initial timeout as a share of the call's timeout, if there are other members.
+"""A member's initial timeout as a fraction of the call's timeout, if there are other members.
 
-That is 0.5 of 5 seconds, several hundred times the duration of an append on a good disk.
+For a 5 s call this is 0.5 s, several hundred times the duration of an append on a good disk.
 """
 
 TIMEOUT_DOUBLINGS_MAX = 6
-"""How often a member's timeout can double."""
+"""The maximum number of times that a member's timeout doubles."""
 
 AVOID_S = 15.0
-"""For this long, a member that timed out or cannot serve is used only as a last resort."""
+"""How long a member that timed out or cannot serve is used only as a last resort."""
 
 
 @dataclass(slots=True)
 class _Member:
-    # Its timeouts since it last responded in time.
+    # The number of timeouts since the member last responded in time.
     timeouts: int = 0
-    # The loop times until which it is avoided, and of its last recorded timeout.
+    # In loop time: when the avoidance ends, and when the last timeout was recorded.
     avoided_until: float = 0.0
     noted_at: float = 0.0
 

@@ -1,4 +1,4 @@
-"""Encodes and decodes the few messages of etcd's API that an order store needs.
+"""Encodes and decodes the few etcd API messages that the order store needs.
 
 A Protocol Buffers message is a sequence of fields, each with a number, a wire type and a value. The
 field numbers come from etcd's `rpc.proto` and `kv.proto`. Unknown fields are skipped.
@@ -70,12 +70,12 @@ def begins_with(key: bytes, value: bytes) -> list[bytes]:
 
 
 def put(key: bytes, value: bytes) -> bytes:
-    """A step of a transaction: write a key."""
+    """A transaction operation: write a key."""
     return _bytes(2, _bytes(1, key) + _bytes(2, value))
 
 
 def get(key: bytes, end: bytes = b"") -> bytes:
-    """A step of a transaction: read a key, or all keys before `end`, in order."""
+    """A transaction operation: read a key, or the range up to `end`, in key order."""
     return _bytes(1, range_request(key, end))
 
 
@@ -105,12 +105,12 @@ def keys_only(range_of: bytes) -> bytes:
 
 
 def delete_range_request(key: bytes, end: bytes) -> bytes:
-    """A request: delete all keys from `key` on, before `end`."""
+    """A request: delete the keys from `key` up to, but excluding, `end`."""
     return _bytes(1, key) + _bytes(2, end)
 
 
 def watch_request(key: bytes, end: bytes, start_revision: int) -> bytes:
-    """A request: report all puts from that revision on."""
+    """A request: watch for all puts since `start_revision`."""
     wanted = _bytes(1, key) + _bytes(2, end) + _number(3, start_revision) + _number(5, _NO_DELETES)
     return _bytes(1, wanted)
 
@@ -167,7 +167,7 @@ class Fields:
         return self._bytes.get(field, [])
 
     def one(self, field: int) -> bytes:
-        """Return the last value of such a field; empty if it is absent."""
+        """Return the last value of a bytes, string or message field; empty if it is absent."""
         values = self.all(field)
         return values[-1] if values else b""
 
@@ -240,7 +240,7 @@ class TxnResponse:
 
 @dataclass(frozen=True, slots=True)
 class WatchResponse:
-    """A message of a watch."""
+    """A message in a watch stream."""
 
     is_over: bool
     """Whether the watch was cancelled, for example because its next revision was compacted."""

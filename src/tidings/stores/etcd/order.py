@@ -51,7 +51,7 @@ ENTRY_BYTES_MAX = 1024 * 1024
 """etcd accepts requests of 1.5 MiB by default (--max-request-bytes)."""
 
 INLINE_BYTES_MAX = 16 * 1024
-"""etcd keeps everything until it is compacted, and is full at 2 GiB by default."""
+"""etcd retains all revisions until compaction, and its default quota is 2 GiB."""
 
 READ_SLOTS_MAX = 64
 """Slots per read request, which limits a response to about 64 MiB."""
@@ -60,12 +60,12 @@ TRIM_STEP_SLOTS = 256
 """Keys per delete request. Larger requests delay all others."""
 
 LOAD_SLOTS_MAX = 100
-"""Slots per load request. etcd allows 128 steps in a transaction (--max-txn-ops)."""
+"""Slots per load request. etcd allows 128 operations per transaction (--max-txn-ops)."""
 
 TIMEOUT_S = 5.0
 """The timeout of a call, which outlasts several leader elections.
 
-One member gets `members.TIMEOUT_SHARE` of it at first.
+Each member initially gets the fraction `members.TIMEOUT_SHARE` of this timeout.
 """
 
 
@@ -162,7 +162,7 @@ class EtcdOrderStore:
     async def _append(
         self, slot: Slot, entry: bytes, former: list[bytes]
     ) -> Appended | Occupied | Trimmed | None:
-        """Fill a slot if the conditions `former` also hold; return None if only those fail."""
+        """Fill a slot if the `former` conditions also hold; return None if only they fail."""
         key = self._slot_key(slot)
         request = transaction(
             [is_absent(key), is_below(self._boundary, digits(slot + 1)), *former],
@@ -230,7 +230,7 @@ class EtcdOrderStore:
         await self._create_missing(chunk)
 
     async def _create_missing(self, values: dict[bytes, bytes]) -> None:
-        """Create those keys that do not exist. An earlier load may have created some."""
+        """Create the missing keys; an earlier load may have created the others."""
         while values:
             request = transaction(
                 map(is_absent, values),
@@ -281,11 +281,11 @@ class EtcdOrderStore:
     # Following ----------------------------------------------------------------------------------
 
     async def follow(self, heard: Heard) -> None:
-        """Call `heard` for filled slots until cancelled. This only makes reads fresher.
+        """Call `heard` for filled slots until cancelled; this only reduces read staleness.
 
-        While a watch lasts, every slot is reported with its entry. A new watch also reports the
-        slots that were filled in between, or only the last of them if etcd has been compacted
-        since.
+        While a watch is open, every slot is reported with its entry. A new watch also reports the
+        slots that were filled since the previous watch, or only the newest slot if etcd has been
+        compacted in the meantime.
         """
         await Follower(self._client, self._slots, heard).run()
 

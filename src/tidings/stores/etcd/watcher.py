@@ -30,7 +30,7 @@ from tidings.types import Slot
 logger = logging.getLogger(__name__)
 
 CHECK_S = 5.0
-"""The time between two checks for a slot that the watch did not report."""
+"""The interval between checks for a slot that the watch missed."""
 
 PAUSE_S = 0.5
 """The pause before a new watch."""
@@ -51,7 +51,7 @@ class Follower:
         self._slots = slots.encode()
         self._end = self._slots + b":"
         self._heard = heard
-        # The revision up to which the watch has reported everything; 0: start with the newest slot.
+        # The last revision that the watch fully reported; 0 means start at the newest slot.
         self._revision = 0
         # The last reported slot.
         self._reported = -1
@@ -107,7 +107,7 @@ class Follower:
             seen = slot_of(first.pairs[0]) if first.pairs else -1
 
     async def _read_first(self, start: Slot) -> RangeResponse:
-        """Read the first key from a slot on, without its value, and count the keys."""
+        """Read the first key at or after `start`, without its value, and count the keys."""
         key_range = (self._slots + digits(start), self._end)
         try:
             request = keys_only(range_request(*key_range, count_max=1))

@@ -1,9 +1,9 @@
-"""The blob store in a folder of files.
+"""The file-based blob store.
 
-`store` takes a put and runs it on a thread. Numbered record blobs go into `packs`, all others into
-files of their own, `blob_files`.
+`store` runs each put on a thread. Numbered record blobs are appended to `packs`; every other blob
+gets its own file in `blob_files`.
 
-- `layout` is the stored form of a blob, with its checksums.
+- `layout` defines the on-disk format of a blob, including its checksums.
 - `reader` and `writer` do the I/O for both kinds of files.
 - `system_calls` hides the differences between operating systems.
 """

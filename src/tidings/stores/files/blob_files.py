@@ -1,15 +1,15 @@
-"""A folder of blobs. Its calls block.
+"""Stores blobs in a folder, using blocking calls.
 
     blobs/new/<number>        a blob that is being written; removed at the next start
-    blobs/<2 digits>/<hash>   a blob, whole; its header says its name
+    blobs/<2 digits>/<hash>   a complete blob; its header contains its name
     blobs/packs/              blobs in numbered series: `tidings.stores.files.packs`
 
-    D1  A file gets its final name in one step, only when all of it is on disk, and never replaces
+    D1  A file gets its final name atomically, only after it is fully synced, and never replaces
         another file.
-    D2  A blob is stored when its folder's entry is on disk as well.
+    D2  A blob counts as stored only when its directory entry is synced too.
 
-The name of a file is the SHA-256 of the blob's name: any text gives one, and the hundreds of
-folders that its first two digits name stay small.
+A file is named after the SHA-256 of the blob's name, so any string is a valid blob name. The first
+two digits select one of 256 subfolders, which keeps each subfolder small.
 """
 
 import contextlib
@@ -33,7 +33,8 @@ class BlobFiles:
     def __init__(self, folder: Path, packed: str | None = None) -> None:
         """Open a folder without writing to it.
 
-        Blobs whose names start with `packed` and end in a number go into packs. With None, none do.
+        Blobs whose names start with `packed` and end in a number go into packs. None disables
+        packs.
         """
         self._folder = folder
         self._new = folder / "new"
@@ -95,7 +96,7 @@ class BlobFiles:
     def _store(self, path: Path, header: bytes, data: bytes) -> None:
         new = self._new / str(next(self._numbers))
         if path.parent.name not in self._synced:
-            # Done now, so that the sync of the file includes it.
+            # Create the subfolder first, so that the file's sync covers it too.
             path.parent.mkdir(exist_ok=True)
         try:
             file = os.open(new, CREATE, 0o644)
@@ -131,7 +132,7 @@ class BlobFiles:
         try:
             return self._read_once(name, first, size_bytes)
         except Corrupt:
-            # If the blob was deleted meanwhile, its header says so by now (D5).
+            # If the blob was deleted during the read, its header is marked by now (D5).
             return self._read_once(name, first, size_bytes)
 
     def _read_once(self, name: str, first: int, size_bytes: int | None) -> bytes | None:
@@ -186,8 +187,8 @@ class BlobFiles:
     def torn_blob(self, place: Place) -> str | None:
         """Return the name of a damaged blob if a power loss explains the damage, else None.
 
-        That is the last one of a pack whose put did not return: the file system may have written
-        its header and the size of the file, and not all of its blocks.
+        This applies to the last blob of a pack if its put did not return: the file system may have
+        persisted the header and the file size, but not all data blocks.
 
         Raises:
             OSError: It cannot be read.
@@ -195,7 +196,7 @@ class BlobFiles:
         return self._packs.torn_blob(place) if place.path.parent == self._packs.folder else None
 
     def check(self, place: Place) -> str:
-        """Read all of a blob and return its name.
+        """Read and verify a whole blob, and return its name.
 
         Raises:
             Corrupt: It is damaged, or in the wrong file.

@@ -1,16 +1,17 @@
-"""The stored form of a blob: a header with its own checksum, then the bytes of the blob.
+"""The on-disk format of a blob: a checksummed header, followed by the data.
 
     4    magic `TDGB`; `GONE` after the blob was deleted, if its header stays
     1    version, 2
     2    N, the size of the name
     8    D, the size of the blob
     N    the name, in UTF-8
-    4·B  a checksum of each block of the blob; a block has 16 KiB, the last one what is left
-    4    a checksum of all that stands above
+    4·B  a checksum of each block of the blob; blocks are 16 KiB, the last may be shorter
+    4    a checksum of all preceding fields
     D    the blob
 
-Numbers are big-endian. The checksums come first, so that a part of a blob can be read and checked
-without the rest. They are CRC-32C; in files of version 1, which are only read, CRC-32.
+Integers are big-endian. The checksums come first, so that a range can be read and verified without
+the rest of the blob. They are CRC-32C, or CRC-32 in version 1 files, which are still read but no
+longer written.
 """
 
 import struct
@@ -28,12 +29,12 @@ VERSION = 2
 _CHECKSUMS: dict[int, Callable[[bytes | memoryview], int]] = {1: zlib.crc32, VERSION: crc32c}
 """The checksum function of each version.
 
-CRC-32C is seven times as fast. For a single block it also keeps the GIL, which the thread would
-otherwise have to wait for again.
+CRC-32C is seven times as fast. For a single block it also does not release the GIL, so the thread
+need not wait to reacquire it.
 """
 
 BLOCK_BYTES = 16 * 1024
-"""The unit of reading and checking."""
+"""The block size for reads and checksums."""
 
 _FIXED = struct.Struct(">4sBHQ")
 _CRC_BYTES = 4
@@ -47,7 +48,7 @@ class Header:
     name: str
     data_bytes: int
     data_position: int
-    """Where in the file the blob begins."""
+    """The position of the data, relative to the start of the header."""
     crcs: tuple[int, ...]
     is_deleted: bool = False
 
@@ -98,7 +99,7 @@ def encode_header(name: str, data: bytes, version: int = VERSION) -> bytes:
 
 
 def header_bytes(start: bytes) -> int:
-    """Return the header size that these first bytes declare; 0 if they are not a header."""
+    """Return the header size that the prefix `start` declares; 0 if it is not a header."""
     if len(start) < _FIXED.size:
         return 0
     magic, version, name_bytes, data_bytes = _FIXED.unpack_from(start)

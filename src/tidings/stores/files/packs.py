@@ -1,20 +1,20 @@
-"""Packs: files with many blobs each, for blobs that are stored one after the other.
+"""Packs: files that each hold many consecutively written blobs.
 
-A blob named `<series>/<number>` goes to the end of the pack of its series. That takes one sync. A
-file of its own takes two syncs, a new inode and three changes of folders.
+A blob named `<series>/<number>` is appended to the pack of its series, which takes one sync. A
+separate file takes two syncs, a new inode and three directory updates.
 
     blobs/packs/<hash of the series>-<number of the first blob>
 
-Each blob begins at a multiple of 4096, with the header that a file of its own would have. There is
-no index: to find a blob, the headers of its pack are read one after the other. The positions in
-recently used packs are kept in memory.
+Each blob begins at a multiple of 4096, with the same header as in a separate file. There is no
+index: a blob is found by scanning the headers of its pack. Blob positions in recently used packs
+are cached in memory.
 
-    D3  Only the end of a pack is written, one blob at a time, and only by the process that made it.
+    D3  Only the end of a pack is written, one blob at a time, and only by the creating process.
         So at most the last blob is incomplete, or lacks blocks on disk. That put never returned,
-        and nothing names it.
-    D4  Numbers go up within a series. A blob with a lower number gets a file of its own.
-    D5  The header of a deleted blob stays, marked, so that the next one can be found. The space of
-        the rest is freed, and the pack is deleted with its last blob.
+        and nothing refers to the blob.
+    D4  Numbers increase within a series. A blob with a lower number gets a file of its own.
+    D5  The header of a deleted blob is marked but kept, so that the next blob can be found. The
+        data's space is freed, and the pack is deleted with its last blob.
 """
 
 import contextlib
@@ -50,7 +50,7 @@ ALIGNMENT_BYTES = 4096
 """Blobs are aligned to this size, the smallest block that file systems can free."""
 
 PACK_BYTES_MAX = 64 * 1024 * 1024
-"""A pack of this size gets no more blobs."""
+"""A pack that reaches this size is closed for appending."""
 
 OPEN_PACKS_MAX = 16
 """The maximum number of packs open for appending; a process has one series per lane."""
@@ -85,7 +85,7 @@ class _Contents:
     positions: dict[int, int] = field(default_factory=dict)
     """Where each blob begins, by its number."""
     damages: list[tuple[int, int, int]] = field(default_factory=list)
-    """Positions without a readable header, with the numbers before and after them."""
+    """Positions without a readable header, each with the previous and next blob number."""
     last_number: int = -1
     """The highest number so far, deleted or not."""
 
@@ -107,9 +107,9 @@ class Packs:
         self.folder = folder
         # Held while a pack is written. If both locks are needed, this one is taken first.
         self._writing = Lock()
-        # Held briefly, for the attributes below. Only the writer changes the first two.
+        # Held briefly to guard the attributes below. Only the writer changes the first two.
         self._looking = Lock()
-        # The first numbers of a series' packs, ascending.
+        # By series: the first blob number of each pack, in ascending order.
         self._firsts: dict[str, list[int]] = {}
         self._growing: OrderedDict[str, _Growing] = OrderedDict()
         # Most recently used last. Always contains the growing packs.
@@ -157,7 +157,7 @@ class Packs:
                 yield Place(path, position)
 
     def torn_blob(self, place: Place) -> str | None:
-        """Return the name of the blob that begins there if it is the last of its pack (D3)."""
+        """Return the name of the blob at `place` if it is the last one in its pack (D3)."""
         with _opened(place.path, READ) as file:
             header = header_at(file, place.position)
             if header is None:
@@ -309,7 +309,7 @@ def _aligned(position: int) -> int:
 
 
 def _read_contents(path: Path) -> _Contents:
-    """Find the blobs of a pack by their headers, one after the other."""
+    """Find the blobs in a pack by scanning their headers."""
     series = path.name.partition("-")[0]
     contents = _Contents()
     position = 0
@@ -325,7 +325,7 @@ def _read_contents(path: Path) -> _Contents:
                 or name.series != series
                 or name.number <= contents.last_number
             ):
-                # The position of the next one is unknown, too, so every position is tried.
+                # The next blob's position is unknown too, so try every aligned position.
                 damaged = position if damaged is None else damaged
                 position += ALIGNMENT_BYTES
                 continue

@@ -12,7 +12,7 @@ FIRST_READ_BYTES = 4096
 """Enough for the header of a blob of about ten megabytes; a longer one takes a second read."""
 
 HEADER_BYTES_MAX = 16 * 1024 * 1024
-"""A header that claims to be longer is damaged: its blob would have 64 GiB."""
+"""A header that declares a larger size is damaged: its blob would exceed 64 GiB."""
 
 
 class Place(NamedTuple):
@@ -56,10 +56,10 @@ def read_header(file: int, position: int, what: str) -> Header:
 def read_data(
     file: int, position: int, header: Header, first: int = 0, size_bytes: int | None = None
 ) -> bytes:
-    """Return bytes of the blob that begins at `position`, from its byte `first` on.
+    """Return verified data of the blob at `position`, starting at byte `first`.
 
     Raises:
-        Corrupt: They are not those that were put.
+        Corrupt: The data is truncated or fails its checksum.
         OSError: They cannot be read.
     """
     wanted = header.data_bytes if size_bytes is None else size_bytes

@@ -27,10 +27,10 @@ class FileBlobStore:
     can_delete = True
 
     def __init__(self, folder: Path, packed: str | None = None) -> None:
-        """Open or create the folder; blocks for a moment.
+        """Open or create the folder; blocks briefly.
 
-        The caller must ensure that no other process has it open. Blobs whose names begin with
-        `packed` and end with a rising number share files; None: none do.
+        The caller must ensure that no other process has the folder open. Blobs whose names begin
+        with `packed` and end with an increasing number share pack files. None disables packs.
 
         Raises:
             OSError: It cannot be created or used.

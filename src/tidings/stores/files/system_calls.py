@@ -1,9 +1,9 @@
-"""The differences between operating systems with files. All other code is written for Linux.
+"""Platform-specific file operations; all other code is written for Linux.
 
-Linux     reads and writes at a position; can free the space of a part of a file
-macOS     a plain sync ends in the disk's own memory: `F_FULLFSYNC` goes on to the disk
-Windows   has no position in a read or a write, and no sync of folders; changes line ends by
-          default; syncs only files that are open for writing; and removes no open file
+Linux     has positional reads and writes; can deallocate a range of a file
+macOS     a plain fsync stops at the disk's cache; `F_FULLFSYNC` flushes that cache
+Windows   has no positional I/O and no directory sync; translates line endings by
+          default; syncs only files that are open for writing; cannot remove an open file
 """
 
 import ctypes
@@ -39,11 +39,11 @@ if sys.platform == "win32" or os.name == "nt":
         os.fsync(file)
 
     def sync_folder(path: Path) -> None:
-        """Do nothing, because NTFS keeps a journal of changes to folders."""
+        """Do nothing, because NTFS journals directory changes."""
         del path
 
     def open_file(path: Path, flags: int) -> int:
-        """Open a file that may be removed meanwhile."""
+        """Open a file that may be removed concurrently."""
         with _OPENING:
             return os.open(path, flags)
 
@@ -67,7 +67,7 @@ if sys.platform == "win32" or os.name == "nt":
     """Without this lock, a file that is read continuously could never be removed."""
 
     REMOVED_AFTER_S = (0.001, 0.01, 0.1, 0.5)
-    """Readers are quick, and so are most virus scanners."""
+    """The pauses between removal attempts. Readers and most virus scanners finish quickly."""
 
 else:
     import fcntl
@@ -112,7 +112,7 @@ else:
             os.close(folder)
 
     def open_file(path: Path, flags: int) -> int:
-        """Open a file that may be removed meanwhile."""
+        """Open a file that may be removed concurrently."""
         return os.open(path, flags)
 
     def remove(path: Path) -> None:
@@ -150,7 +150,7 @@ def sync_file(path: Path) -> None:
 
 
 _ALL = (0, 0)
-"""From the beginning to the end."""
+"""The offset and length that select the whole file."""
 
 _BEGIN = 2
 """`SYNC_FILE_RANGE_WRITE`."""
@@ -162,15 +162,15 @@ _PUNCH_HOLE = 1 | 2
 def begin_writing_back(file: int) -> None:
     """Start writing unsynced bytes to disk, without waiting (sync_file_range(2)).
 
-    If the system has no such call, the sync that follows takes longer.
+    If the system lacks this call, the next sync takes longer.
     """
     _call("sync_file_range", ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)(file, *_ALL, _BEGIN)
 
 
 def give_back(file: int, position: int, size_bytes: int) -> None:
-    """Free the space of a part of a file, which then reads as zeros (fallocate(2)).
+    """Deallocate a range of a file, which then reads as zeros (fallocate(2)).
 
-    If the system has no such call, the space is freed with the whole file.
+    If the system lacks this call, the space is freed when the file is deleted.
     """
     if size_bytes > 0:
         punch = _call("fallocate", ctypes.c_int, ctypes.c_int64, ctypes.c_int64)

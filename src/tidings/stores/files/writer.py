@@ -10,7 +10,7 @@ def write_blob(file: int, position: int, header: bytes, data: bytes) -> None:
     """Write a blob at `position`, and sync it.
 
     Raises:
-        OSError: A part of it may be written.
+        OSError: The blob may be partially written.
     """
     view = memoryview(data)
     _write(file, position, header, view[:STEP_BYTES])

@@ -1,10 +1,10 @@
-"""Order and blobs in one PostgreSQL database. Requires the `postgres` extra.
+"""The order store and the blob store in one PostgreSQL database (`postgres` extra).
 
-`opening` checks the server and opens both stores. An append is one statement of `order`, and a put
-one of `blobs`; `connections` runs them with deadlines and translates errors.
+`opening` checks the server and opens both stores. An append (`order`) and a put (`blobs`) are one
+SQL statement each; `connections` runs statements with deadlines and translates errors.
 
 - `servers` finds the primary among the servers that a URL names; `address` parses the URL.
-- `schema` has the tables, their migrations, and the settings that a server needs.
+- `schema` defines the tables, their migrations, and the required server settings.
 """
 
 from tidings.stores.postgres.blobs import PostgresBlobStore

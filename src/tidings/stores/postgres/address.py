@@ -9,12 +9,12 @@ from dataclasses import dataclass, field
 from urllib.parse import parse_qsl
 
 TRUST_STORAGE = "trust_storage"
-"""The option that accepts `fsync` and `full_page_writes` off."""
+"""The option that allows a server with `fsync` or `full_page_writes` turned off."""
 
 _OWN_OPTIONS = (TRUST_STORAGE, "target_session_attrs")
 """Options that are not passed to the driver.
 
-The last one has no effect, because only a primary can be used.
+`target_session_attrs` has no effect, because only a primary can be used.
 """
 
 
@@ -23,15 +23,15 @@ class PostgresAddress:
     """A parsed URL."""
 
     urls: tuple[str, ...] = field(repr=False)
-    """One for each server."""
+    """One URL per server."""
     hosts: tuple[str, ...]
-    """HOST:PORT of each, as in the URL; empty if it is in an option or the environment."""
+    """Each server's HOST:PORT from the URL; empty if an option or the environment sets it."""
     trusts_storage: bool
     """Whether written data is safe although the server does not sync."""
 
     @classmethod
     def parse(cls, url: str) -> "PostgresAddress":
-        """Parse a URL, which is validated only when it is used."""
+        """Parse a URL; validation is deferred until it is used."""
         place, _, query = url.partition("?")
         scheme, _, rest = place.partition("://")
         authority, slash, database = rest.partition("/")

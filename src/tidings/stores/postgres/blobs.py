@@ -1,7 +1,7 @@
 """The blob store in PostgreSQL: each blob is one row.
 
-For teams that have only a database. An object store is cheaper, because here all writes and
-deletions go through the server's log.
+This suits teams that have only a database. An object store is cheaper, because here all writes and
+deletions go through the server's write-ahead log.
 """
 
 import zlib
@@ -15,7 +15,7 @@ from tidings.stores.postgres.schema import IS_SAFE, UNSAFE
 T = TypeVar("T")
 
 RANGE_BYTES_MAX = 2**30
-"""More than the largest value in PostgreSQL."""
+"""An upper bound on the size of a PostgreSQL value."""
 
 _PUT = f"""
 WITH stored AS (
@@ -63,7 +63,7 @@ class PostgresBlobStore:
         return data
 
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        """See `BlobStore`. The server reads only that range, which has no checksum."""
+        """See `BlobStore`. The server reads only the range, so the checksum is not verified."""
         # PostgreSQL counts bytes from 1.
         place = (min(position, RANGE_BYTES_MAX) + 1, min(size_bytes, RANGE_BYTES_MAX))
         rows = await self._connections.read(

@@ -29,7 +29,7 @@ from tidings.stores.postgres.servers import (
 T = TypeVar("T")
 
 UNSETTLED_CLASSES = ("08", "57", "58", "F0", "XX")
-"""Classes of SQLSTATE codes after which a statement may still have been committed.
+"""SQLSTATE classes after which a statement may still have been committed.
 
 They mean a connection failure, a shutdown or cancellation, or an internal error.
 """
@@ -38,7 +38,7 @@ UNSETTLED_CODES = ("40003",)
 """Statement completion unknown."""
 
 STALE_CLASSES = ("25", "26", "0A", "42")
-"""Classes of errors from a former primary, or after tables or statements have changed."""
+"""SQLSTATE classes raised by a former primary, or after tables or statements have changed."""
 
 POOLED_WRITE_S = 600.0
 """How long a write through a pooler may wait before its connection is abandoned.
@@ -94,7 +94,7 @@ Call: TypeAlias = Callable[[Session], Awaitable[T]]
 
 
 class Connections:
-    """At most `count_max` connections, opened when they are needed."""
+    """A pool of at most `count_max` connections, opened on demand."""
 
     def __init__(
         self,
@@ -109,9 +109,9 @@ class Connections:
 
         Args:
             servers: Finds the primary.
-            rng: For unique names.
-            tasks: Runs writes, also after their caller was cancelled; `close` ends them.
-            count_max: The most connections; further calls wait for one.
+            rng: Generates unique names for prepared statements.
+            tasks: Runs writes, even after their caller is cancelled; `close` ends them.
+            count_max: The maximum number of connections; further calls wait for one.
             timeout_s: How long a call may take, including the time to get a connection.
         """
         self._servers = servers
@@ -243,7 +243,7 @@ class Connections:
             self._write_permits.release()
 
     async def _give_up_the_dead(self) -> None:
-        """Close connections whose process is not on the current primary."""
+        """Close the connections of pending writes whose process is not on the current primary."""
         waiting = list(self._writing)
         numbers = [each.process.number for each in waiting if each.process]
         rows = await self.read(lambda session: session.fetch(_STILL_THERE, numbers))
@@ -301,10 +301,10 @@ def _failure(error: Exception, kind: type[Unavailable | Indeterminate]) -> Excep
 
 
 def _is_unsettled(error: Exception) -> bool:
-    """Whether a statement may have been committed, or still be.
+    """Whether a statement may have been committed, or may still commit.
 
-    An ERROR proves that it was rolled back, unless its code says otherwise. A FATAL one only ends
-    the connection, perhaps after the commit.
+    An ERROR proves that the statement was rolled back, unless its code says otherwise. A FATAL
+    error only ends the connection, possibly after the commit.
     """
     if not isinstance(error, asyncpg.PostgresError):
         return True

@@ -22,7 +22,7 @@ from tidings.stores.postgres.servers import (
 )
 
 ORDER_CONNECTIONS_MAX = 4
-"""The publisher, the follower and upkeep need one each."""
+"""The publisher, the follower and maintenance each need one connection."""
 
 BLOB_CONNECTIONS_MAX = 6
 
@@ -59,14 +59,15 @@ async def open_postgres(
 ) -> AsyncIterator[PostgresStores]:
     """Open both stores of a journal, and create them if needed.
 
-    `has_blobs` says that both are used together: no entry is appended then whose blobs are lost.
+    Set `has_blobs` if both stores are used together; an entry whose blobs are lost is then
+    rejected.
 
-    `url` is libpq's, with options of our own: see `tidings.stores.postgres.address`.
+    `url` is a libpq URL with additional options; see `tidings.stores.postgres.address`.
 
     Raises:
-        Unavailable: The server cannot be reached, or refuses.
+        Unavailable: The server is unreachable or refuses the connection.
         InvalidRequest: Its settings could lose acknowledged data.
-        Corrupt: The tables are those of a later version.
+        Corrupt: The tables were created by a later version.
     """
     servers = Servers(PostgresAddress.parse(url))
     is_pooled = await _prepare(servers, journal)
@@ -93,7 +94,7 @@ async def open_postgres(
 
 
 async def _prepare(servers: Servers, journal: str) -> bool:
-    """Create missing tables; return whether a pooler may change the process with each transaction.
+    """Create missing tables; return whether the server is behind a transaction pooler.
 
     Raises:
         Unavailable, InvalidRequest, Corrupt: See `open_postgres`.
@@ -118,10 +119,10 @@ async def _prepare(servers: Servers, journal: str) -> bool:
 
 
 async def _is_pooled(first: Connection, servers: Servers) -> bool:
-    """Whether a proxy may give each transaction another server process.
+    """Whether a proxy may assign a different server process to each transaction.
 
-    It does if another connection can take this one's process. While other clients use the pool,
-    both may get a process of their own by chance, but not for long.
+    The test is whether a second connection can take over the process of `first`. While other
+    clients use the pool, the two may get separate processes by chance, but not for long.
     """
     second = (await servers.connect(OPENING_TIMEOUT_S)).connection
     try:
@@ -129,8 +130,7 @@ async def _is_pooled(first: Connection, servers: Servers) -> bool:
         for _ in range(POOLER_LOOKS):
             await second.execute("BEGIN")
             taken = await second.fetchval(_PROCESS)
-            # This comes before a query on the first one, because there may be no other process for
-            # it.
+            # Commit before querying on `first`, because the pool may have no other process.
             await second.execute("COMMIT")
             if taken == process or await _process_of(first) != process:
                 return True

@@ -1,12 +1,12 @@
-"""The order store in PostgreSQL: any number of nodes, one row that all of them compare and swap.
+"""The order store in PostgreSQL, where any number of nodes compare-and-swap one row.
 
     O1  A slot is filled in the statement that moves its journal's `end_slot` past it. A concurrent
         append waits for the row and then finds it changed. So a slot is filled once, and never
         after it was trimmed, whatever each statement saw at its start.
     O2  The boundary moves BEFORE the rows below it are deleted, in another transaction. Rows below
-        it are no slots any more; a crash leaves some, and the next trim deletes them.
+        it no longer count as slots; a crash may leave some, and the next trim deletes them.
 
-Each call is one statement, one round trip, and one transaction of the level `read committed`.
+Each call is one statement, one round trip, and one `read committed` transaction.
 """
 
 import asyncio
@@ -37,25 +37,25 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 ENTRY_BYTES_MAX = 1024 * 1024
-"""As large as a message between nodes allows."""
+"""The largest entry that fits in a message between nodes."""
 
 INLINE_BYTES_MAX = 64 * 1024
-"""Larger batches go to blobs: upkeep writes inline ones a second time, into a segment."""
+"""Larger batches go to blobs, because maintenance rewrites inline batches into a segment."""
 
 READ_SLOTS_MAX = 64
-"""Slots read with one statement, so that an answer has some 64 MiB at most."""
+"""Slots per read statement, which limits a response to about 64 MiB."""
 
 TRIM_STEP_SLOTS = 256
-"""Rows that one transaction deletes."""
+"""Rows deleted per transaction."""
 
 CHANNEL = "tidings"
-"""Where every append is notified, as `<slot> <journal>`."""
+"""The NOTIFY channel for appends; the payload is `<slot> <journal>`."""
 
 CHECK_S = 5.0
-"""The time between two checks of the follower that the server still answers."""
+"""The interval at which the follower checks that the server still responds."""
 
 PAUSE_S = 0.5
-"""The pause before the follower connects again."""
+"""The pause before the follower reconnects."""
 
 Heard = Callable[[Slot, bytes | None], None]
 """A callback for a filled slot, with its entry if that is known."""
@@ -64,13 +64,13 @@ _FOLLOWS = """coalesce((
   SELECT substring(entry FOR octet_length($5::bytea)) = $5 FROM tidings.slot
   WHERE journal = $1 AND slot = $2 - 1
 ), true)"""
-"""Whether the slot before was trimmed, or begins with the expected bytes."""
+"""Whether the previous slot was trimmed or begins with the expected bytes."""
 
 _LACKS = """(
   SELECT array_agg(needed) FROM unnest($6::text[]) AS needed
   WHERE NOT EXISTS (SELECT FROM tidings.blob WHERE journal = $1 AND name = needed)
 )"""
-"""Which of the needed blobs are not there; null if there are all."""
+"""The names of the required blobs that are missing; null if none is missing."""
 
 _APPEND = f"""
 WITH head AS (
@@ -89,7 +89,7 @@ SELECT
   {IS_SAFE.format(trusted="$4::boolean")} AS is_safe, {_LACKS} AS lacks
 FROM tidings.journal WHERE name = $1
 """  # noqa: S608 -- no value of a caller's is in it
-"""The query after WITH sees the tables as they were before."""
+"""The main query sees the tables as they were before the WITH clause changed them."""
 
 _LOAD = f"""
 WITH head AS (
@@ -141,7 +141,7 @@ _END = "SELECT end_slot FROM tidings.journal WHERE name = $1"
 
 
 class PostgresOrderStore:
-    """Slots and cells of one journal. `tidings.stores.postgres.open_postgres` makes it."""
+    """The slots and cells of one journal. Created by `tidings.stores.postgres.open_postgres`."""
 
     entry_bytes_max = ENTRY_BYTES_MAX
     inline_bytes_max = INLINE_BYTES_MAX
@@ -156,9 +156,9 @@ class PostgresOrderStore:
         can_follow: bool = True,
         has_blobs: bool = False,
     ) -> None:
-        """Use the journal with this name, whose row exists.
+        """Use the named journal, whose row must already exist.
 
-        `has_blobs` says that its blobs are in the same database.
+        Set `has_blobs` if the journal's blobs are in the same database.
         """
         self._connections = connections
         self._journal = journal
@@ -178,7 +178,7 @@ class PostgresOrderStore:
     async def append_with_blobs(
         self, slot: Slot, entry: bytes, before: bytes, blobs: Sequence[str]
     ) -> AppendOutcome | BlobsLost:
-        """See `JointStore`. Blobs that are kept elsewhere are not looked for."""
+        """See `JointStore`. Blobs in another store are not checked."""
         if len(entry) > ENTRY_BYTES_MAX:
             raise InvalidRequest(f"an entry has {len(entry)} bytes; at most {ENTRY_BYTES_MAX} fit")
         needed = blobs if self._has_blobs else ()
@@ -274,10 +274,10 @@ class PostgresOrderStore:
     # Following ----------------------------------------------------------------------------------
 
     async def follow(self, heard: Heard) -> None:
-        """Call `heard` for filled slots until cancelled, which only makes reads fresher.
+        """Call `heard` for filled slots until cancelled; this only reduces read staleness.
 
-        After an outage only the last slot is reported, not all that were filled meanwhile. Return
-        at once behind a pooler, which passes on no notifications.
+        After an outage, only the last slot is reported. Behind a pooler, which does not forward
+        notifications, this returns immediately.
         """
         if not self._can_follow:
             logger.warning("behind a pooler, this broker learns of new slots later")
@@ -318,7 +318,7 @@ class PostgresOrderStore:
         return take
 
     async def _tell_end(self, session: Session, heard: Heard) -> None:
-        """Check that the server answers, and report the last slot, in case it was missed."""
+        """Check that the server responds, and report the last slot in case it was missed."""
         async with asyncio.timeout(CHECK_S):
             rows = await session.fetch(_END, self._journal)
         if rows and rows[0]["end_slot"]:

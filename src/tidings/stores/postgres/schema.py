@@ -7,8 +7,8 @@
     tidings.cell     (journal, name, value)
     tidings.blob     (journal, name, data, crc) crc over the data
 
-Migrations are only added at the end. Each start applies the missing ones, in one transaction
-under a lock, so that only one of several starting brokers does it.
+New migrations are always appended. Missing ones are applied at startup, in one transaction under a
+lock, so that only one broker migrates if several start together.
 """
 
 from collections.abc import Mapping
@@ -56,10 +56,10 @@ MIGRATIONS = (
     ALTER TABLE tidings.blob ALTER data SET STORAGE EXTERNAL;
     """,
 )
-"""Most space in pages of `journal` stays empty, so that each append changes its row in place.
+"""The low fill factor of `journal` lets each append update its row within the same page.
 
-Values are not compressed, because clients compress batches if they want to, and parts of a value
-can be read faster.
+Values are stored uncompressed, which makes range reads faster. Clients that want compression
+compress their batches.
 """
 
 MIGRATION_LOCK = 0x5449_4449_4E47_53
@@ -124,7 +124,7 @@ async def migrate(connection: Connection, journal: str) -> None:
 
 
 _HAS_SCHEMA = "SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'tidings')"
-"""Without `to_regnamespace`, which may miss a schema created while this waited for the lock."""
+"""Avoids `to_regnamespace`, which may miss a schema created during the wait for the lock."""
 
 _GRANT_MAKING = "CREATE SCHEMA tidings AUTHORIZATION {role}"
 _GRANT_USE = (
@@ -138,7 +138,7 @@ async def _version(connection: Connection) -> int:
     """Return the number of applied migrations.
 
     Raises:
-        Corrupt: It is higher than this version knows.
+        Corrupt: The database has more migrations than this version knows.
     """
     if await connection.fetchval("SELECT to_regclass('tidings.layout')") is None:
         return 0

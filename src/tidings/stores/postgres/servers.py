@@ -1,10 +1,10 @@
 """Finds the primary among the servers of a URL, and rejects a primary that was replaced.
 
-Connections normally go to the server that accepted the last one. After an error all servers are
-tried at once, so that one that hangs costs no time. Of those that accept writes, the one with the
-newest timeline is chosen, because PostgreSQL begins a new timeline whenever a replica is promoted.
-A server with an older timeline than one that was seen is a replaced primary that came back, and
-writes to it would be lost.
+Connections normally go to the server that accepted the previous connection. After an error, all
+servers are tried concurrently, so that a hung server causes no delay. Among the writable servers,
+the one with the newest timeline is chosen, because PostgreSQL begins a new timeline whenever a
+replica is promoted. A server whose timeline is older than one already seen is a replaced primary
+that came back, and writes to it would be lost.
 """
 
 import asyncio
@@ -24,9 +24,9 @@ Connection: TypeAlias = "asyncpg.Connection[Any]"
 APPLICATION_NAME = "tidings"
 
 FAILURES = (OSError, asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError)
-"""The library's errors for failed calls.
+"""The exceptions that asyncpg raises for failed calls.
 
-The last one also occurs if the server has ended a connection and the library has not noticed yet.
+`InternalClientError` also occurs if the server closed a connection and asyncpg has not noticed yet.
 """
 
 FIRST_SHARE = 0.25
@@ -60,7 +60,7 @@ _DENIALS = (
     asyncpg.InvalidCatalogNameError,
     asyncpg.InsufficientPrivilegeError,
 )
-"""A wrong user or password; no such database; no right to connect to it."""
+"""Errors for a wrong user or password, an unknown database, and a missing CONNECT privilege."""
 
 
 class Unsafe(Unavailable):
@@ -69,7 +69,7 @@ class Unsafe(Unavailable):
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """The server process behind a connection, identified by its number and start time."""
+    """The server process behind a connection, identified by its process id and start time."""
 
     number: int
     started: str
@@ -83,7 +83,7 @@ class Opened:
     place: int
     """The index of the server in the address."""
     process: Process | None
-    """None behind a proxy that may give each transaction another process."""
+    """None behind a proxy that may assign a different process to each transaction."""
     system: int
     """The system identifier, which replicas share; 0 if it is unknown."""
     timeline: int
@@ -96,7 +96,7 @@ class Servers:
         """Nothing is opened yet."""
         self.address = address
         self.keeps_statements = True
-        """Whether prepared statements of a connection last until the next call."""
+        """Whether prepared statements survive between calls on a connection."""
         # The server of the last connection; None if it may not be the primary any more.
         self._current: int | None = None
         # The newest timeline so far, and its system identifier.
@@ -110,8 +110,8 @@ class Servers:
         """Open a connection to the primary, which the caller closes.
 
         Raises:
-            InvalidRequest: The URL is wrong.
-            Unsafe: See there.
+            InvalidRequest: The URL is invalid.
+            Unsafe: The server's settings could lose acknowledged data.
             Unavailable: No primary can be reached, or it refuses the credentials.
         """
         try:
@@ -258,8 +258,8 @@ def _worst(errors: Sequence[Unavailable | InvalidRequest]) -> Unavailable | Inva
 async def in_transaction(connection: Connection, query: str, *arguments: object) -> list[Any]:
     """Execute one statement and return its rows. Cancellation closes the connection.
 
-    Preparing and executing a statement are two requests. Outside a transaction a pooler may send
-    them to two server processes.
+    Preparing and executing a statement are two requests. Outside a transaction, a pooler may send
+    them to different server processes.
     """
     await connection.execute("BEGIN")
     try:

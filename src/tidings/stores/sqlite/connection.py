@@ -1,4 +1,4 @@
-"""Connections to the file: their settings, the accepted versions of SQLite, and its errors."""
+"""Opens and configures SQLite connections, checks the SQLite version, and translates errors."""
 
 import contextlib
 from contextlib import AbstractContextManager
@@ -25,7 +25,7 @@ See docs/decisions/0010.
 """
 
 WAL_BYTES_MAX = 8 * 1024 * 1024
-"""The log size that triggers a checkpoint, which takes from a few entries to thousands."""
+"""The WAL size that triggers a checkpoint, reached after a few to thousands of entries."""
 
 WAL_BYTES_KEPT = 2 * WAL_BYTES_MAX
 """The size to which a log is truncated when it restarts. Most logs never reach it, because
@@ -39,10 +39,10 @@ BUSY_TIMEOUT_MS = 2000
 """How long the writer waits for readers: to open, to close and to restart the log."""
 
 QUICK_CHECK_BYTES_MAX = 256 * 1024 * 1024
-"""A file up to this size is fully checked when it is opened; a larger one only by `verify`."""
+"""Files up to this size are fully checked on opening; larger ones only by `verify`."""
 
 DAMAGING_VERSIONS = ((3_007_000, 3_051_002), (3_052_000, 3_052_000))
-"""SQLite versions whose WAL reset can damage a file (fixed in 3.51.3), and the one withdrawn."""
+"""SQLite versions whose WAL reset can damage a file (fixed in 3.51.3), and withdrawn 3.52.0."""
 
 
 class SyncFailed(Indeterminate):
@@ -50,7 +50,7 @@ class SyncFailed(Indeterminate):
 
 
 class _Translated:
-    """See `translated`. A class, because a generator takes several times as long."""
+    """Implements `translated` as a class, because a generator is several times slower."""
 
     __slots__ = ()
 
@@ -76,10 +76,10 @@ class _Translated:
 
 
 def translated() -> AbstractContextManager[None]:
-    """Translate SQLite's errors into those of the ports.
+    """Translate SQLite errors into the errors that the ports define.
 
-    None of them proves that a transaction did not happen: SQLite can fail after it was written.
-    The store checks (Q4).
+    No error proves that a transaction did not commit, because SQLite can fail after writing it. The
+    store checks the outcome (Q4).
 
     Raises:
         Unavailable: The disk is full or failed, memory ran out, or a file cannot be used.
@@ -138,7 +138,7 @@ def refuse_damaging(version: int) -> None:
     """Refuse an SQLite version that may damage the file.
 
     Raises:
-        Unavailable: It is one of them.
+        Unavailable: The version is in `DAMAGING_VERSIONS`.
     """
     if any(first <= version <= last for first, last in DAMAGING_VERSIONS):
         text = ".".join(str(version // part % 1000) for part in (1_000_000, 1000, 1))
@@ -148,16 +148,16 @@ def refuse_damaging(version: int) -> None:
 
 
 def connect_writer(path: Path, vfs: str | None = None) -> apsw.Connection:
-    """Open the file to write, or create it.
+    """Open the file for writing, creating it if needed.
 
     Raises:
-        Corrupt: It is damaged, not of this program, or of a later version.
+        Corrupt: The file is damaged, is not a Tidings file, or has a later format.
         Unavailable: It cannot be opened.
     """
     refuse_damaging(apsw.SQLITE_VERSION_NUMBER)
     found = wal.look(path)
     with translated(), contextlib.ExitStack() as stack:
-        # A full disk without writes in place refuses even this, but can still be read.
+        # A full copy-on-write file system rejects even this rewrite, but can still be read.
         with contextlib.suppress(apsw.FullError):
             wal.write_again(path, vfs)
         connection = apsw.Connection(str(path), vfs=vfs)
@@ -193,9 +193,9 @@ def page_bytes_of(connection: apsw.Connection) -> int:
 
 
 def keep_log(connection: apsw.Connection, *, is_kept: bool = True) -> None:
-    """Set whether the log stays when this connection, the last one, is closed.
+    """Set whether the WAL is kept when this connection is the last to close.
 
-    Otherwise SQLite writes the readable part of the log into the file, and deletes the log.
+    Otherwise SQLite checkpoints the readable part of the WAL and deletes the WAL.
     """
     connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, int(is_kept))
 
@@ -204,7 +204,7 @@ def connect_reader(path: Path, vfs: str | None = None) -> apsw.Connection:
     """Open the file read-only.
 
     Raises:
-        Corrupt: It is damaged, not of this program, or of a later version.
+        Corrupt: The file is damaged, is not a Tidings file, or has a later format.
         Unavailable: It cannot be opened.
     """
     with translated(), contextlib.ExitStack() as stack:

@@ -1,11 +1,10 @@
-"""Reads rows of the file, and checks them.
+"""Reads and verifies the rows of the SQLite file.
 
-    slot      (slot, entry, crc)      what fills each slot; crc over the entry
+    slot      (slot, entry, crc)      each slot's entry; crc over the entry
     cell      (name, value, crc)      crc over the name, a NUL, and the value
     boundary  (below, crc)            one row: slots below were trimmed; crc over the number as text
 
-Journals have no gaps. So a missing row, or one with a wrong slot, is noticed, too, because later
-rows exist.
+Journals have no gaps, so later rows also reveal a row that is missing or has the wrong slot number.
 """
 
 import zlib
@@ -85,7 +84,7 @@ def read_cell(connection: apsw.Connection, name: str) -> bytes | None:
     """Return a cell's value; None if there is none.
 
     Raises:
-        Corrupt: It is damaged, or there is none with this name, but one with a damaged name.
+        Corrupt: The cell is damaged, or it is missing and a damaged cell may have been this one.
     """
     row = connection.execute("SELECT value, crc FROM cell WHERE name = ?", (name,)).fetchone()
     if row is None:

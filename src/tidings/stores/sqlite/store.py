@@ -1,19 +1,19 @@
-"""The order store in one SQLite file, for one process that has the data folder to itself.
+"""The order store in one SQLite file, for a process with exclusive use of the data folder.
 
-One thread owns the connection that writes, and makes every checkpoint of the write-ahead log (WAL);
-another owns the one that reads. Each change is one transaction, which is on disk when the call
-returns:
+One thread owns the write connection and runs all checkpoints of the write-ahead log (WAL); another
+owns the read connection. Each change is one transaction, which is durable when the call returns:
 
     Q1  A slot is filled only at the end of the journal and not below the boundary; the statement
         that fills it checks both.
     Q2  The boundary moves BEFORE the rows below it are deleted, in another transaction. Rows below
-        it are no slots any more; a crash leaves some, and the next trim deletes them.
+        it no longer count as slots; a crash may leave some, and the next trim deletes them.
     Q3  After a failed sync the contents of the disk are unknown. Nothing more is written until the
-        store is opened again, and every write raises `Corrupt`, which ends the node.
-    Q4  An error of SQLite does not prove that a transaction did not happen. Its possible remains
-        are cut off the log, and then the file is read to find out.
+        store is opened again, and every write raises `Corrupt`, which stops the node.
+    Q4  An SQLite error does not prove that a transaction did not commit. Any remains of it
+        are truncated from the WAL, and then the file is read to determine the outcome.
 
-`tidings.stores.sqlite.rows` has the tables, `tidings.stores.sqlite.connection` SQLite's settings.
+`tidings.stores.sqlite.rows` defines the tables, and `tidings.stores.sqlite.connection` configures
+SQLite.
 """
 
 import logging
@@ -61,7 +61,7 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 ENTRY_BYTES_MAX = 1024 * 1024
-"""The most that a message between nodes allows. Larger entries would be slower than a blob."""
+"""The largest entry that fits in a message between nodes; beyond it, a blob is faster."""
 
 INLINE_BYTES_MAX = 64 * 1024
 """SQLite writes everything twice: into its log, and later into the file.
@@ -70,10 +70,10 @@ See docs/decisions/0010.
 """
 
 TRIM_STEP_SLOTS = 256
-"""Rows that one transaction deletes, so that appends can run between two of them."""
+"""Rows deleted per transaction, so that appends can run between the transactions."""
 
 RECHECK_DELAYS_S = (0.05, 0.5)
-"""The delays before rechecking what SQLite reports as corrupt, which it also does for read errors.
+"""The delays before rechecking a corruption error, which SQLite also raises for read errors.
 """
 
 _APPEND = """
@@ -104,14 +104,14 @@ class SqliteOrderStore:
     is_exclusive = True
 
     def __init__(self, path: Path, *, vfs: str | None = None) -> None:
-        """Open or create the file; blocks for some milliseconds.
+        """Open or create the file; blocks for a few milliseconds.
 
-        The caller must ensure that no other process has the file open. `vfs` names another VFS than
-        SQLite's default.
+        The caller must ensure that no other process has the file open. `vfs` overrides SQLite's
+        default VFS.
 
         Raises:
-            Corrupt: It is damaged, or not of this program.
-            Unavailable: It cannot be opened, or SQLite is a version that damages files.
+            Corrupt: The file is damaged, or is not a Tidings file.
+            Unavailable: The file cannot be opened, or this SQLite version can damage files.
         """
         self._path, self._vfs = path, vfs
         # Why writes are disabled; empty if they are allowed.
@@ -139,7 +139,7 @@ class SqliteOrderStore:
             # Cached pages must not reach the file before they are definitely in the log.
             keep_log(self._writer_connection)
         with translated():
-            # The last connection writes the whole log into the file.
+            # Closing the last connection checkpoints the whole WAL.
             self._writer_connection.close()
 
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
@@ -203,7 +203,7 @@ class SqliteOrderStore:
     def _write(
         self, function: Callable[[], T], outcome: Callable[[], T | None] = lambda: None
     ) -> Awaitable[T]:
-        """Run a transaction. `outcome` returns its result if it happened, otherwise None."""
+        """Run a transaction; after an error, `outcome` returns its result if it committed."""
         return self._writer.call(lambda: self._guarded(function, outcome))
 
     # On the writer's thread ---------------------------------------------------------------------
@@ -247,7 +247,7 @@ class SqliteOrderStore:
         connection.execute(_APPEND, (slot, entry, entry_crc(entry)))
         if connection.changes():
             return Appended()
-        # There is no other writer, so nothing changes between that statement and this.
+        # There is no other writer, so nothing has changed since the INSERT.
         held = self._held(slot)
         if held is None:
             raise AssertionError(f"slot {slot} would leave a gap behind it")
@@ -324,11 +324,11 @@ class SqliteOrderStore:
             self._wal_room_bytes = WAL_BYTES_MAX
 
     def _checkpoint(self) -> None:
-        """Write the log into the file.
+        """Checkpoint the WAL.
 
-        With overlapping reads, some part of the log is always in use, and the log could never
-        restart. So this waits for reads that began earlier (RESTART). Later ones find everything in
-        the file and do not need the log.
+        With overlapping reads, part of the WAL is always in use, so it could never restart. A
+        RESTART checkpoint therefore waits for reads that began earlier. Later reads find everything
+        in the database file and do not need the WAL.
         """
         self._wal_bytes = 0
         try:
@@ -337,7 +337,7 @@ class SqliteOrderStore:
         except SyncFailed as error:
             self._break(error)
         except (Unavailable, Corrupt) as error:
-            # The log still holds everything; it grows until a later try succeeds.
+            # The WAL still holds everything, and grows until a checkpoint succeeds.
             logger.warning("the journal's log cannot be written into its file yet: %s", error)
 
 
@@ -347,13 +347,13 @@ def _in_transaction(connection: apsw.Connection, function: Callable[[], T]) -> T
     try:
         return function()
     finally:
-        # An error of the disk has ended the transaction already.
+        # After a disk error, the transaction has already ended.
         if connection.in_transaction:
             connection.execute("COMMIT")
 
 
 def _looking_again(function: Callable[[], T]) -> T:
-    """Repeat a call that found damage: the disk may succeed later, while real damage stays.
+    """Retry a call that reports corruption, to tell transient disk errors from real damage.
 
     Raises:
         Unavailable, Corrupt: See `translated`.

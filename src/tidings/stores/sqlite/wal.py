@@ -1,19 +1,20 @@
-"""Checks of SQLite's write-ahead log that SQLite does not do: damage, torn ends, and failed syncs.
+"""Extra WAL checks that SQLite lacks: for damage, torn writes, and failed syncs.
 
-SQLite treats the first frame with a wrong checksum as the end of the log. After a power loss that
-is right: the last transaction was torn, and was not acknowledged. But each transaction begins only
-after the one before was synced. So if several follow that frame, it was damaged later, and
-acknowledged entries would be dropped silently.
+SQLite treats the first frame with a wrong checksum as the end of the log. After a power loss this
+is correct: the last transaction was torn and was never acknowledged. But each transaction begins
+only after the previous one was synced. So if several transactions follow the bad frame, the frame
+was damaged later, and SQLite would silently drop acknowledged entries.
 
-This requires that bytes beyond the end of the log are cut off after each failed transaction and
-whenever the file is opened. Otherwise the remains of two torn transactions look like damage, and a
-transaction that failed after it was written comes back when the log is read again.
+For this check to work, bytes beyond the end of the log must be truncated after each failed
+transaction and whenever the file is opened. Otherwise the remains of two torn transactions look
+like damage, and a transaction that failed after it was written reappears when the log is read
+again.
 
     header  32 bytes: magic, version, page size, checkpoint number, salt (8), checksum (8)
     frame   24 bytes: page number, size of the file after a commit or 0, salt (8 bytes), checksum;
             then the page
 
-Frames from before the last restart of the log have another salt.
+Frames written before the last restart of the log have a different salt.
 """
 
 import contextlib
@@ -48,7 +49,7 @@ class Wal:
     has_header: bool
     """Whether the header passes its checksum."""
     commits: list[int]
-    """The numbers, from 1, of the frames that end a transaction and carry the header's salt."""
+    """The 1-based numbers of the commit frames that carry the header's salt."""
 
 
 def look(path: Path) -> Wal | None:
@@ -121,7 +122,7 @@ def frames_of(connection: apsw.Connection) -> int:
 def frames_used(path: Path) -> int:
     """Like `frames_of`, for a read-only connection.
 
-    It is in the header of SQLite's index beside the log, in the machine's byte order.
+    The count is read from the header of SQLite's WAL index (`-shm`), in native byte order.
     """
     # Without a buffer, because later bytes of this file are locked on Windows.
     with path.with_name(path.name + "-shm").open("rb", buffering=0) as index:
@@ -134,8 +135,8 @@ _FRAMES_END = 20
 def write_again(path: Path, vfs: str | None) -> None:
     """Rewrite and sync the log of a process that was killed.
 
-    If a sync had failed before, the system may consider bytes written that never reached the disk.
-    What SQLite reads now must be on disk before anything is appended.
+    After a failed sync, the operating system may treat bytes as written although they never reached
+    the disk. Everything that SQLite reads now must be durable before anything is appended.
 
     Raises:
         apsw.Error: The disk failed.
@@ -152,13 +153,13 @@ def write_again(path: Path, vfs: str | None) -> None:
 
 
 _STEP_BYTES = 64 * 1024
-"""SQLite's default VFS writes less than 128 KiB at once, and treats the rest as lost."""
+"""SQLite's default VFS supports only writes below 128 KiB, and treats any excess as lost."""
 
 
 def cut_off(connection: apsw.Connection, path: Path, page_bytes: int, vfs: str | None) -> None:
     """Durably truncate all bytes beyond the end of the log.
 
-    The connection is the writer's, and must not be in a transaction.
+    `connection` must be the write connection, and must not be in a transaction.
 
     Raises:
         apsw.Error: The disk failed.
@@ -172,10 +173,10 @@ def cut_off(connection: apsw.Connection, path: Path, page_bytes: int, vfs: str |
 
 
 def lengthen(path: Path, size_bytes: int, vfs: str | None) -> None:
-    """Pad the log with zeros to this size, and sync them.
+    """Pad the log with zeros to `size_bytes`, and sync it.
 
-    Transactions then overwrite them, which halves the time of a sync compared with a growing file.
-    SQLite and `look` ignore zeros, as they ignore the remains of an earlier log.
+    Transactions then overwrite the zeros, which halves the sync time compared with a growing file.
+    SQLite and `look` ignore zeros, just as they ignore the remains of an earlier log.
 
     Raises:
         apsw.Error: The write failed.
@@ -209,7 +210,7 @@ def check(log: Wal, frames: int) -> None:
     """Check that SQLite, which uses the first `frames` frames, has not dropped any.
 
     Raises:
-        Corrupt: Acknowledged transactions are in frames that it cannot read.
+        Corrupt: Acknowledged transactions are in frames that SQLite cannot read.
     """
     if not log.has_header:
         if log.has_frames:
@@ -224,10 +225,10 @@ def check(log: Wal, frames: int) -> None:
 
 
 def _hang_together(log: Wal, frames: int, lost: list[int]) -> bool:
-    """Whether more lost commits than can be torn were written one after the other.
+    """Whether more than `TORN_COMMITS_MAX` lost commits form an unbroken checksum chain.
 
-    Each frame continues the checksum of the one before. The remains of several torn transactions,
-    which early versions did not cut off, do not.
+    Each frame's checksum continues that of the previous frame. The remains of separate torn
+    transactions, which early versions did not truncate, form no such chain.
     """
     chain = 0
     frame_bytes = FRAME_HEADER_BYTES + log.page_bytes
@@ -241,7 +242,7 @@ def _hang_together(log: Wal, frames: int, lost: list[int]) -> bool:
             if len(frame) < frame_bytes:
                 break
             stored = _stored(frame, 16)
-            # Either the frame before is damaged, or its checksum.
+            # The damage may be in the previous frame's data or in its stored checksum.
             checksums = {_checksum(frame[:8] + frame[24:], magic, previous) for previous in before}
             if stored not in checksums:
                 chain = 0

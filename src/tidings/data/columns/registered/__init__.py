@@ -1,6 +1,7 @@
 """Keys and values that were written with a registered schema.
 
-`schemas` finds the schema of a record, and `declared` derives column types from it. `cursors` reads
-numbers and strings from many records at once, with pyarrow's functions instead of a loop; `avro`
-and `protobuf` use it to follow a schema. Records that they cannot read are decoded one at a time.
+`schemas` finds a record's schema, and `declared` derives column types from it. `cursors` reads
+numbers and strings from many records at once, using vectorized pyarrow functions; `avro` and
+`protobuf` build their readers on it. Records that these readers cannot handle are decoded one at a
+time.
 """

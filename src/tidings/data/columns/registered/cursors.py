@@ -12,14 +12,15 @@ from tidings.data.columns.arrays import Irregular
 _WHOLE, _UNSIGNED = pa.int64(), pa.uint64()
 
 LONGEST = 10
-"""The most bytes of a varint."""
+"""The maximum length of a varint, in bytes."""
 
 ITEMS_MAX = 1000
 """A record with a longer list is decoded singly."""
 
 PARTS_MAX = 5000
-"""So is a record whose schema has more parts. A few types that each contain the next one twice have
-billions.
+"""A record whose schema has more parts than this is decoded singly.
+
+A few types that each contain the next one twice can expand to billions of parts.
 """
 
 
@@ -32,7 +33,7 @@ class Cursors:
     def __init__(
         self, data: pa.Buffer, at: pa.Int64Array, ends: pa.Int64Array, rounded: list[int]
     ) -> None:
-        """Begin `at` these positions. `rounded` is shared by all cursors in the same records."""
+        """Start at the positions `at`; all cursors over the same records share `rounded`."""
         self._rounded = rounded
         self._data = data
         self._bytes = pa.Array.from_buffers(pa.uint8(), data.size, [None, data])
@@ -58,14 +59,14 @@ class Cursors:
 
     @property
     def have_more(self) -> pa.BooleanArray:
-        """Which values have more bytes."""
+        """A mask of the values that have unread bytes."""
         return pc.less(self.at, self._ends)
 
     def move(self, counts: pa.Int64Array | int) -> None:
-        """Move forward by some bytes.
+        """Advance each cursor by `counts` bytes.
 
         Raises:
-            Irregular: A value ends before.
+            Irregular: A cursor would pass the end of its value.
         """
         after = pc.add(self.at, counts)
         is_wrong = pc.or_(pc.less(after, self.at), pc.greater(after, self._ends))
@@ -130,7 +131,7 @@ class Cursors:
         return Cursors(self._data, self.at.filter(mask), self._ends.filter(mask), self._rounded)
 
     def within(self, sizes: pa.Int64Array) -> "Cursors":
-        """Return cursors that are limited to the next bytes, and skip these bytes."""
+        """Return cursors limited to the next `sizes` bytes, and advance past those bytes."""
         before = self.at
         self.move(sizes)
         return Cursors(self._data, before, self.at, self._rounded)
@@ -171,9 +172,9 @@ def spread(some: pa.Array, mask: pa.BooleanArray) -> pa.Array:
 
 
 def joined(rows: Sequence[pa.Int64Array], items: Sequence[pa.Array], count: int) -> pa.ListArray:
-    """Return the lists of `count` rows: their first items, their second ones, and so on.
+    """Build the lists of `count` rows from arrays of first items, second items, and so on.
 
-    Each array of items comes with the numbers of the rows that have one.
+    For each array in `items`, `rows` gives the row numbers that its items belong to.
     """
     places = pa.concat_arrays(rows)
     counts = pc.value_counts(places)

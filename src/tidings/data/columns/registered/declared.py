@@ -1,8 +1,8 @@
 """The types that registered schemas declare.
 
-All integers are longs and all floats are doubles, so a later version may have the wider type.
-Where a schema leaves the type open, as recursive types and `google.protobuf.Struct` do, the values
-decide.
+All integers become longs and all floats become doubles, so a later schema version can widen a type.
+Where a schema leaves the type open, as recursive types and `google.protobuf.Struct` do, the type is
+inferred from the values.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -47,11 +47,11 @@ class Declaration:
     """Adds the types of one schema to a profile."""
 
     def __init__(self) -> None:
-        # A few types that each contain the next one twice have billions of fields.
+        # A few types that each contain the next one twice can expand to billions of fields.
         self._fields_left = FIELDS_MAX
 
     def _enter(self, profile: Profile, field_count: int) -> bool:
-        """Count an object, and return True, if the limit leaves room for its fields."""
+        """Count an object and return True, unless its fields would exceed the field limit."""
         self._fields_left -= field_count
         if self._fields_left >= 0:
             # An empty message still differs from a missing one, and only a string can show that.

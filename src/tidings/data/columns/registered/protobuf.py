@@ -1,7 +1,7 @@
 """Reads many Protobuf messages of one type at once, with the types that `declared` gives them.
 
-Libraries write the fields of a message in the order of their numbers. A message with another order,
-or with fields that the schema lacks, is `Irregular`.
+Libraries write fields in field number order. A message with a different order, or with unknown
+fields, raises `Irregular`.
 """
 
 from collections.abc import Iterator
@@ -48,7 +48,7 @@ _VARINT, _FIXED64, _BYTES, _FIXED32 = 0, 1, 2, 5
 
 
 def reader(schema: ParsedSchema, payload: bytes) -> Read | None:
-    """Return a reader for many messages of this one's type, or None if there is none."""
+    """Return a bulk reader for the message type of `payload`, or None if it is unsupported."""
     assert isinstance(schema, ProtobufSchema), "its format is Protobuf"
     indexes = payload[: read_indexes(payload)[1]]
     kind = schema.message_type(payload)
@@ -84,10 +84,10 @@ def _parts(kind: Descriptor, depth: int) -> Iterator[bool]:
 
 
 def column(values: Cursors, kind: Descriptor) -> pa.Array:
-    """Read messages to their ends.
+    """Read a complete message at each cursor.
 
     Raises:
-        Irregular, ArrowException: Some message must be read alone.
+        Irregular, ArrowException: At least one message must be decoded singly.
     """
     reading = _Messages(values)
     columns = {
@@ -105,7 +105,7 @@ def column(values: Cursors, kind: Descriptor) -> pa.Array:
 
 
 class _Messages:
-    """Many messages, and the tag of the next field of each; 0 at the end."""
+    """Cursors over many messages, with each message's next field tag (0 at the end)."""
 
     def __init__(self, values: Cursors) -> None:
         self._values = values
@@ -194,7 +194,7 @@ def _one(values: Cursors, field: Field) -> pa.Array:
         case kind if kind in _VARINTS:
             numbers = values.numbers()
             if kind == Field.TYPE_UINT64 and pc.any(pc.less(numbers, 0)).as_py():
-                raise Irregular  # It is larger than any number of this column.
+                raise Irregular  # The value does not fit in an int64 column.
             return numbers
         case Field.TYPE_SINT32 | Field.TYPE_SINT64:
             return unfolded(values.numbers())

@@ -1,4 +1,4 @@
-"""Finds the registered schema of a record, and the ways to read it."""
+"""Finds a record's registered schema, and the readers for it."""
 
 from collections.abc import Callable, Iterable
 from functools import cached_property
@@ -19,10 +19,10 @@ from tidings.data.schemas.topic_records import SchemaVersion
 from tidings.data.schemas.varints import read_indexes
 
 PREFIX_BYTES = 5
-"""A zero byte and the id of a schema."""
+"""The size of the wire format prefix: a zero byte and the schema id."""
 
 LAYOUTS_MAX = 1000
-"""The most layouts that are cached."""
+"""The maximum number of cached layouts."""
 
 
 class Layout(NamedTuple):
@@ -62,10 +62,10 @@ class Schemas:
         return Decoder(self._load())
 
     def find(self, record: bytes, header: bytes | None = None) -> tuple[Layout, bytes] | None:
-        """Return the layout and payload of a key or value, or None if no known schema wrote it.
+        """Return the layout and payload of a key or value, or None if its schema is unknown.
 
         Raises:
-            InvalidRequest: The packages to decode it are missing.
+            InvalidRequest: The packages needed for decoding are not installed.
             Unavailable: The schema cannot be parsed at the moment.
         """
         framed = self._decoder.unframe(record, header)
