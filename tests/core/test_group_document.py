@@ -34,7 +34,7 @@ def test_group_is_packed_only_if_it_would_not_fit_an_entry() -> None:
 def test_group_that_is_larger_than_all_limits_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "DOCUMENT_BYTES_MAX", 1_000_500)
     encode_group(group_of(1_000_000))
-    with pytest.raises(InvalidRequest, match="name too much"):
+    with pytest.raises(InvalidRequest, match="is too large"):
         encode_group(group_of(1_001_000))
 
 

@@ -698,7 +698,7 @@ def test_file_of_another_program_is_refused_and_left_alone(path: Path) -> None:
         other.execute("CREATE TABLE t (x); INSERT INTO t VALUES (1)")
         other.close()
         before = path.read_bytes()
-        with pytest.raises(Corrupt, match="not one of this program"):
+        with pytest.raises(Corrupt, match="not written by Tidings"):
             SqliteOrderStore(path)
         assert path.read_bytes() == before
 

@@ -220,7 +220,7 @@ _strict_commits_option = click.option(
     type=SECONDS_ABOVE_ZERO,
     default=10,
     show_default=True,
-    help="Mean time between the starts and stops of a fault, in seconds.",
+    help="Mean interval between fault starts and stops, in seconds.",
 )
 @click.option(
     "--max-writes-per-key",

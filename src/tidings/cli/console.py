@@ -55,7 +55,7 @@ if TYPE_CHECKING:
     "--schema-registry",
     metavar="URL",
     type=Value("url", read_http_url),
-    help="The registry in which to change schemas. Without it, schemas are read-only.",
+    help="The schema registry URL for schema changes. Without it, schemas are read-only.",
 )
 def console(
     *,

@@ -58,8 +58,8 @@ LAST_MAX = 1_000_000
 @click.option("-f", "--follow", is_flag=True, help="Wait for new records until Ctrl-C.")
 @click.option(
     "--group",
-    help="Start at the committed offsets of this consumer group, and commit the progress. The "
-    "command does not join the group, so the group must have no members.",
+    help="Start at the committed offsets of this consumer group, and commit as records are read. "
+    "The command does not join the group, so the group must have no members.",
 )
 @click.option(
     "--key", "wanted_keys", multiple=True, help="Select records with this key. Can be repeated."

@@ -123,7 +123,7 @@ def _dollars(value: str | float) -> float:
     type=click.FloatRange(min=0),
     default=0.0,
     show_default=True,
-    help="How many times each record is read after it has left the brokers' memory.",
+    help="How many times each record is read from storage instead of the brokers' cache.",
 )
 @click.option(
     "--brokers", type=click.IntRange(min=1), default=3, show_default=True, help="Number of brokers."

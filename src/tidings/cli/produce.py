@@ -146,9 +146,9 @@ class _SchemaChoice(NamedTuple):
     metavar="SUBJECT[@VERSION]",
     help="Serialize JSON values with this registered Avro, Protobuf or JSON schema.",
 )
-@click.option("--message", metavar="NAME", help="The Protobuf message of --schema.")
+@click.option("--message", metavar="NAME", help="The Protobuf message type for --schema.")
 @click.option("--key-schema", metavar="SUBJECT[@VERSION]", help="Like --schema, for keys.")
-@click.option("--key-message", metavar="NAME", help="The Protobuf message of --key-schema.")
+@click.option("--key-message", metavar="NAME", help="The Protobuf message type for --key-schema.")
 @click.option(
     "--encoding",
     type=Value("name", read_encoding),
@@ -160,7 +160,7 @@ class _SchemaChoice(NamedTuple):
     type=Word([codec.name.lower() for codec in Compression]),
     default="none",
     show_default=True,
-    help="The compression of record batches.",
+    help="The compression codec.",
 )
 @broker_option
 def produce(

@@ -63,10 +63,14 @@ def promise_options(command: Callable[..., Any]) -> Callable[..., Any]:
         click.option(
             "--key",
             multiple=True,
-            help="What links a record to its output: a field of their JSON values, or header:NAME. "
+            help="The field that matches a record to its output: a JSON field, or header:NAME. "
             "Can be repeated. Default: the record key.",
         ),
-        click.option("--sink-key", multiple=True, help="The same for --sink, if it differs there."),
+        click.option(
+            "--sink-key",
+            multiple=True,
+            help="The matching field in --sink, if it has a different name.",
+        ),
         click.option("--once", is_flag=True, help="Require exactly one output for each record."),
         click.option("--any-order", is_flag=True, help="Allow outputs to be reordered."),
         click.option(

@@ -98,7 +98,7 @@ def list_subjects(*, url: str, as_json: bool) -> None:
 
 @schemas.command()
 @click.argument("subject")
-@click.option("--version", type=_VERSION, help="Default: the latest.")
+@click.option("--version", type=_VERSION, help="The schema version. Default: the latest.")
 @_registry_options
 def show(*, subject: str, version: int | None, url: str, as_json: bool) -> None:
     """Print a schema of SUBJECT."""
@@ -169,7 +169,8 @@ def check(
 @click.option(
     "--permanent",
     is_flag=True,
-    help="Also forget the ids. Records that were written with them can no longer be decoded.",
+    help="Also delete the schema ids. Records that were written with them can no longer be "
+    "decoded.",
 )
 @click.option("--yes", is_flag=True, help="Skip the confirmation prompt of --permanent.")
 @_registry_options

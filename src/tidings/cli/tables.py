@@ -28,7 +28,7 @@ def tables() -> None:
     metavar="FIELD:TYPE,...",
     help=f"First replace the topic config {TABLE_TYPES}, for example with value.total:double.",
 )
-@click.option("--no-wait", is_flag=True, help="Request the rebuild, and exit.")
+@click.option("--no-wait", is_flag=True, help="Start the rebuild without waiting for it to finish.")
 @broker_option
 def rebuild(*, topic: str, types: str | None, no_wait: bool, broker: Brokers) -> None:
     """Rewrite the table of TOPIC with the types in its config table.types.

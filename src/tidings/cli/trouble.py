@@ -107,7 +107,7 @@ def _repeatable(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
 @click.option(
     "--known-bugs",
     is_flag=True,
-    help="Also cause trouble that hits open bugs in librdkafka, KafkaJS and kafka-go.",
+    help="Also inject faults that trigger known bugs in librdkafka, KafkaJS and kafka-go.",
 )
 @_repeatable("--topic", "NAME", "Create this topic before each run.")
 @click.option("--partitions", type=POSITIVE, default=1, help="Partition count of new topics.")

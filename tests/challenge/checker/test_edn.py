@@ -103,7 +103,7 @@ def test_what_is_not_edn_is_refused_with_its_place(text: str, complaint: str) ->
 def test_depth_is_bounded() -> None:
     deepest: Json = read_edn("[" * NESTING_MAX + "]" * NESTING_MAX)
     assert isinstance(deepest, list)
-    with pytest.raises(InvalidRequest, match="brackets are open"):
+    with pytest.raises(InvalidRequest, match="levels deep"):
         read_edn("[" * (NESTING_MAX + 1))
 
 

@@ -139,7 +139,7 @@ def test_json_line_that_is_no_event_is_refused_with_file_and_line(
         ("{:index 0}", "missing required field `time`"),
         ("{0 1}", "not an event of a history"),
         ("{:index 0} {:index 1}", "missing required field `time`"),
-        ("[" * 1000, "more than 256 brackets are open"),
+        ("[" * 1000, "nested more than 256 levels deep"),
     ],
 )
 def test_edn_line_that_is_no_event_is_refused_with_file_and_line(

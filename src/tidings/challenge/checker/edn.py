@@ -125,7 +125,7 @@ def read_edn_values(text: str) -> list[Json]:
             value = [_read_number(text, start, number) for number in lexeme[1:-1].split(" ")]
         elif kind in _OPENERS:
             if len(enclosing) == NESTING_MAX:
-                raise _syntax_error(text, start, f"more than {NESTING_MAX} brackets are open")
+                raise _syntax_error(text, start, f"nested more than {NESTING_MAX} levels deep")
             enclosing.append(form)
             if kind == "spaced":
                 form = _Form("{", start, [], f"{lexeme[2:-1].strip(' ,')}/")

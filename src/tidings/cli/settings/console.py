@@ -66,8 +66,8 @@ CONSOLE_SETTINGS = [
         ["--console-host"],
         type=HOST,
         default="127.0.0.1",
-        help="The address on which the console listens. Its visitors have the same permissions "
-        "as clients of the broker.",
+        help="The address on which the console listens. Console users have the same permissions "
+        "as Kafka clients.",
     ),
     Setting(
         ["--console-port"],
@@ -80,8 +80,7 @@ CONSOLE_SETTINGS = [
         default=None,
         metavar=NAMES_METAVAR,
         callback=names_of,
-        help="Host names under which browsers may open the console, besides localhost and IP "
-        "addresses.",
+        help="Allowed host names for the console, in addition to localhost and IP addresses.",
     ),
 ]
 

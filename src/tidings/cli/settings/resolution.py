@@ -128,7 +128,7 @@ def read_text(file: Path) -> str:
     except OSError as error:
         raise click.UsageError(f"{file} cannot be read: {error.strerror}.") from error
     except UnicodeDecodeError as error:
-        raise click.UsageError(f"{file} is not in UTF-8. Save it in that encoding.") from error
+        raise click.UsageError(f"{file} is not valid UTF-8. Save it as UTF-8.") from error
 
 
 def check_variables(keys: list[str]) -> None:

@@ -33,8 +33,8 @@ REST_PROXY_SETTINGS = [
         ["--rest-proxy-host"],
         type=HOST,
         default="127.0.0.1",
-        help="The address on which the REST proxy listens. Its callers have the same permissions "
-        "as clients of the broker.",
+        help="The address on which the REST proxy listens. HTTP clients have the same "
+        "permissions as Kafka clients.",
     ),
     Setting(
         ["--rest-proxy-port"],

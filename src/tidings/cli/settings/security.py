@@ -99,21 +99,21 @@ SECURITY_SETTINGS = [
         ["--ssl-key-location"],
         type=_FILE,
         default=None,
-        help="A PEM file with the private key. Default: it is in --ssl-keystore-location.",
+        help="A PEM file with the private key. Default: the key in --ssl-keystore-location.",
     ),
     _pem("--ssl-keystore-certificate-chain"),
     _pem("--ssl-keystore-key"),
     Setting(
         ["--ssl-key-password"],
         default=None,
-        help="The password of the private key, instead of --ssl-key-password-file. Prefer the "
+        help="The private key password, instead of --ssl-key-password-file. Prefer the "
         "environment variable.",
     ),
     Setting(
         ["--ssl-key-password-file"],
         type=_FILE,
         default=None,
-        help="A file with the password of the private key, if it is encrypted.",
+        help="A file with the password for an encrypted private key.",
     ),
     Setting(
         ["--ssl-truststore-location"],
@@ -166,13 +166,13 @@ SECURITY_SETTINGS = [
     Setting(
         ["--sasl-oauthbearer-expected-issuer"],
         default=None,
-        help="The issuer that tokens must name. Default: any.",
+        help="The required token issuer. Default: any.",
     ),
     Setting(
         ["--sasl-oauthbearer-expected-audience"],
         metavar="AUDIENCE,…",
         default=None,
-        help="Tokens must be for one of these audiences. Default: tokens must have no audience.",
+        help="The accepted token audiences. Default: tokens must have no audience.",
     ),
     Setting(
         ["--sasl-oauthbearer-sub-claim-name"],

@@ -150,7 +150,7 @@ def _first_users(file: Path | None) -> tuple[tuple[str, str], ...]:
         name, _, password = (part.strip() for part in line.partition(":"))
         # The message omits the line, which may contain a password.
         if not name or not password:
-            raise click.UsageError(f"Line {number} of {where} is not a user. Write NAME:PASSWORD.")
+            raise click.UsageError(f"Line {number} of {where} is invalid. Use NAME:PASSWORD.")
         if name in users:
             raise click.UsageError(f"Line {number} of {where} repeats a user.")
         if len(name) > NAME_CHARACTERS_MAX:

@@ -292,13 +292,12 @@ SERVE_SETTINGS = [
         ["--log-format"],
         type=Word(tuple(FORMATS)),
         default="text",
-        help="The format of the log on stderr, and of the line on stdout that says where the "
-        "broker listens.",
+        help="The format of the log on stderr and of the startup line on stdout.",
     ),
     Setting(
         ["--log-level"],
         type=Word(LEVELS, OTHER_LEVELS),
         default="info",
-        help="The lowest level that is logged.",
+        help="The minimum log level.",
     ),
 ]

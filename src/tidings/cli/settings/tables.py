@@ -32,8 +32,8 @@ TABLES_SETTINGS = [
         ["--tables-host"],
         type=HOST,
         default="127.0.0.1",
-        help="The address on which the Iceberg catalog listens. Its callers have the same read "
-        "permissions as clients of the broker.",
+        help="The address on which the Iceberg catalog listens. Catalog clients have the same "
+        "read permissions as Kafka clients.",
     ),
     Setting(
         ["--tables-port"],

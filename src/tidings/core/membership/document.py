@@ -237,7 +237,7 @@ def pack_group(data: bytes) -> bytes:
     if len(data) <= PACKED_FROM_BYTES:
         return data
     if len(data) > DOCUMENT_BYTES_MAX:
-        raise InvalidRequest(f"the members of a group name too much: {len(data)} bytes")
+        raise InvalidRequest(f"the member metadata of a group is too large: {len(data)} bytes")
     packed = PackedGroupDocument(zlib.compress(data, level=1))
     return documents.encode(documents.Kind.GROUP, packed, _PACKED)
 

@@ -90,7 +90,7 @@ class AvroSchema:
         except (EOFError, IndexError, KeyError, OverflowError, TypeError) as error:
             raise ValueError(f"the bytes do not fit the schema: {_reason(error)}") from error
         if stream.tell() != len(payload):
-            raise ValueError(f"{len(payload) - stream.tell()} bytes follow the value")
+            raise ValueError(f"{len(payload) - stream.tell()} trailing bytes after the value")
         return value
 
     def told(self, payload: bytes) -> str:

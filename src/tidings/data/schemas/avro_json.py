@@ -88,7 +88,7 @@ def json_of(payload: bytes, schema: AvroType, *, is_standard: bool = False) -> J
     except RecursionError as error:
         raise ValueError("its values are too deep inside each other") from error
     if data.left:
-        raise ValueError(f"{data.left} bytes follow the value")
+        raise ValueError(f"{data.left} trailing bytes after the value")
     return value
 
 

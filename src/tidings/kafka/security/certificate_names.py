@@ -181,4 +181,4 @@ def _check_groups(rule: _Rule) -> None:
     groups = rule.pattern.groups
     for number in re.findall(r"\\g<(\d)>", rule.replacement):
         if int(number) > groups:
-            raise IndexError(f"its pattern has {groups} groups, not {number}")
+            raise IndexError(f"it refers to group {number}, but its pattern has {groups} groups")

@@ -123,7 +123,7 @@ class EtcdOrderStore:
     async def append_after(self, slot: Slot, entry: bytes, before: bytes) -> AppendOutcome:
         """See `ChainedOrderStore`."""
         if len(entry) > ENTRY_BYTES_MAX:
-            raise InvalidRequest(f"an entry has {len(entry)} bytes; at most {ENTRY_BYTES_MAX} fit")
+            raise InvalidRequest(f"an entry has {len(entry)} bytes; the limit is {ENTRY_BYTES_MAX}")
         try:
             former = [self._is_boundary(slot)]
             if slot:

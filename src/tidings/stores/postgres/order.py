@@ -180,7 +180,7 @@ class PostgresOrderStore:
     ) -> AppendOutcome | BlobsLost:
         """See `JointStore`. Blobs in another store are not checked."""
         if len(entry) > ENTRY_BYTES_MAX:
-            raise InvalidRequest(f"an entry has {len(entry)} bytes; at most {ENTRY_BYTES_MAX} fit")
+            raise InvalidRequest(f"an entry has {len(entry)} bytes; the limit is {ENTRY_BYTES_MAX}")
         needed = blobs if self._has_blobs else ()
         trusts_storage = self._connections.trusts_storage
         values = (self._journal, slot, entry, trusts_storage, before, needed)
@@ -205,9 +205,9 @@ class PostgresOrderStore:
             return Occupied(row["held"])
         if slot > row["end_slot"]:
             raise Corrupt(
-                f"the journal ends at slot {row['end_slot']}, though slot {slot - 1} was filled:"
-                " was the database restored from a backup while nodes ran? Start them all again;"
-                " what the backup lacks is lost"
+                f"the journal ends at slot {row['end_slot']}, though slot {slot - 1} was filled: "
+                "was the database restored from a backup while nodes ran? Restart all nodes; "
+                "data written after the backup is lost"
             )
         if slot < row["end_slot"]:
             raise Corrupt(f"slot {slot} is missing, though slots after it are filled")

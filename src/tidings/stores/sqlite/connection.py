@@ -233,7 +233,7 @@ def _create(connection: apsw.Connection) -> None:
 
 def _check_identity(connection: apsw.Connection) -> None:
     if connection.execute("PRAGMA application_id").get != APPLICATION_ID:
-        raise Corrupt("the journal's file is damaged, or not one of this program")
+        raise Corrupt("the journal file is damaged or was not written by Tidings")
     version = connection.execute("PRAGMA user_version").get
     if not 1 <= version <= FORMAT_VERSION:
         raise Corrupt(

@@ -145,7 +145,7 @@ class SqliteOrderStore:
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         """See `OrderStore`."""
         if len(entry) > ENTRY_BYTES_MAX:
-            raise InvalidRequest(f"an entry has {len(entry)} bytes; at most {ENTRY_BYTES_MAX} fit")
+            raise InvalidRequest(f"an entry has {len(entry)} bytes; the limit is {ENTRY_BYTES_MAX}")
         try:
             return await self._write(lambda: self._append(slot, entry), lambda: self._held(slot))
         except Indeterminate as error:
