@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tidings.client import topic_search as browsing
+from tidings.client import topic_search
 from tidings.client.consumer import Consumed, Marked
 from tidings.client.topic_search import Browsing
 from tidings.protocol.batches.record_batch import Compression
@@ -111,7 +111,7 @@ def test_search_returns_every_match_once_in_the_order_of_time(
 ) -> None:
     topic = Topic(partitions)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(browsing, "fetch_marked", topic.fetch)
+        patch.setattr(topic_search, "fetch_marked", topic.fetch)
         found = search(topic, newest_first=newest_first, count=count, only_even=only_even)
     times = [time for batches in partitions for _, times in batches for time in times]
     wanted = [time for time in times if not (only_even and time % 2)]
@@ -122,6 +122,6 @@ def test_search_crosses_what_compaction_removed_in_few_steps(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     topic = Topic([[(0, [1]), (50_000_000, [2])]])
-    monkeypatch.setattr(browsing, "fetch_marked", topic.fetch)
+    monkeypatch.setattr(topic_search, "fetch_marked", topic.fetch)
     assert search(topic, newest_first=True, count=50) == [2, 1]
     assert topic.fetches < 300

@@ -12,7 +12,7 @@ from secure_broker import LOOPS, Authority, Client, Running, in_time, secure_bro
 from tidings.errors import Unavailable
 from tidings.kafka.security import authenticator, login
 from tidings.kafka.security.users import Users
-from tidings.kafka.server import authentication as logging_in
+from tidings.kafka.server import authentication
 from tidings.kafka.server.listeners import open_listeners
 from tidings.kafka.server.secure_listeners import warn_of_weakness
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
@@ -130,7 +130,7 @@ def test_mechanism_that_is_not_offered_is_refused_and_another_can_be_chosen(run:
         assert list(answer.mechanisms) == ["SCRAM-SHA-256"]
         assert (await log_in_by_scram(client, "secret")).error_code is ErrorCode.none
         client = await broker.connect(SASL)
-        for _ in range(logging_in.HANDSHAKES_MAX):
+        for _ in range(authentication.HANDSHAKES_MAX):
             assert await choose(client, "PLAIN") is ErrorCode.unsupported_sasl_mechanism
         assert await client.is_cut_off()
 

@@ -9,8 +9,7 @@ from typing import Any
 import pytest
 
 from tidings.errors import Corrupt
-from tidings.stores.files import packs, system_calls
-from tidings.stores.files import reader as reading
+from tidings.stores.files import packs, reader, system_calls
 from tidings.stores.files.blob_files import BlobFiles
 from tidings.stores.files.layout import encode_header
 from tidings.stores.files.packs import ALIGNMENT_BYTES, Packs, numbered
@@ -214,7 +213,7 @@ def test_blob_that_is_deleted_at_any_moment_of_a_read_is_whole_or_missing(
             return system_calls.read_at(file, size, position)
 
         with monkeypatch.context() as patch:
-            patch.setattr(reading, "read_at", read_or_delete)
+            patch.setattr(reader, "read_at", read_or_delete)
             data = files.get(name_of(5))
         assert data in (None, data_of(5))
         outcomes.append(data is None)

@@ -78,7 +78,7 @@ def console(
         return await reach(*broker, security=security)
 
     def make() -> "ASGIApp":
-        from tidings.services.console.application import console_application  # noqa: PLC0415 -- see `serving`
+        from tidings.services.console.application import console_application  # noqa: PLC0415 -- see `lazy_server`
         from tidings.services.registry.remote import remote_registry  # noqa: PLC0415
 
         return console_application(

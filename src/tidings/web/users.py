@@ -1,4 +1,4 @@
-"""The user types that `serving`, `guard` and applications share."""
+"""The user types that `lazy_server`, `guard` and applications share."""
 
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple

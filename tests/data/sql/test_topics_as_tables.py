@@ -10,8 +10,7 @@ import pytest
 import tidings
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
-from tidings.data.sql import reader as reading
-from tidings.data.sql import table
+from tidings.data.sql import reader, table
 from tidings.data.sql.opening import open_session
 from tidings.embedded import NewRecord
 from tidings.errors import InvalidRequest, UnknownTopicOrPartition
@@ -340,8 +339,8 @@ def test_query_that_begins_again_does_so_before_the_end(monkeypatch: pytest.Monk
     monkeypatch.setattr(table, "FIRST_BYTES", 1)
     monkeypatch.setattr(table, "SAMPLED_RECORDS", 1)
     monkeypatch.setattr(table, "GROWTH_RECORDS", 10)
-    monkeypatch.setattr(reading, "FIRST_BYTES", 1)
-    monkeypatch.setattr(reading, "MOST_BYTES", 1)
+    monkeypatch.setattr(reader, "FIRST_BYTES", 1)
+    monkeypatch.setattr(reader, "MOST_BYTES", 1)
 
     async def main() -> None:
         async with tidings.open("memory:") as log:

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from tidings.core.table_documents import TableDocument, table_name
-from tidings.kafka import table_retention as kept_for_tables
+from tidings.kafka import table_retention
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.membership import alone
 from tidings.kafka.serve import working
@@ -52,7 +52,7 @@ def first_offset(broker: Broker) -> int:
 async def test_record_that_a_table_lacks_stays_from_the_start_of_a_broker_on(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(kept_for_tables, "PROTECTION_S_MAX", KEPT_S)
+    monkeypatch.setattr(table_retention, "PROTECTION_S_MAX", KEPT_S)
     stores = new_memory()
     configs = {"table.enable": "true", "retention.ms": "1000"}
     async with broker_on(stores, 1) as broker:

@@ -12,8 +12,7 @@ from table_world import CONFIGS, DAY_S, TOPIC, Archive, TableWorld
 from tidings.engine.write.reserve import RESERVE_BYTES
 from tidings.errors import UnknownTopicOrPartition
 from tidings.kafka.table_retention import TableRetention
-from tidings.services.iceberg import cleanup as cleaning
-from tidings.services.iceberg import files, writer
+from tidings.services.iceberg import cleanup, files, writer
 from tidings.services.iceberg.table import Table
 from tidings.testing.loop import run
 from tidings.types import TopicPartition
@@ -45,8 +44,8 @@ def impatience(monkeypatch: pytest.MonkeyPatch) -> None:
     """Try again soon after a failure, and delete files early: a run is short."""
     monkeypatch.setattr(writer, "PAUSE_S", 0.5)
     monkeypatch.setattr(files, "RESERVED_MS_MAX", 2_000)
-    monkeypatch.setattr(cleaning, "STEP_MS", 4_000)
-    monkeypatch.setattr(cleaning, "LOOK_INTERVAL_S", 1.0)
+    monkeypatch.setattr(cleanup, "STEP_MS", 4_000)
+    monkeypatch.setattr(cleanup, "LOOK_INTERVAL_S", 1.0)
 
 
 @pytest.mark.parametrize("seed", range(8))
@@ -124,7 +123,7 @@ def test_file_that_was_deleted_before_its_slow_writer_named_it_is_written_again(
             format_ = PlainFormat(world.blobs.get)
             table = Table(world.log, world.blobs, world.clock, names, format_, topic=TOPIC)
             slow = tasks.create_task(table.append())
-            cleaner = cleaning.Cleaner(world.log, world.blobs, world.clock, format_)
+            cleaner = cleanup.Cleaner(world.log, world.blobs, world.clock, format_)
             for _ in range(int(TIDY_S)):
                 await asyncio.sleep(1)
                 await cleaner.look(lambda _: True)

@@ -7,11 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import cache
 
-from tidings.services.registry import compatibility as checking
-from tidings.services.registry import deletion as deleting
-from tidings.services.registry import levels
-from tidings.services.registry import queries as reading
-from tidings.services.registry import registration as registering
+from tidings.services.registry import compatibility, deletion, levels, queries, registration
 from tidings.services.registry.contexts import subject_name, without_context
 from tidings.services.registry.requests import Refused, Reply, Request
 from tidings.services.registry.state import Registry
@@ -19,27 +15,27 @@ from tidings.services.registry.state import Registry
 Handler = Callable[..., Reply]
 
 ROUTES: dict[str, dict[str, Handler]] = {
-    "": {"GET": reading.nothing},
-    "schemas": {"GET": reading.schemas},
-    "schemas/types": {"GET": reading.types},
-    "schemas/ids/{id}": {"GET": reading.by_id},
-    "schemas/ids/{id}/schema": {"GET": reading.text_by_id},
-    "schemas/ids/{id}/subjects": {"GET": reading.subjects_of_id},
-    "schemas/ids/{id}/versions": {"GET": reading.versions_of_id},
-    "schemas/guids/{guid}": {"GET": reading.by_guid},
-    "schemas/guids/{guid}/ids": {"GET": reading.ids_of_guid},
-    "subjects": {"GET": reading.subjects},
-    "subjects/{subject}": {"POST": registering.look_up, "DELETE": deleting.delete_subject},
-    "subjects/{subject}/metadata": {"GET": reading.with_metadata},
-    "subjects/{subject}/versions": {"GET": reading.versions, "POST": registering.register},
+    "": {"GET": queries.nothing},
+    "schemas": {"GET": queries.schemas},
+    "schemas/types": {"GET": queries.types},
+    "schemas/ids/{id}": {"GET": queries.by_id},
+    "schemas/ids/{id}/schema": {"GET": queries.text_by_id},
+    "schemas/ids/{id}/subjects": {"GET": queries.subjects_of_id},
+    "schemas/ids/{id}/versions": {"GET": queries.versions_of_id},
+    "schemas/guids/{guid}": {"GET": queries.by_guid},
+    "schemas/guids/{guid}/ids": {"GET": queries.ids_of_guid},
+    "subjects": {"GET": queries.subjects},
+    "subjects/{subject}": {"POST": registration.look_up, "DELETE": deletion.delete_subject},
+    "subjects/{subject}/metadata": {"GET": queries.with_metadata},
+    "subjects/{subject}/versions": {"GET": queries.versions, "POST": registration.register},
     "subjects/{subject}/versions/{version}": {
-        "GET": reading.version,
-        "DELETE": deleting.delete_version,
+        "GET": queries.version,
+        "DELETE": deletion.delete_version,
     },
-    "subjects/{subject}/versions/{version}/schema": {"GET": reading.version_text},
-    "subjects/{subject}/versions/{version}/referencedby": {"GET": reading.referenced_by},
-    "compatibility/subjects/{subject}/versions": {"POST": checking.check_all},
-    "compatibility/subjects/{subject}/versions/{version}": {"POST": checking.check_one},
+    "subjects/{subject}/versions/{version}/schema": {"GET": queries.version_text},
+    "subjects/{subject}/versions/{version}/referencedby": {"GET": queries.referenced_by},
+    "compatibility/subjects/{subject}/versions": {"POST": compatibility.check_all},
+    "compatibility/subjects/{subject}/versions/{version}": {"POST": compatibility.check_one},
     "config": {
         "GET": levels.config,
         "PUT": levels.set_config,
@@ -56,9 +52,9 @@ ROUTES: dict[str, dict[str, Handler]] = {
         "PUT": levels.set_mode,
         "DELETE": levels.delete_mode,
     },
-    "contexts": {"GET": reading.contexts},
-    "v1/metadata/id": {"GET": reading.cluster_id},
-    "v1/metadata/version": {"GET": reading.server_version},
+    "contexts": {"GET": queries.contexts},
+    "v1/metadata/id": {"GET": queries.cluster_id},
+    "v1/metadata/version": {"GET": queries.server_version},
 }
 """The handlers of each path, by method. Path parameters in braces are passed as arguments."""
 

@@ -13,8 +13,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from tidings.client.errors import BrokerRefused
 from tidings.errors import TidingsError
 from tidings.services.access import Access, Reach
-from tidings.services.rest_proxy import instances, positions, records, topics
-from tidings.services.rest_proxy import producer as producing
+from tidings.services.rest_proxy import instances, positions, producer, records, topics
 from tidings.services.rest_proxy.consumers import Consumers
 from tidings.services.rest_proxy.messages import Failure, error_response
 from tidings.services.rest_proxy.schemas import ProxySchemas
@@ -41,7 +40,7 @@ def proxy_application(reach: Reach, registry: ASGIApp | None, rng: Random) -> St
     return Starlette(
         routes=[
             *topics.routes(access),
-            *producing.routes(access, schemas),
+            *producer.routes(access, schemas),
             *instances.routes(consumers),
             *records.routes(access, consumers, schemas),
             *positions.routes(consumers),
