@@ -22,6 +22,14 @@ TESTS = [
 ]
 """The tests of the code that calls the dependencies."""
 
+NEED_EXTENSIONS = [
+    "test_readers.py::test_duckdb_joins_two_tables_and_cannot_write",
+    "test_readers.py::test_rebuild_corrects_a_type_without_the_topic",
+    "test_released_table.py::test_released_table_grows_joins_and_gets_integers",
+    "test_same_rows.py::test_query_table_and_export_agree_with_the_records",
+]
+"""They read tables with DuckDB's extensions, whose packages fit only the locked DuckDB."""
+
 
 def main(versions, python, *arguments):
     resolution = {"lowest": "lowest-direct", "newest": "highest"}[versions]
@@ -46,6 +54,7 @@ def main(versions, python, *arguments):
         "pytest",
         "-q",
         *warnings,
+        *(f"--deselect=tests/services/iceberg/{name}" for name in NEED_EXTENSIONS),
         *(arguments or ["-n2", *TESTS]),
         cwd=ROOT,
     )

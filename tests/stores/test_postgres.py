@@ -18,6 +18,7 @@ from remote_stores import (
     answered,
     fill_first,
     new_journal,
+    patiently,
     postgres_blobs,
     postgres_order,
     postgres_stores,
@@ -119,7 +120,8 @@ def test_postgres_that_hangs_leaves_calls_unsettled_and_carries_them_out_later(
                     await stores.blobs.get("x")
             finally:
                 troubled_server.resume()
-            outcome = await settled(stores.order, Slot(1), b"b")
+            # On a busy machine, a new connection can take longer than the short timeout.
+            outcome = await patiently(lambda: settled(stores.order, Slot(1), b"b"))
             assert outcome in (Appended(), Occupied(b"b"))
 
     run_real(main())

@@ -154,7 +154,7 @@ def test_avro_new_schema_has_right_defaults_and_old_ones_are_read_all_the_same()
 def test_avro_bytes_that_do_not_fit_are_refused():
     schema = parse(record({"name": "a", "type": "string"}))
     for data in (b"", b"\x08ab", b"\x02ab", b"\xff" * 12):
-        with pytest.raises(ValueError, match=r"fit|follow|EOF|read"):
+        with pytest.raises(ValueError, match=r"fit|trailing|EOF|read"):
             schema.decode(data)
 
 

@@ -58,7 +58,8 @@ def rows_of(catalog: str) -> int:
     try:
         with urllib.request.urlopen(f"{catalog}/v1/namespaces/topics/tables/orders") as answer:
             snapshots = json.load(answer)["metadata"]["snapshots"]
-    except HTTPError:
+    except HTTPError as error:
+        error.close()
         return 0
     return int(snapshots[-1]["summary"]["total-records"])
 

@@ -26,7 +26,8 @@ def answer(url, method="GET", body=None, **headers):
         with urlopen(request) as response:
             return response.status, response.headers["content-type"], response.read()
     except HTTPError as error:
-        return error.code, error.headers["content-type"], error.read()
+        with error:
+            return error.code, error.headers["content-type"], error.read()
 
 
 def test_application_answers_in_json_and_schemas_as_text(url):

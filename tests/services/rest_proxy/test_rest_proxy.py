@@ -52,7 +52,8 @@ class Proxy(NamedTuple):
             with urllib.request.urlopen(request, timeout=60) as answer:
                 return Reply(answer.status, json.loads(answer.read() or b"null"))
         except urllib.error.HTTPError as error:
-            text = error.read()
+            with error:
+                text = error.read()
             return Reply(
                 error.code, json.loads(text) if text[:1] in {b"{", b"["} else text.decode()
             )

@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPException
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from urllib.error import HTTPError
 from urllib.parse import urlsplit
 from urllib.request import urlopen
 
@@ -202,6 +203,8 @@ def read_keys(place: str) -> "Sequence[Key]":
         # Some providers export a single key instead of a set.
         entries = [document] if "kty" in document else list(document["keys"])
     except (OSError, HTTPException) as error:
+        if isinstance(error, HTTPError):
+            error.close()
         raise InvalidRequest(f"The key set {place} cannot be read: {error}.") from error
     except (ValueError, KeyError, TypeError) as error:
         raise InvalidRequest(f"{place} has no JSON Web Key Set: {error!r}.") from error

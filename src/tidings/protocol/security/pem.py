@@ -149,8 +149,8 @@ def _certificate(body: str, source: PemSource) -> str:
 @contextmanager
 def as_file(text: str) -> Iterator[str]:
     """Yield the path of a temporary file with this text; OpenSSL reads keys only from files."""
-    if sys.platform == "linux":
-        # An in-memory file needs no writable directory.
+    if sys.platform == "linux" and hasattr(os, "memfd_create"):
+        # An in-memory file needs no writable directory. Conda's Python lacks the function.
         with os.fdopen(os.memfd_create("pem"), "w", encoding="ascii") as file:
             file.write(text)
             file.flush()

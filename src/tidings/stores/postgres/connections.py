@@ -186,6 +186,8 @@ class Connections:
             self._close_idle()
             if is_sent:
                 raise Indeterminate("PostgreSQL did not respond in time") from error
+            if not self._writing:
+                raise Unavailable("connecting to PostgreSQL timed out") from error
             raise Unavailable(
                 f"PostgreSQL has not acknowledged {len(self._writing)} earlier writes:"
                 " is a synchronous replica down?"

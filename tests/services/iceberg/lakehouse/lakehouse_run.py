@@ -138,7 +138,8 @@ def rows_of(catalog: str, topic: str) -> int:
     try:
         with urllib.request.urlopen(f"{catalog}/v1/namespaces/topics/tables/{topic}") as answer:
             snapshots = json.load(answer)["metadata"]["snapshots"]
-    except HTTPError:
+    except HTTPError as error:
+        error.close()
         return 0
     return int(snapshots[-1]["summary"]["total-records"])
 
