@@ -1,5 +1,6 @@
 """Keystores of Java, as `keytool` made them; see the README in their folder."""
 
+import os
 import ssl
 from pathlib import Path
 
@@ -78,3 +79,9 @@ def test_certificate_in_der_is_trusted(tmp_path: Path) -> None:
     assert tls is not None
     assert tls.verify_mode is ssl.CERT_REQUIRED
     assert tls.cert_store_stats()["x509"] == 1
+
+
+def test_keystore_loads_on_a_python_without_memfd_create(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    settings = TlsSettings(KEYSTORES / "broker.p12", key_password="keystore")
+    assert client_rejection(settings, "log.example") is None
