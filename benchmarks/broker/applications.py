@@ -56,8 +56,8 @@ def produce_with_java(address: str, topic: str, count: int) -> float:
         raise fetched.Missing("the Java producer of this benchmark does not use TLS")
     jars = fetched.kafka_jars()
     classes = fetched.java_classes(Path(__file__).with_name("DefaultProducer.java"), jars)
-    command = [fetched.program("java"), "-cp", f"{classes}{os.pathsep}{jars}/*", "DefaultProducer"]
-    command += [address, topic, str(count)]
+    command = fetched.java("-cp", f"{classes}{os.pathsep}{jars}/*", is_measured=True)
+    command += ["DefaultProducer", address, topic, str(count)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     if done.returncode:
         raise Failed(done.stderr.partition("Exception in thread")[2] or done.stderr)

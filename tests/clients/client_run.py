@@ -41,10 +41,17 @@ def run_scenarios(
             check=False,
             env=environment,
         )
-    printed = map(msgspec.json.decode, process.stdout.splitlines())
+    printed = map(_decode, process.stdout.splitlines())
     lines = {line["scenario"]: line for line in printed}
     error = f"no result; exit status {process.returncode}, stderr ends {process.stderr[-500:]!r}"
     return {scenario: lines.get(scenario, {"error": error}) for scenario in scenarios}
+
+
+def _decode(line: bytes) -> Json:
+    try:
+        return msgspec.json.decode(line)
+    except msgspec.DecodeError as error:
+        raise AssertionError(f"the client printed a line that is not JSON: {line!r}") from error
 
 
 def _login_environment(login: ClientSettings, folder: Path) -> dict[str, str]:
@@ -73,7 +80,7 @@ class Member:
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
         assert line, f"the member ended with {self._process.wait()}"
-        event = msgspec.json.decode(line)
+        event = _decode(line)
         self.read += event.get("read", [])
         return event
 

@@ -6,6 +6,7 @@ consumer: a scenario does what users of these tools do, and no more.
 
 import base64
 import re
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -16,8 +17,8 @@ import msgspec
 
 from tidings.types import Json
 
-JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
-JAVA += ["-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
+JAVA = shlex.split(sys.argv[1])
+"""The command that starts Java with the tools on its class path."""
 
 TOOLS = {
     "topics": "org.apache.kafka.tools.TopicCommand",
@@ -45,9 +46,9 @@ CODES = {
 class Tools:
     """The tools, in one Java process: see java/Tools.java."""
 
-    def __init__(self, classpath: str) -> None:
+    def __init__(self) -> None:
         self._process = subprocess.Popen(
-            [*JAVA, "-cp", classpath, "Tools"],
+            [*JAVA, "Tools"],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
         )
@@ -63,7 +64,7 @@ class Tools:
         return base64.b64decode(self._process.stdout.readline()).decode()
 
 
-TOOLS_PROCESS = Tools(sys.argv[1])
+TOOLS_PROCESS = Tools()
 
 
 def tool(name: str, broker: str, *options: str, given: str = "") -> str:
@@ -195,7 +196,7 @@ def admin_groups(broker: str, topic: str) -> Json:
     group = f"{topic}-group"
     lines = "".join(f"v{index}\n" for index in range(10))
     tool("produce", broker, "--topic", topic, given=lines)
-    jvm = [*JAVA, "-cp", sys.argv[1], TOOLS["consume"]]
+    jvm = [*JAVA, TOOLS["consume"]]
     options = ["--bootstrap-server", broker, "--topic", topic, "--from-beginning"]
     command = [
         *jvm,

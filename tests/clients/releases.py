@@ -4,6 +4,7 @@ The Java client has every minor release since 2.8. The other clients have at lea
 each year since 2020 in which they published one that the registries offer.
 """
 
+import shlex
 import sys
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -115,7 +116,8 @@ def _kcat() -> list[str]:
 
 def _kafka_tools() -> list[str]:
     path = f"{fetched.java_client()}:{fetched.kafka_jars()}/*"
-    return [sys.executable, str(HERE / "kafka_tools_client.py"), path]
+    java = fetched.java("-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", path)
+    return [sys.executable, str(HERE / "kafka_tools_client.py"), shlex.join(java)]
 
 
 def _streams(version: str) -> Release:

@@ -110,11 +110,11 @@ def test_any_name_is_written_as_the_installed_java_does(tmp_path: Path) -> None:
 
     names = [name(*(part() for _ in range(rng.randrange(1, 4)))) for _ in range(2000)]
     with needed():
-        compiler, java = fetched.program("javac"), fetched.program("java")
+        compiler, java = fetched.program("javac"), fetched.java()
     source = Path(__file__).with_name("Names.java")
     subprocess.run([compiler, "-d", str(tmp_path), str(source)], check=True)
     text = "".join(f"{each.hex()}\n" for each in names)
-    command = [java, "-cp", str(tmp_path), "Names"]
+    command = [*java, "-cp", str(tmp_path), "Names"]
     done = subprocess.run(command, input=text, capture_output=True, text=True, check=True)
     written = [bytes.fromhex(line).decode() for line in done.stdout.splitlines()]
     assert [name_of(each) for each in names] == written

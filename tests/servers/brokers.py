@@ -85,7 +85,7 @@ def kafka(
         Missing: See `fetched.kafka_jars`.
     """
     jars = ["-cp", f"{fetched.kafka_jars(version)}/*"]
-    java = [fetched.program("java"), heap, *jars] if is_measured else fetched.java(heap, *jars)
+    java = fetched.java(heap, *jars, is_measured=is_measured)
     with tempfile.TemporaryDirectory(prefix="tidings-kafka-") as own:
         folder = str(kept or own)
         port = free_port()

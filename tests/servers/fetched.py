@@ -47,15 +47,19 @@ def program(name: str) -> str:
     return path
 
 
-def java(*options: str) -> list[str]:
-    """Return the start of a command line for a short-lived Java program.
+def java(*options: str, is_measured: bool = False) -> list[str]:
+    """Return the start of a command line for a Java program, whose stdout is then its own.
 
-    The JVM's defaults suit long-running programs, and take 50% more CPU time here.
+    The JVM's default compilers and collector suit long-running programs, and take 50% more CPU time
+    here. Only a program that `is_measured` keeps them.
 
     Raises:
         Missing: There is no Java.
     """
-    return [program("java"), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", *options]
+    # The JVM logs to stdout by default, for example when it starts at the same time as another.
+    log = ["-Xlog:disable", "-Xlog:all=warning:stderr", "-XX:+DisplayVMOutputToStderr"]
+    tuning = [] if is_measured else ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+    return [program("java"), *log, *tuning, *options]
 
 
 def kafka_jars(version: str | None = None) -> Path:

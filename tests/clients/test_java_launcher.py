@@ -1,0 +1,15 @@
+"""The tests read the stdout of Java programs, so the JVM itself must not write there."""
+
+import subprocess
+
+import fetched
+from obtaining import needed
+
+
+def test_jvm_warnings_go_to_stderr() -> None:
+    with needed():
+        # This selects no log messages, which the JVM reports as a warning.
+        command = fetched.java("-Xlog:gc+jni+os+cds:stderr", "-version")
+    process = subprocess.run(command, capture_output=True, text=True, check=True)
+    assert process.stdout == ""
+    assert "[warning]" in process.stderr
