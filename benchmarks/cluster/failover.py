@@ -10,9 +10,9 @@ from databases import Server
 from measures import Figures
 
 import clients
-from cluster.apart import leaders
 from cluster.batches import batch_of
 from cluster.brokers import Brokers
+from cluster.cross_broker_latency import leaders
 from tidings.client.connection import connect
 
 PARTITIONS = 12

@@ -6,10 +6,10 @@ import measures
 from measures import Figures, latencies
 
 import clients
-from cluster import floors
+from cluster import store_baselines
 from cluster.brokers import Brokers
+from cluster.load_monitor import PARTITIONS, watch
 from cluster.stacks import Stack
-from cluster.watching import PARTITIONS, watch
 
 CONNECTIONS = 200
 STEADY_CONNECTIONS = 20
@@ -69,7 +69,7 @@ def measure(stack: Stack, brokers: Brokers, load: Load) -> Measured:
         partitions=PARTITIONS,
     )
     single_s = clients.one_by_one(address, topic, load.singles)
-    large_s = clients.one_by_one(address, topic, load.singles // 4, floors.LARGE_BYTES)
+    large_s = clients.one_by_one(address, topic, load.singles // 4, store_baselines.LARGE_BYTES)
     small_s = clients.produce(address, topic, load.small, 100)
     medium_s = clients.produce(address, topic, load.medium, 1024)
     reached = {
@@ -78,8 +78,8 @@ def measure(stack: Stack, brokers: Brokers, load: Load) -> Measured:
         f"{CONNECTIONS} connections, p99 ms": full.told["p99_ms"],
         "200 batches/s of 100 B, p50 ms": steady["p50_ms"],
         "200 batches/s of 100 B, p99 ms": steady["p99_ms"],
-        **latencies(floors.SINGLE, single_s),
-        **latencies(floors.LARGE, large_s),
+        **latencies(store_baselines.SINGLE, single_s),
+        **latencies(store_baselines.LARGE, large_s),
         "librdkafka 100 B, records/s": load.small / small_s,
         "librdkafka 1 KiB, MB/s": load.medium * 1024 / medium_s / 1e6,
     }

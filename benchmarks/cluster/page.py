@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from table import Table
 
 from cluster import loads
-from cluster.watching import CORES, saturated
+from cluster.load_monitor import CORES, saturated
 
 FLOOR = "floor"
 NONE = ""

@@ -18,8 +18,8 @@ from measures import Figures
 
 import clients
 from cluster.brokers import Brokers
+from cluster.load_monitor import PARTITIONS
 from cluster.stacks import cpu_s
-from cluster.watching import PARTITIONS
 
 CONNECTIONS = FEW, MANY = 20, 200
 """Each has one batch in flight, so an entry has no more than that."""

@@ -22,7 +22,7 @@ from confluent_kafka import KafkaException
 from table import Table
 
 from clients import Failed
-from cluster import apart, failover, floors, history, loads, roles
+from cluster import cross_broker_latency, failover, history, loads, roles, store_baselines
 from cluster.brokers import brokers_on
 from cluster.loads import QUICK, TINY, Load
 from cluster.page import ALL, COLUMNS, FLOOR, ONE, Tables, page
@@ -96,17 +96,17 @@ class Benchmark:
         with brokers_on(urls) as brokers:
             for column in COLUMNS:
                 # Each time anew: what else the disk and the machine do changes.
-                table.add(FLOOR, floors.measure(stack, urls, self._load.singles // 2))
+                table.add(FLOOR, store_baselines.measure(stack, urls, self._load.singles // 2))
                 brokers.grow()
                 measured = loads.measure(stack, brokers, self._load)
                 self._tables[stack.name].add(column, measured)
 
     def _read_apart(self, stack: Stack, table: Table) -> None:
-        ways = {"with gossip": (), "without gossip": apart.WITHOUT_GOSSIP}
+        ways = {"with gossip": (), "without gossip": cross_broker_latency.WITHOUT_GOSSIP}
         for name, options in ways.items():
             title = f"from one broker to a consumer of another at 500/s, {name}"
             with brokers_on(self._new_place(stack), len(COLUMNS), options) as brokers:
-                table.add(ALL, apart.measure(brokers, self._load, title))
+                table.add(ALL, cross_broker_latency.measure(brokers, self._load, title))
 
     def _kill(self, stack: Stack, table: Table) -> None:
         with brokers_on(self._new_place(stack), len(COLUMNS)) as brokers:

@@ -27,7 +27,7 @@ import large_topic
 import many_connections
 import many_groups
 import many_topics
-import year
+import simulated_year
 from costs import Bench, Report, Start
 from sizes import SMALL, Sizes
 
@@ -39,7 +39,7 @@ PARTS: dict[str, Callable[[Bench, Sizes], None]] = {
     "groups": many_groups.run,
     "connections": many_connections.run,
     "large": large_topic.run,
-    "year": year.run,
+    "year": simulated_year.run,
 }
 
 PATIENCE_S = 600.0

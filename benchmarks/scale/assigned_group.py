@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import Sequence
 
-from asking import LOOK_AGAIN_S, TIMEOUT_MS, await_coordinators, connected, create_topic
+from admin_requests import LOOK_AGAIN_S, TIMEOUT_MS, await_coordinators, connected, create_topic
 from costs import Measured
 
 from tidings.client.connection import Connection

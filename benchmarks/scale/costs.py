@@ -11,7 +11,7 @@ from multiprocessing.connection import Connection as Pipe
 from pathlib import Path
 
 import processes
-from asking import Target, connected, create_topic, produce
+from admin_requests import Target, connected, create_topic, produce
 from batches import at, small_batch
 from brokers import Broker
 

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterator
 from random import Random
 
-from asking import (
+from admin_requests import (
     EARLIEST,
     LATEST,
     PATIENCE_S,

@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import Sequence
 
 import assigned_group
-from asking import (
+from admin_requests import (
     LOOK_AGAIN_S,
     TIMEOUT_MS,
     Target,

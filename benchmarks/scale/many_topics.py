@@ -5,7 +5,7 @@ import resource
 from functools import partial
 from pathlib import Path
 
-from asking import PATIENCE_S, Target, connected, count_topics, create_topics
+from admin_requests import PATIENCE_S, Target, connected, count_topics, create_topics
 from costs import Bench, Measured
 from sizes import Sizes
 

@@ -9,7 +9,7 @@ import pytest
 from obtaining import obtained
 from table import Table
 
-from cluster import watching
+from cluster import load_monitor
 
 ROOT = Path(__file__).parents[2]
 PATIENCE_S = 300
@@ -37,8 +37,8 @@ def test_figures_for_1000_batches_count_what_came_between_two_looks() -> None:
         ("bytes", "order", "read"): 1e6,
         ("calls", "order", "read"): 0.0,
     }
-    calls = watching.difference(after, before)
-    assert watching.for_1000(500, watching.asked(calls)) == {
+    calls = load_monitor.difference(after, before)
+    assert load_monitor.for_1000(500, load_monitor.asked(calls)) == {
         "order append, calls": 40,
         "order, kB there and back": 10_000,
     }
@@ -46,10 +46,10 @@ def test_figures_for_1000_batches_count_what_came_between_two_looks() -> None:
 
 def cores(brokers: float, nobody: float, appending: float) -> dict[str, float]:
     return {
-        watching.cores_of("brokers"): brokers,
-        watching.cores_of("etcd"): 0.3,
-        watching.cores_of(watching.NOBODY): nobody,
-        watching.APPENDING: appending,
+        load_monitor.cores_of("brokers"): brokers,
+        load_monitor.cores_of("etcd"): 0.3,
+        load_monitor.cores_of(load_monitor.NOBODY): nobody,
+        load_monitor.APPENDING: appending,
     }
 
 
@@ -66,7 +66,7 @@ def cores(brokers: float, nobody: float, appending: float) -> dict[str, float]:
     ],
 )
 def test_saturated_store_is_named(found: dict[str, float], limit: str) -> None:
-    assert limit in watching.saturated(found, 2)
+    assert limit in load_monitor.saturated(found, 2)
 
 
 def _ended(command: list[str]) -> tuple[str, subprocess.Popen[str]]:

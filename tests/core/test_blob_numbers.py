@@ -33,7 +33,7 @@ from tidings.core.results import Done, Placed, Reason, Refused, Result
 from tidings.core.state import State
 from tidings.types import Offset, Slot
 
-from .building import A, apply, create, fold, fold_until
+from .builders import A, apply, create, fold, fold_until
 
 FORMAT = PageFormat(10, 1000, 1000, has_segments=True)
 ORIGIN = "n0/1.0"

@@ -18,7 +18,7 @@ from tidings.core.state import State
 from tidings.errors import Corrupt
 from tidings.types import Offset
 
-from .building import (
+from .builders import (
     A,
     B,
     apply,

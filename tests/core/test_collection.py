@@ -20,7 +20,7 @@ from tidings.core.results import Done, Reason, Refused
 from tidings.core.state import State
 from tidings.types import Offset, TopicPartition
 
-from .building import A, B, batch, create, fold, fold_until, topic_id_of
+from .builders import A, B, batch, create, fold, fold_until, topic_id_of
 
 FORMAT = PageFormat(10, 1000, 1000, has_segments=True)
 INVALID = Refused(Reason.INVALID)

@@ -57,7 +57,7 @@ from tidings.core.entry import (
 from tidings.errors import Corrupt
 from tidings.types import Offset, Slot, TopicPartition
 
-from .building import A, B, topic_id_of
+from .builders import A, B, topic_id_of
 
 CLAIM = InTransaction("tä", 2**63, 2**15, True)
 

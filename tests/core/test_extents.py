@@ -26,7 +26,7 @@ from tidings.core.results import Done, Reason, RecordsDeleted, Refused
 from tidings.core.state import COMPACTED_PAGE_BYTES, State
 from tidings.types import Offset
 
-from .building import A, apply, batch, create, fold, fold_until, submission, topic_id_of
+from .builders import A, apply, batch, create, fold, fold_until, submission, topic_id_of
 
 FORMAT = PageFormat(30, 1000, 10**8, has_segments=True)
 ORIGIN = "n0/1.9"

@@ -18,7 +18,7 @@ from tidings.core.results import Placed, Reason, Refused
 from tidings.core.state import State
 from tidings.types import Offset
 
-from .building import A, batch, create, fold, state_of_level, state_of_newest_level, topic_id_of
+from .builders import A, batch, create, fold, state_of_level, state_of_newest_level, topic_id_of
 
 FORMER = b"former".ljust(16, b".")
 UNKNOWN = Refused(Reason.UNKNOWN_TOPIC_OR_PARTITION)

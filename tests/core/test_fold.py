@@ -36,7 +36,7 @@ from tidings.core.pages import PAGE_SLOTS, IndexEntry, Page, decode_page, encode
 from tidings.core.state import State
 from tidings.types import Offset, Slot, TopicPartition
 
-from .building import EMPTY, create, read_index, topic_id_of
+from .builders import EMPTY, create, read_index, topic_id_of
 from .naive_log import NaiveLog, Where
 
 ORIGINS = ["n0/1", "n1/1", "n1/2"]

@@ -21,7 +21,7 @@ from tidings.core.results import Done, GroupSaved, Reason, Refused
 from tidings.core.state import State
 from tidings.types import Offset
 
-from .building import A, B, fold, fold_until, state_of_newest_level, state_with_topics
+from .builders import A, B, fold, fold_until, state_of_newest_level, state_with_topics
 
 FENCED = Refused(Reason.FENCED)
 UNCHANGED = Done(changed=False)

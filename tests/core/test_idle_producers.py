@@ -18,7 +18,7 @@ from tidings.core.results import ProducerIdAllocated, ProducerRegistered
 from tidings.core.state import PRODUCER_IDLE_MS_MAX, PRODUCER_IDS_PER_MS, State
 from tidings.types import TopicPartition
 
-from .building import A, B, create, fold, state_of_level
+from .builders import A, B, create, fold, state_of_level
 
 HOUR_MS = 60 * 60 * 1000
 PAGE = PageFormat(slots_max=2, batches_max=100, inline_bytes_max=10**6, has_segments=True)

@@ -32,7 +32,7 @@ from tidings.core.state import State
 from tidings.errors import Corrupt
 from tidings.types import Offset
 
-from .building import A, apply, create, fold, state_of_level, submission
+from .builders import A, apply, create, fold, state_of_level, submission
 from .test_entry import EVERY_OPERATION
 
 RAISING = Entry("n0/1", 0, [submission()], NEWEST_LEVEL)

@@ -30,7 +30,7 @@ from tidings.core.entry import (
 from tidings.core.limits import TOPIC_PARTITIONS_MAX, is_within_limits
 from tidings.types import Offset, Slot
 
-from .building import A, B, create
+from .builders import A, B, create
 
 INLINE = Inline(b"")
 

@@ -32,7 +32,7 @@ from tidings.core.pages import (
 from tidings.errors import Corrupt
 from tidings.types import Offset, Slot
 
-from .building import A, B, index_entry
+from .builders import A, B, index_entry
 
 
 @dataclass

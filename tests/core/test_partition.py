@@ -9,7 +9,7 @@ from tidings.core.pages import IndexEntry, InEntry, Section, covers, find_tree
 from tidings.core.partition import START, Partition
 from tidings.types import Offset, Slot
 
-from .building import index_entry
+from .builders import index_entry
 
 WHERE = InEntry(Slot(0), 0, 0, 1)
 

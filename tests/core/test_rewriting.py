@@ -46,7 +46,7 @@ from tidings.core.segments import move_to_segment, segment_blob
 from tidings.core.state import State
 from tidings.types import Offset, TopicPartition
 
-from .building import A, B, apply, batch, create, fold, fold_until, submission, topic_id_of
+from .builders import A, B, apply, batch, create, fold, fold_until, submission, topic_id_of
 
 FORMAT = PageFormat(10, 1000, 1000, has_segments=True)
 INVALID = Refused(Reason.INVALID)

@@ -20,7 +20,7 @@ from tidings.core.salvage import NOTHING, salvage_entry
 from tidings.errors import Corrupt, InvalidRequest
 from tidings.types import TopicPartition
 
-from .building import A, batch, create, submission, topic_id_of
+from .builders import A, batch, create, submission, topic_id_of
 
 
 def stored(*operations: Operation) -> bytes:

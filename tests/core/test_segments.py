@@ -16,7 +16,7 @@ from tidings.core.segments import inline_places, move_to_segment
 from tidings.core.state import State
 from tidings.types import Slot
 
-from .building import (
+from .builders import (
     A,
     B,
     apply,

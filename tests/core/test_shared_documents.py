@@ -16,7 +16,7 @@ from tidings.core.shared_documents import (
 from tidings.core.state import State
 from tidings.types import Offset, Slot
 
-from .building import A, create, fold, state_of_newest_level
+from .builders import A, create, fold, state_of_newest_level
 
 CHANGED = [Refused(Reason.CHANGED)]
 INVALID = [Refused(Reason.INVALID)]

@@ -33,7 +33,7 @@ from tidings.core.results import Done, Placed, Reason, Refused
 from tidings.core.state import PRODUCER_IDLE_MS_MAX, State
 from tidings.types import Offset, Slot, TopicPartition
 
-from .building import (
+from .builders import (
     EMPTY,
     A,
     B,

@@ -33,7 +33,7 @@ from tidings.core.results import (
 from tidings.core.state import State
 from tidings.types import Offset, TopicPartition
 
-from .building import (
+from .builders import (
     A,
     B,
     batch,

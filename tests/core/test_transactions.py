@@ -28,7 +28,7 @@ from tidings.core.state import PRODUCER_IDLE_MS_MAX, State
 from tidings.core.transactions import EPOCH_MAX, Status
 from tidings.types import Offset, TopicPartition
 
-from .building import A, B, create, fold, submission
+from .builders import A, B, create, fold, submission
 
 MARKER = Inline(b"marker")
 REGISTER = RegisterProducer("t", 60_000)

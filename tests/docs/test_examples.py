@@ -30,7 +30,7 @@ from tidings.kafka import serve
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.parts import WebPart
 from tidings.storage.location import ClusterPlace
-from tidings.stores.postgres.opening import open_postgres
+from tidings.stores.postgres.bootstrap import open_postgres
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 PATIENCE_S = 60.0

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tidings.engine.upkeep.chore import FAILURES_MAX, Chore
-from tidings.engine.upkeep.deletion import DELETED_AT_ONCE, delete_all
+from tidings.engine.upkeep.deletion import CONCURRENT_DELETES_MAX, delete_all
 from tidings.errors import Corrupt, TidingsError, Unavailable
 from tidings.stores.memory import MemoryBlobStore
 from virtual_time import on_virtual_time
@@ -91,4 +91,4 @@ async def test_blobs_are_deleted_together_and_one_that_stays_does_not_keep_the_o
     with pytest.raises(Unavailable, match="no answer"):
         await delete_all(blobs, names)
     assert [name for name in names if await blobs.get(name)] == ["0"]
-    assert 1 < blobs.most == DELETED_AT_ONCE
+    assert 1 < blobs.most == CONCURRENT_DELETES_MAX

@@ -2,7 +2,7 @@
 
 import uuid
 
-from batches_made import FIRST_MS, MadeRecord, batch_of, with_changed_byte
+from batch_builders import FIRST_MS, MadeRecord, batch_of, with_changed_byte
 from broker_in_memory import request_frame
 
 from tidings.core.entry import Append, Inline

@@ -7,10 +7,10 @@ import pytest
 from broker_in_memory import CLUSTER_ID, call
 from kio.schema.errors import ErrorCode
 from lone_broker import lone_broker
-from served import versions_of
+from supported_versions import versions_of
 
 from tidings.kafka.broker import Broker
-from tidings.kafka.handlers.cluster import PARTITIONS_PER_ANSWER_MAX
+from tidings.kafka.handlers.cluster import PARTITIONS_PER_RESPONSE_MAX
 from tidings.testing.loop import run
 from tidings.types import TopicPartition
 
@@ -146,10 +146,10 @@ def test_describe_partitions_of_unknown_topics_says_so() -> None:
 def test_describe_partitions_beyond_the_bound_of_one_answer_are_told_in_the_next() -> None:
     async def scenario(broker: Broker) -> None:
         told, after = await partitions(broker, limit=2**31 - 1)
-        assert [len(indexes) for _, _, indexes in told] == [PARTITIONS_PER_ANSWER_MAX]
-        assert after == ("a", PARTITIONS_PER_ANSWER_MAX)
+        assert [len(indexes) for _, _, indexes in told] == [PARTITIONS_PER_RESPONSE_MAX]
+        assert after == ("a", PARTITIONS_PER_RESPONSE_MAX)
 
-    with_topics(scenario, a=PARTITIONS_PER_ANSWER_MAX + 1)
+    with_topics(scenario, a=PARTITIONS_PER_RESPONSE_MAX + 1)
 
 
 async def sizes(broker: Broker, topics: Any, version: int = 4) -> dict[TopicPartition, int]:

@@ -7,7 +7,7 @@ import pytest
 from broker_in_memory import call
 from kio.schema.errors import ErrorCode
 from lone_broker import lone_broker
-from served import versions_of
+from supported_versions import versions_of
 
 from tidings.kafka.broker import Broker
 from tidings.kafka.configs.broker_configs import CLUSTER_CONFIGS

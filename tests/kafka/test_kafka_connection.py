@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 from broker_in_memory import read_response
-from connection_scene import (
+from connection_harness import (
     API_VERSIONS,
     METADATA,
     Gate,

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from connection_scene import Gate, Scene, answering, asking, frame, play, settle, stand_in
+from connection_harness import Gate, Scene, answering, asking, frame, play, settle, stand_in
 
 from tidings.kafka.server.connections import FAVORED_TIMEOUT_S
 

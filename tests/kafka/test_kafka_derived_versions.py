@@ -4,7 +4,7 @@ import uuid
 from typing import Any
 
 import pytest
-from batches_made import MadeRecord, batch_of
+from batch_builders import MadeRecord, batch_of
 from broker_in_memory import CLUSTER_ID, PEER, call
 from guarded_broker import guarded_broker
 from kio.schema.errors import ErrorCode

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from batches_made import MadeRecord, batch_of
+from batch_builders import MadeRecord, batch_of
 from broker_in_memory import call
 from kio.schema.errors import ErrorCode
 from lone_broker import lone_broker

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from batches_made import batch_of
+from batch_builders import batch_of
 from broker_in_memory import ANSWER_BYTES_MAX, PEER, read_response, request_frame
 from kio.schema.errors import ErrorCode
 from lone_broker import lone_broker

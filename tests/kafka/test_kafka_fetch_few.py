@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from broker_in_memory import ANSWER_BYTES_MAX, PEER, request_frame
-from connection_scene import settle
+from connection_harness import settle
 from guarded_broker import ADMIN, ALICE, allow, guarded_broker
 from lone_broker import lone_broker
 from memory_transport import MemoryTransport

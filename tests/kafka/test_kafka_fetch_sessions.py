@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter
 
 import pytest
-from batches_made import batch_of
+from batch_builders import batch_of
 from broker_in_memory import call_as
 from guarded_broker import ADMIN, ALICE, allow, guarded_broker
 from hypothesis import given, settings

@@ -4,12 +4,12 @@ import uuid
 from typing import Any
 
 import pytest
-from batches_made import MadeRecord, batch_of
+from batch_builders import MadeRecord, batch_of
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from kio.schema.errors import ErrorCode
 from kio.serial import entity_reader
-from served import versions_of
+from supported_versions import versions_of
 
 from tidings.core.isolation import AbortedTransaction
 from tidings.protocol.batches.record_batch import stamped

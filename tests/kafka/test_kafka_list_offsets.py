@@ -1,11 +1,11 @@
 from typing import Any
 
 import pytest
-from batches_made import MadeRecord, batch_of
+from batch_builders import MadeRecord, batch_of
 from broker_in_memory import broker_on, call
 from kio.schema.errors import ErrorCode
 from records_log import RecordsLog
-from served import versions_of
+from supported_versions import versions_of
 
 from tidings.errors import Unavailable
 from tidings.protocol.batches.record_batch import Compression, read_header, with_log_append_time

@@ -4,11 +4,11 @@ import asyncio
 from typing import Any
 
 import pytest
-from batches_made import MadeRecord, batch_of
+from batch_builders import MadeRecord, batch_of
 from broker_in_memory import broker_on, call
 from kio.schema.errors import ErrorCode
 from records_log import RecordsLog
-from served import versions_of
+from supported_versions import versions_of
 
 from tidings.errors import Indeterminate, TidingsError, Unavailable
 from tidings.testing.loop import run

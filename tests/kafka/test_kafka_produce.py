@@ -5,7 +5,7 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
-from batches_made import FIRST_MS, MadeRecord, batch_of
+from batch_builders import FIRST_MS, MadeRecord, batch_of
 from broker_in_memory import (
     ANSWER_BYTES_MAX,
     CLUSTER_ID,
@@ -18,7 +18,7 @@ from broker_in_memory import (
 )
 from kio.schema.errors import ErrorCode
 from records_log import RecordsLog
-from served import versions_of
+from supported_versions import versions_of
 
 from tidings.core.results import Placed, Reason, Refused
 from tidings.errors import Indeterminate, InvalidRequest, TidingsError, Unavailable

@@ -4,9 +4,9 @@ import gc
 import sys
 
 import pytest
-from batches_made import with_changed_byte
+from batch_builders import with_changed_byte
 from produce_requests import BATCHES, PLANS, TOPICS, compare, produce_frame
-from served import versions_of
+from supported_versions import versions_of
 
 from tidings.kafka.handlers import produce_codec
 from tidings.kafka.handlers.produce import PARTITIONS_ON_LOOP_MAX

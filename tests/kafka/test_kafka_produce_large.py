@@ -6,7 +6,7 @@ from random import Random
 from typing import Any, TypeVar
 
 import pytest
-from batches_made import MadeRecord, batch_of
+from batch_builders import MadeRecord, batch_of
 from broker_in_memory import call, request_frame
 from kio.schema.errors import ErrorCode
 from lone_broker import lone_broker

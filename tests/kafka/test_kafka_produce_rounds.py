@@ -4,7 +4,7 @@ import asyncio
 from contextlib import asynccontextmanager
 
 import pytest
-from batches_made import MadeRecord, batch_of
+from batch_builders import MadeRecord, batch_of
 from broker_in_memory import read_response
 from guarded_broker import ALICE, allow, guarded_broker
 from kio.schema.errors import ErrorCode

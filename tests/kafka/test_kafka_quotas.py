@@ -5,9 +5,9 @@ import itertools
 from typing import Any
 
 import pytest
-from batches_made import batch_of
+from batch_builders import batch_of
 from broker_in_memory import call, read_response
-from connection_scene import frame, settle
+from connection_harness import frame, settle
 from hypothesis import given
 from hypothesis import strategies as st
 from kio.schema.errors import ErrorCode
@@ -17,7 +17,7 @@ from memory_transport import MemoryTransport
 from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
 from tidings.kafka.security.quota_limits import Entity, Limit, Limits, entity_of, limit_of
-from tidings.kafka.security.quotas import WINDOW_S, Purse
+from tidings.kafka.security.quotas import WINDOW_S, TokenBucket
 from tidings.kafka.server.connection import Connection
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.state.loop_holds import Timed
@@ -125,7 +125,7 @@ def test_invalid_limit_is_refused(whose, name, value):
 )
 def test_client_that_waits_as_requested_keeps_its_rate(spent, per_s):
     """After each wait it has used no more than the rate allows, but for what it had at first."""
-    purse = Purse()
+    purse = TokenBucket()
     now_s = 0.0
     used = 0.0
     for pause_s, amount in spent:
@@ -136,7 +136,7 @@ def test_client_that_waits_as_requested_keeps_its_rate(spent, per_s):
 
 
 def test_client_below_its_rate_never_waits():
-    purse = Purse()
+    purse = TokenBucket()
     assert [purse.spend(float(second), 5, 5) for second in range(100)] == [0.0] * 100
 
 

@@ -5,7 +5,7 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from batches_made import FIRST_MS, MadeRecord, batch_of
+from batch_builders import FIRST_MS, MadeRecord, batch_of
 from broker_in_memory import broker_on, call
 from kio.schema.errors import ErrorCode
 

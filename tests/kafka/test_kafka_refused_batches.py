@@ -3,7 +3,7 @@
 import uuid
 
 import pytest
-from batches_made import MadeRecord, batch_of, with_changed_byte
+from batch_builders import MadeRecord, batch_of, with_changed_byte
 from broker_in_memory import call
 from kio.schema.errors import ErrorCode
 from lone_broker import lone_broker

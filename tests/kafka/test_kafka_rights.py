@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from batches_made import batch_of
+from batch_builders import batch_of
 from broker_in_memory import call_as
 from guarded_broker import ADMIN, ALICE, guarded_broker
 

@@ -4,7 +4,7 @@ import logging
 import struct
 
 import pytest
-from connection_scene import Scene, play
+from connection_harness import Scene, play
 
 
 def request(key: int, version: int, client_id: bytes | None) -> bytes:

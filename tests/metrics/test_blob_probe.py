@@ -11,7 +11,7 @@ from tidings.clock import SystemClock
 from tidings.engine.log import Log
 from tidings.errors import Unavailable
 from tidings.kafka.broker import Broker
-from tidings.kafka.metrics.blob_probe import INTERVAL_S, PATIENCE_S, PROBE, RETRY_S, BlobProbe
+from tidings.kafka.metrics.blob_probe import INTERVAL_S, PROBE, RETRY_S, TIMEOUT_S, BlobProbe
 from tidings.kafka.metrics.http import Page
 from tidings.kafka.metrics.service import readiness
 from tidings.kafka.metrics.stores import CountedBlobStore, StoreMetrics
@@ -103,15 +103,15 @@ async def test_failures_that_come_singly_change_nothing() -> None:
 async def test_store_that_hangs_is_in_trouble_and_is_asked_again_soon() -> None:
     async with at_work() as found:
         found.blobs.hangs = True
-        await asyncio.sleep(2 * PATIENCE_S + 2 * RETRY_S + 1)
+        await asyncio.sleep(2 * TIMEOUT_S + 2 * RETRY_S + 1)
         assert found.probe.trouble == "no response within 5 s"
         assert [at_s for _, at_s in found.blobs.calls] == [
             0,
-            PATIENCE_S + RETRY_S,
-            2 * (PATIENCE_S + RETRY_S),
+            TIMEOUT_S + RETRY_S,
+            2 * (TIMEOUT_S + RETRY_S),
         ]
         found.blobs.hangs = False
-        await asyncio.sleep(PATIENCE_S + 3 * RETRY_S)
+        await asyncio.sleep(TIMEOUT_S + 3 * RETRY_S)
         assert found.probe.trouble is None
 
 

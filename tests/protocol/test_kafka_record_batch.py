@@ -1,5 +1,5 @@
 import pytest
-from batches_made import FIRST_MS, MadeRecord, batch_of, with_changed_byte
+from batch_builders import FIRST_MS, MadeRecord, batch_of, with_changed_byte
 from crc32c import crc32c
 from hypothesis import given
 from hypothesis import strategies as st

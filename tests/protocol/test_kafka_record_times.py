@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import cramjam
 import pytest
-from batches_made import (
+from batch_builders import (
     FIRST_MS,
     MadeRecord,
     batch_of,

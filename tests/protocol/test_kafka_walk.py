@@ -3,7 +3,7 @@
 import importlib.util
 
 import pytest
-from batches_made import GOOD_RECORDS, MadeRecord, record_bytes, varint
+from batch_builders import GOOD_RECORDS, MadeRecord, record_bytes, varint
 from hypothesis import given
 from hypothesis import strategies as st
 

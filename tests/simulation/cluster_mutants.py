@@ -110,7 +110,7 @@ CLUSTER_MUTANTS = [
         "    if writer.is_closing():\n",
         "    if False:\n",
         CLUSTER,
-        test="tests/cluster/peers/test_tcp_strangers.py::"
+        test="tests/cluster/peers/test_tcp_rogue_peers.py::"
         "test_tcp_writing_to_a_connection_that_has_ended_is_an_error_of_the_connection",
     ),
     # An orphan is collected too early.

@@ -9,7 +9,7 @@ from mutants_of_transactions import TRANSACTION_MUTANTS
 from mutants_of_upkeep import UPKEEP_MUTANTS
 from planting import Mutant
 
-from tidings.simulator.faults.restored import RESTORED
+from tidings.simulator.faults.rollback import RESTORED
 from tidings.simulator.focused_plans import PUBLISHING, UPKEEP
 
 PUBLISHER = "engine/write/publisher.py"

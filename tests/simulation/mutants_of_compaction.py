@@ -42,7 +42,7 @@ _MUTANTS = [
     Mutant(
         "compaction continues after another node was faster",
         COMPACTION,
-        "        if not result.changed:\n            raise _Overtaken\n",
+        "        if not result.changed:\n            raise _Superseded\n",
         "",
         test="tests/engine/test_compaction.py::test_compaction_that_another_node_overtook_ends",
     ),

@@ -47,7 +47,7 @@ DAMAGE_MUTANTS = [
     ),
     Mutant(
         "the first collection waits for a whole interval",
-        "engine/upkeep/shifts.py",
+        "engine/upkeep/schedule.py",
         "0.0 if is_alone else FIRST_ROUND_SHARE * interval_s",
         "0.99 * interval_s",
         UPKEEP,

@@ -143,8 +143,8 @@ UPKEEP_MUTANTS = [
     Mutant(
         "blobs are deleted one at a time, too slowly for short-lived nodes",
         "engine/upkeep/deletion.py",
-        "DELETED_AT_ONCE = 16\n",
-        "DELETED_AT_ONCE = 1\n",
+        "CONCURRENT_DELETES_MAX = 16\n",
+        "CONCURRENT_DELETES_MAX = 1\n",
         test="tests/engine/test_chore.py::"
         "test_blobs_are_deleted_together_and_one_that_stays_does_not_keep_the_others",
     ),

@@ -9,7 +9,7 @@ import pytest
 from tidings.simulator.brokers.process import Process, new_process_loop
 from tidings.simulator.brokers.tcp import GIVE_UP_S, TcpNetwork
 from tidings.simulator.cluster_plan import ClusterPlan
-from tidings.simulator.faults.tcp_weather import TcpWeather
+from tidings.simulator.faults.tcp_fault_model import TcpFaultModel
 from tidings.simulator.trace import Trace
 
 PORT = 9092
@@ -24,7 +24,7 @@ class Scene:
         plan = ClusterPlan(design="cluster", seed=1, latency="uniform", latency_s=0.01)
         plan.chances = {name.replace("_", "-"): chance for name, chance in chances.items()}
         trace = Trace(is_kept=False)
-        self.network = TcpNetwork(self.loop, TcpWeather(plan, trace), trace)
+        self.network = TcpNetwork(self.loop, TcpFaultModel(plan, trace), trace)
         self.a, self.b = Process("a"), Process("b")
         self.accepted: list[Streams] = []
         # Kept, for nobody closes them.

@@ -14,7 +14,7 @@ from remote_stores import answered, fill_first, patiently, postgres_stores, read
 
 from tidings.errors import Unavailable
 from tidings.ports import Appended, Occupied, Unsettled
-from tidings.stores.postgres.opening import BLOB_CONNECTIONS_MAX, ORDER_CONNECTIONS_MAX
+from tidings.stores.postgres.bootstrap import BLOB_CONNECTIONS_MAX, ORDER_CONNECTIONS_MAX
 from tidings.types import Slot
 
 pytestmark = pytest.mark.real

@@ -7,7 +7,7 @@ from typing import Any
 
 import cramjam
 import pytest
-from batches_made import (
+from batch_builders import (
     FIRST_MS,
     GOOD_RECORDS,
     MadeRecord,

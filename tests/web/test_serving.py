@@ -127,18 +127,18 @@ def test_invalid_http_request_gets_an_error(request_bytes: bytes, status: int) -
 def test_client_that_does_not_ask_is_cut_off(
     request_bytes: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(server, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(server, "TIMEOUT_S", 0.01)
     assert ask(request_bytes) == b""
 
 
 def test_client_that_does_not_send_the_body_gets_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(server, "BODY_PATIENCE_S", 0.01)
+    monkeypatch.setattr(server, "BODY_TIMEOUT_S", 0.01)
     head = b"POST /count HTTP/1.0\r\nContent-Length: 5\r\n\r\n"
     assert ask(head + b"1234").startswith(b"HTTP/1.1 408 ")
 
 
 def test_client_that_does_not_read_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(server, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(server, "TIMEOUT_S", 0.01)
 
     async def main() -> None:
         made = application()

@@ -12,7 +12,7 @@ A command is imported only when it is used, so that a challenge node starts quic
   of `consume`. `topic_changes` and `group_reset` have subcommands of `topics` and `groups`.
 - `sql` prints results with `sql_results`, and has the shell in `sql_shell`.
 - `copy`, `verify` and `cost` are for operators. `image` configures the container image.
-- `challenge` (also `tidings check`), `maelstrom` and `sim` share `options`. `copied_options` has
+- `challenge` (also `tidings check`), `maelstrom` and `sim` share `options`. `maelstrom_options` has
   Maelstrom's options, and `run_folders` saves runs.
 - `trouble` prints its runs with `trouble_session`, and shares the options in
   `promise_options` with `check`.
@@ -29,7 +29,7 @@ import click
 
 import tidings
 from tidings.cli.startup import prepare_process
-from tidings.inputs.visible import visible
+from tidings.inputs.escaping import visible
 
 # kio imports hypothesis if it is installed, and that import takes longer than the command itself.
 sys.modules.setdefault("hypothesis", None)  # type: ignore[arg-type] # as import documents it

@@ -22,7 +22,7 @@ from tidings.challenge.workbench.settings import (
     PartitionKind,
     Settings,
 )
-from tidings.cli.copied_options import name_nodes, without_effect
+from tidings.cli.maelstrom_options import name_nodes, without_effect
 from tidings.cli.options import (
     NOT_NEGATIVE,
     POSITIVE,

@@ -17,7 +17,7 @@ from tidings.errors import TidingsError
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
-PATIENCE_S = 2.0
+TIMEOUT_S = 2.0
 """The timeout for listing names. The shell is blocked meanwhile."""
 
 _Names = Callable[[Cluster], Awaitable[Iterable[str]]]
@@ -61,7 +61,7 @@ def _complete_with(
 
 async def _ask(context: click.Context, names: _Names) -> list[str]:
     async with (
-        asyncio.timeout(PATIENCE_S),
+        asyncio.timeout(TIMEOUT_S),
         join(
             *bootstrap_addresses(context.params["broker"]), security=security_settings()
         ) as cluster,

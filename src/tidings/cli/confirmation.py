@@ -5,7 +5,7 @@ import sys
 import click
 
 from tidings.cli.output import say
-from tidings.inputs.visible import visible
+from tidings.inputs.escaping import visible
 
 
 def confirm(question: str) -> None:

@@ -16,11 +16,11 @@ from tidings.cli.record_format import FORMAT_HELP, Formatter, read_format
 from tidings.cli.settings.values import Value
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consumer import MAX_WAIT_MS, Consumed, fetch, records_of
+from tidings.client.consumer import MAX_WAIT_MS, ConsumedRecord, fetch, records_of
 from tidings.client.record_filter import RecordFilter
 from tidings.client.record_lines import json_of
 from tidings.client.schemas import RegisteredSchemas
-from tidings.client.topic_search import Browsing
+from tidings.client.topic_search import TopicSearch
 from tidings.clock import SystemClock
 from tidings.data.schemas.decoding import schema_header
 from tidings.errors import InvalidRequest
@@ -164,7 +164,7 @@ class _Printer:
     shows_keys: bool
     shows_topic: bool
 
-    def print(self, topic: str, record: Consumed) -> None:
+    def print(self, topic: str, record: ConsumedRecord) -> None:
         key, value = self._decoded(record, "key"), self._decoded(record, "value")
         if self.as_json:
             line = json_of(record, key, value)
@@ -174,7 +174,7 @@ class _Printer:
         else:
             say_bytes((_plain(key) + b"\t" if self.shows_keys else b"") + _plain(value))
 
-    def _decoded(self, record: Consumed, part: str) -> Json:
+    def _decoded(self, record: ConsumedRecord, part: str) -> Json:
         """Return a key or value as JSON if it has a registered schema, or else its bytes."""
         data = record.fields.key if part == "key" else record.fields.value
         if self.schemas is None:
@@ -258,10 +258,10 @@ class _Reader:
         if self._needs_schemas:
             await self._schemas.refresh(self._cluster)
         spans = {n: range(first, cursor.stops[n]) for n, first in cursor.positions.items()}
-        search = Browsing(
+        search = TopicSearch(
             self._cluster, cursor.topic, cursor.leaders, spans, self._filter, newest_first=True
         )
-        records: list[Consumed] = []
+        records: list[ConsumedRecord] = []
         while len(records) < count and not search.is_over:
             records += [match.kept for match in await search.step(count - len(records))]
         for record in reversed(records):
@@ -323,7 +323,7 @@ class _Reader:
             # Move past transaction markers and aborted records.
             cursor.positions[number] = max(cursor.positions[number], end)
 
-    async def _process(self, cursor: _Cursor, record: Consumed) -> None:
+    async def _process(self, cursor: _Cursor, record: ConsumedRecord) -> None:
         if self._needs_schemas:
             await self._load_schemas(record)
         if self._filter.keep(record) is not None:
@@ -334,7 +334,7 @@ class _Reader:
         if self._read_count % COMMIT_EVERY == 0:
             await self.commit(cursor)
 
-    async def _load_schemas(self, record: Consumed) -> None:
+    async def _load_schemas(self, record: ConsumedRecord) -> None:
         fields = record.fields
         try:
             for part, data in ("key", fields.key), ("value", fields.value):
@@ -345,7 +345,7 @@ class _Reader:
             feature = "Filtering records that have a schema"
             raise InvalidRequest(extras.REGISTRY.missing_message(feature)) from error
 
-    def _print(self, cursor: _Cursor, record: Consumed) -> None:
+    def _print(self, cursor: _Cursor, record: ConsumedRecord) -> None:
         self._printer.print(cursor.topic, record)
         if self._remaining is not None:
             self._remaining -= 1

@@ -15,8 +15,8 @@ from tidings.cli.logs import logs
 from tidings.cli.output import say, show_progress
 from tidings.cli.settings.values import EnvironmentOption
 from tidings.errors import InvalidRequest, TidingsError
+from tidings.inputs.file_permissions import make_private
 from tidings.inputs.paths import read_place, without_quotes
-from tidings.inputs.private import make_private
 from tidings.inputs.urls import check_password
 from tidings.kafka.serve import loop_factory
 from tidings.maintenance.copy.copier import Copier

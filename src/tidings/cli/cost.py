@@ -35,7 +35,7 @@ _STORES: dict[str, tuple[Callable[..., Limits], Callable[..., Bill]]] = {
 
 _NAMES = [field.name for field in fields(Prices)]
 
-_ABOUT = "about"
+_ABOUT_KEY = "about"
 """The key in a price file that describes the source of the prices."""
 
 _DEFAULT_PRICES = Path(__file__).with_name("prices.toml")
@@ -81,7 +81,7 @@ def _price_list(context: click.Context, parameter: click.Parameter, file: Path |
 
 def _read_prices(file: Path) -> PriceList:
     values = tomllib.loads(decode_text(file.read_bytes()))
-    about = str(values.pop(_ABOUT, f"those of {file}"))
+    about = str(values.pop(_ABOUT_KEY, f"those of {file}"))
     for name, value in values.items():
         if name not in _NAMES:
             names = ", ".join(_NAMES)

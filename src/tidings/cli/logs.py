@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import msgspec
 
 from tidings.cli.output import say
-from tidings.inputs.visible import visible, visible_json
+from tidings.inputs.escaping import visible, visible_json
 from tidings.types import Json
 
 

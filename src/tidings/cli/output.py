@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 import click
 import msgspec
 
-from tidings.inputs.visible import visible, visible_json
+from tidings.inputs.escaping import visible, visible_json
 from tidings.types import Json
 
 _BAR_WIDTH = 30

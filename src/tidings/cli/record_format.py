@@ -4,7 +4,7 @@ import os
 import re
 from collections.abc import Callable
 
-from tidings.client.consumer import Consumed
+from tidings.client.consumer import ConsumedRecord
 from tidings.errors import InvalidRequest
 
 FORMAT_HELP = (
@@ -13,7 +13,7 @@ FORMAT_HELP = (
     r"\n and \t are escapes, as in C."
 )
 
-Formatter = Callable[[str, Consumed, bytes, bytes], bytes]
+Formatter = Callable[[str, ConsumedRecord, bytes, bytes], bytes]
 """Formats a record. The arguments are the topic, the record, and the printable key and value."""
 
 _TOKEN = re.compile(rb"%(.?)|\\(x[0-9a-fA-F]{2}|.?)", re.DOTALL)
@@ -52,7 +52,7 @@ def read_format(text: str) -> Formatter:
             unknown = token[0].decode(errors="replace")
             raise InvalidRequest(f"{unknown} is not a field. The fields are {known}.")
 
-    def format_record(topic: str, record: Consumed, key: bytes, value: bytes) -> bytes:
+    def format_record(topic: str, record: ConsumedRecord, key: bytes, value: bytes) -> bytes:
         def expand(token: re.Match[bytes]) -> bytes:
             if token[1] is not None:
                 return _FIELDS[token[1]](topic, record, key, value)

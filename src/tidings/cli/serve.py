@@ -14,6 +14,7 @@ from tidings.cli.logs import logs
 from tidings.cli.serve_output import report_ready
 from tidings.cli.settings.cluster import cluster_place
 from tidings.cli.settings.console import console_part
+from tidings.cli.settings.listener_overrides import Serving, own_settings
 from tidings.cli.settings.listeners import UNNAMED, Places, Protocols, named_listeners
 from tidings.cli.settings.registry import chosen_registry, registry_parts
 from tidings.cli.settings.resolution import PREFIX, is_given, origin, settings_of
@@ -28,12 +29,11 @@ from tidings.cli.settings.security_builder import (
     tls_settings,
 )
 from tidings.cli.settings.serve import FIELDS, SERVE_SETTINGS
-from tidings.cli.settings.single_listeners import Serving, own_settings
 from tidings.cli.settings.sources import SOURCE_OPTIONS, kafka_translation
 from tidings.cli.settings.tables import tables_parts
 from tidings.errors import Corrupt, InvalidRequest, TidingsError
+from tidings.inputs.file_permissions import warn_of_readable
 from tidings.inputs.paths import MEMORY_URL
-from tidings.inputs.private import warn_of_readable
 from tidings.inputs.urls import check_password
 from tidings.kafka import serve as broker
 from tidings.kafka.configs.group_configs import SESSION_CONFIGS, defaults_of_groups, field_of

@@ -7,7 +7,7 @@ from pathlib import Path
 from tidings.cli.logs import say_line
 from tidings.cli.output import say
 from tidings.inputs.addresses import write_address
-from tidings.inputs.private import make_private
+from tidings.inputs.file_permissions import make_private
 from tidings.kafka import serve as broker
 from tidings.kafka.known_brokers import Address, Listener
 from tidings.kafka.server.listeners import Listening

@@ -14,7 +14,7 @@ from tidings.cli.output import is_terminal
 from tidings.cli.settings.values import FilePath
 from tidings.client.cluster import Cluster
 from tidings.client.topic_source import ClusterSource
-from tidings.data.sql.opening import open_session
+from tidings.data.sql.async_session import open_session
 from tidings.data.sql.source import Source
 from tidings.errors import InvalidRequest, Unavailable
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 FORMATS = ["table", "csv", "jsonl", "parquet"]
 
-_Act = Callable[["Session"], Awaitable[None]]
+_Action = Callable[["Session"], Awaitable[None]]
 
 
 @click.command()
@@ -111,11 +111,11 @@ def _form(form: str | None, file: Path | None) -> str:
     return form or "table"
 
 
-async def _query_cluster(cluster: Cluster, act: _Act) -> None:
+async def _query_cluster(cluster: Cluster, act: _Action) -> None:
     await _with_session(ClusterSource(cluster), act)
 
 
-async def _with_session(source: Source, act: _Act) -> None:
+async def _with_session(source: Source, act: _Action) -> None:
     session = await open_session(source)
     try:
         await act(session)
@@ -123,7 +123,7 @@ async def _with_session(source: Source, act: _Act) -> None:
         session.close()
 
 
-async def _query_folder(folder: Path, act: _Act) -> None:
+async def _query_folder(folder: Path, act: _Action) -> None:
     """Query a data folder that no other process uses."""
     from tidings.stores.folder import IDENTITY_FILE  # noqa: PLC0415 -- a cluster needs no stores
 

@@ -26,7 +26,7 @@ HISTORY = ".tidings_sql_history"
 _WORD = re.compile(r'[\w."-]*$')
 _BEFORE_TOPIC = re.compile(r"\b(from|join|describe|summarize)\s+\S*$", re.IGNORECASE)
 _TOPIC = re.compile(r'\b(?:from|join)\s+(?:"([^"]+)"|([\w.-]+))', re.IGNORECASE)
-_LEAVE = {"exit", "quit", r"\q"}
+_EXIT_COMMANDS = {"exit", "quit", r"\q"}
 
 _WORDS = [
     "select",
@@ -75,7 +75,7 @@ async def run_shell(session: Session, answer: Callable[[str], Awaitable[None]]) 
             continue
         except EOFError:
             return
-        if query.lower().rstrip(";") in _LEAVE:
+        if query.lower().rstrip(";") in _EXIT_COMMANDS:
             return
         if query:
             await until_interrupted(_attempt(answer, query))

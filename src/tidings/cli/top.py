@@ -18,8 +18,8 @@ from tidings.client.metrics_client import read_page
 from tidings.client.overview import Calls, Overview, overview
 from tidings.client.security import ClientSecurity
 from tidings.errors import TidingsError
+from tidings.inputs.escaping import visible
 from tidings.inputs.urls import without_password
-from tidings.inputs.visible import visible
 
 
 @click.command()

@@ -19,5 +19,6 @@ request over a `connection`.
 - `transactions` lists, describes and aborts transactions.
 - `metrics_client` reads the metrics pages of Tidings brokers, for `brokers` and `overview`.
 - `security` holds the TLS and login settings, and `authentication` performs the login.
-- `errors` translates broker errors. `rights` queries the user's authorized operations.
+- `errors` translates broker errors. `authorized_operations` queries the user's authorized
+  operations.
 """

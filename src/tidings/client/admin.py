@@ -15,7 +15,7 @@ TIMEOUT_MS = 30_000
 EARLIEST = -2
 LATEST = -1
 
-_PASSING = (
+_RETRIABLE = (
     ErrorCode.coordinator_load_in_progress,
     ErrorCode.coordinator_not_available,
     ErrorCode.not_coordinator,
@@ -193,7 +193,7 @@ async def groups(cluster: Cluster) -> dict[str, str]:
                 types[group.group_id] = getattr(group, "group_type", CLASSIC).lower()
         return types
 
-    return dict(sorted((await patiently(find, _PASSING)).items()))
+    return dict(sorted((await patiently(find, _RETRIABLE)).items()))
 
 
 _DESCRIBED_BY = {
@@ -219,7 +219,7 @@ async def describe_group(cluster: Cluster, group: str, kind: str = "") -> GroupI
         check(f"group {group}", found.error_code)
         return _group_info(group, found, CLASSIC)
 
-    return await patiently(find, _PASSING)
+    return await patiently(find, _RETRIABLE)
 
 
 def _group_info(group: str, found: Entity, kind: str) -> GroupInfo:
@@ -258,7 +258,7 @@ async def commits(
                 )
         return found
 
-    found = await patiently(find, _PASSING)
+    found = await patiently(find, _RETRIABLE)
     return {place: commit for place, commit in sorted(found.items()) if commit[0] >= 0}
 
 
@@ -285,7 +285,7 @@ async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int,
         for partition in answer.topics[0].partitions:
             check(f"group {group}", partition.error_code)
 
-    await patiently(tell, _PASSING)
+    await patiently(tell, _RETRIABLE)
 
 
 async def share_lags(cluster: Cluster, group: str) -> list[Lag]:
@@ -307,7 +307,7 @@ async def share_lags(cluster: Cluster, group: str) -> list[Lag]:
                 lags.append(Lag(*place, partition.start_offset, end, getattr(partition, "lag", -1)))
         return lags
 
-    return await patiently(find, _PASSING)
+    return await patiently(find, _RETRIABLE)
 
 
 async def delete_group(cluster: Cluster, group: str) -> None:
@@ -322,4 +322,4 @@ async def delete_group(cluster: Cluster, group: str) -> None:
         (answer,) = (await coordinator.ask("delete_groups", groups_names=[group])).results
         check(f"group {group}", answer.error_code)
 
-    await patiently(tell, _PASSING)
+    await patiently(tell, _RETRIABLE)

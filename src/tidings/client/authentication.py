@@ -20,7 +20,7 @@ ITERATIONS_MAX = 1_000_000
 """The maximum SCRAM iteration count, so that a broker cannot keep the client busy."""
 
 
-class Asked(Protocol):
+class RequestSender(Protocol):
     """A connection to a broker."""
 
     @property
@@ -31,7 +31,7 @@ class Asked(Protocol):
         """See `Connection.ask`."""
 
 
-async def log_in(connection: Asked, login: ClientLogin, *, is_encrypted: bool) -> None:
+async def log_in(connection: RequestSender, login: ClientLogin, *, is_encrypted: bool) -> None:
     """Log in.
 
     Raises:

@@ -11,7 +11,7 @@ from tidings.client.security import OPEN, ClientSecurity
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.inputs.urls import without_password
 
-ASKED_AT_ONCE_MAX = 16
+CONCURRENT_REQUESTS_MAX = 16
 """The number of brokers that are queried concurrently."""
 
 
@@ -65,7 +65,7 @@ def cluster_state(url: str, security: ClientSecurity = OPEN) -> ClusterState:
             f"the broker at {without_password(url)} is not part of a cluster; "
             "`tidings top` shows its activity"
         )
-    with ThreadPoolExecutor(ASKED_AT_ONCE_MAX) as threads:
+    with ThreadPoolExecutor(CONCURRENT_REQUESTS_MAX) as threads:
         scheme = "https" if url.startswith("https:") or security.tls is not None else "http"
         urls = [broker["metrics"] and f"{scheme}://{broker['metrics']}" for broker in brokers]
         answers = list(threads.map(partial(_ask, security), urls))
@@ -81,24 +81,24 @@ def cluster_state(url: str, security: ClientSecurity = OPEN) -> ClusterState:
     )
 
 
-class _Answer(NamedTuple):
+class _Response(NamedTuple):
     page: Page | None
     """The metrics of a broker, if it has any."""
     trouble: str | None
 
 
-def _ask(security: ClientSecurity, metrics: str) -> _Answer:
+def _ask(security: ClientSecurity, metrics: str) -> _Response:
     if not metrics:
-        return _Answer(None, "unknown: it was started without --metrics-port")
+        return _Response(None, "unknown: it was started without --metrics-port")
     try:
         page = parse(ask_page(f"{metrics}/metrics", security).text)
         ready = ask_page(f"{metrics}/readyz", security)
     except Unavailable as error:
-        return _Answer(None, str(error))
-    return _Answer(page, None if ready.is_ok else ready.text.strip())
+        return _Response(None, str(error))
+    return _Response(page, None if ready.is_ok else ready.text.strip())
 
 
-def _state(labels: Mapping[str, str], answer: _Answer, foremost: int) -> BrokerState:
+def _state(labels: Mapping[str, str], answer: _Response, foremost: int) -> BrokerState:
     named = int(labels["broker"]), labels["address"], labels["rack"], answer.trouble
     page = answer.page
     if page is None:

@@ -16,7 +16,7 @@ from tidings.errors import Unavailable, UnknownTopicOrPartition
 from tidings.protocol.wire.schema import Entity
 
 RETRY_PAUSE_S = 0.2
-RETRY_PATIENCE_S = 15.0
+RETRY_TIMEOUT_S = 15.0
 """How long the client retries after a temporary error, such as a missing leader."""
 
 T = TypeVar("T")
@@ -150,7 +150,7 @@ async def patiently(ask: Callable[[], Awaitable[T]], passing: Iterable[ErrorCode
     """Retry while the broker returns one of the transient errors in `passing`."""
     codes = list(passing)
     loop = asyncio.get_running_loop()
-    until_s = loop.time() + RETRY_PATIENCE_S
+    until_s = loop.time() + RETRY_TIMEOUT_S
     while True:
         try:
             return await ask()

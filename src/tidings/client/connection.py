@@ -14,7 +14,7 @@ from tidings.protocol.wire.decoding import Cursor, reader_of
 from tidings.protocol.wire.encoding import encode
 from tidings.protocol.wire.schema import Entity, request_class, response_class
 
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 """The timeout for connecting and for each request."""
 
 RESPONSE_BYTES_MAX = 128 * 1024 * 1024
@@ -120,12 +120,10 @@ class Connection:
         version = self._version(module)
         async with self._turn:
             try:
-                async with asyncio.timeout(PATIENCE_S):
+                async with asyncio.timeout(TIMEOUT_S):
                     return await self._ask(module, version, values)
             except TimeoutError:
-                raise Unavailable(
-                    f"{self.address} did not answer within {PATIENCE_S:g} s"
-                ) from None
+                raise Unavailable(f"{self.address} did not answer within {TIMEOUT_S:g} s") from None
             except (OSError, EOFError) as error:
                 raise Unavailable(
                     f"the connection to {self.address} was lost: {error}{self._advice(module)}"
@@ -261,7 +259,7 @@ async def connect(host: str, port: int, security: ClientSecurity = OPEN) -> Conn
     """
     address = f"{host}:{port}"
     try:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             reader, writer = await asyncio.open_connection(host, port, ssl=security.tls)
     except ssl.SSLCertVerificationError as error:
         raise Unavailable(

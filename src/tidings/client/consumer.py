@@ -16,7 +16,7 @@ FETCH_BYTES_MAX = 8 * 1024 * 1024
 PARTITION_BYTES_MAX = 1024 * 1024
 
 
-class Consumed(NamedTuple):
+class ConsumedRecord(NamedTuple):
     """A record with its partition and offset."""
 
     partition: int
@@ -37,7 +37,7 @@ async def consume(
     ends: Mapping[int, int] | None,
     *,
     committed: bool = False,
-) -> AsyncIterator[Consumed]:
+) -> AsyncIterator[ConsumedRecord]:
     """Yield records from `positions` up to `ends`, or indefinitely if `ends` is None.
 
     `positions` is updated: it moves past a record when the caller requests the next one. With
@@ -201,10 +201,10 @@ def aborted_batches(data: bytes, transactions: Sequence[tuple[int, int]]) -> lis
     return offsets
 
 
-def records_of(number: int, data: bytes, aborted: Sequence[int] = ()) -> Iterator[Consumed]:
+def records_of(number: int, data: bytes, aborted: Sequence[int] = ()) -> Iterator[ConsumedRecord]:
     """Yield the records in fetched bytes, without control records and aborted batches."""
     for base_offset, batch in batches_of(data):
         if read_header(batch).is_control or base_offset in aborted:
             continue
         for delta, fields in decode_batch(batch):
-            yield Consumed(number, base_offset + delta, fields)
+            yield ConsumedRecord(number, base_offset + delta, fields)

@@ -14,7 +14,7 @@ from tidings.client.topics import Place, offsets_of, summaries
 from tidings.errors import InvalidRequest
 from tidings.protocol.wire.decoding import Cursor
 
-_PASSING = (
+_RETRIABLE = (
     ErrorCode.coordinator_load_in_progress,
     ErrorCode.coordinator_not_available,
     ErrorCode.not_coordinator,
@@ -91,7 +91,7 @@ async def listed_groups(cluster: Cluster) -> list[ListedGroup]:
                 by_name[group.group_id] = ListedGroup(group.group_id, state, kind)
         return sorted(by_name.values())
 
-    return await patiently(find, _PASSING)
+    return await patiently(find, _RETRIABLE)
 
 
 async def group_details(cluster: Cluster, group: str) -> GroupDetails:
@@ -122,7 +122,7 @@ async def group_details(cluster: Cluster, group: str) -> GroupDetails:
         ]
         return GroupDetails(group, found.group_state, members)
 
-    return await patiently(find, _PASSING)
+    return await patiently(find, _RETRIABLE)
 
 
 async def _details_of_new_protocol(coordinator: Coordinator, group: str) -> GroupDetails:
@@ -251,4 +251,4 @@ async def forget_topic(cluster: Cluster, group: str, topic: str, numbers: Iterab
         for partition in answer.topics[0].partitions:
             check(f"topic {topic}", partition.error_code)
 
-    await patiently(tell, _PASSING)
+    await patiently(tell, _RETRIABLE)

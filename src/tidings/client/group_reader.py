@@ -15,7 +15,7 @@ from kio.schema.errors import ErrorCode
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consumer import Consumed, Fetched, fetch, records_of
+from tidings.client.consumer import ConsumedRecord, Fetched, fetch, records_of
 from tidings.client.errors import BrokerRefused, check
 from tidings.client.topics import Place, offsets_of, summaries
 from tidings.errors import UnknownTopicOrPartition
@@ -42,7 +42,7 @@ class Read(NamedTuple):
     """A record and its topic."""
 
     topic: str
-    record: Consumed
+    record: ConsumedRecord
 
 
 @dataclass(slots=True)

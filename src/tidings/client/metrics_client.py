@@ -11,7 +11,7 @@ from tidings.client.security import OPEN, ClientSecurity
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.inputs.urls import without_password
 
-PATIENCE_S = 10.0
+TIMEOUT_S = 10.0
 PAGE_BYTES_MAX = 64 * 1024 * 1024
 
 _OK = 200
@@ -31,14 +31,14 @@ Page = Mapping[str, list[Sample]]
 """Samples by metric name."""
 
 
-class Answer(NamedTuple):
+class HttpResponse(NamedTuple):
     """A broker's HTTP response."""
 
     is_ok: bool
     text: str
 
 
-def ask_page(url: str, security: ClientSecurity = OPEN) -> Answer:
+def ask_page(url: str, security: ClientSecurity = OPEN) -> HttpResponse:
     """Fetch a page, over HTTPS if the URL or `security` requires it.
 
     Raises:
@@ -64,15 +64,15 @@ def ask_page(url: str, security: ClientSecurity = OPEN) -> Answer:
         ) from error
     finally:
         connection.close()
-    return Answer(response.status == _OK, body.decode(errors="replace"))
+    return HttpResponse(response.status == _OK, body.decode(errors="replace"))
 
 
 def _connection(
     scheme: str, host: str, port: int | None, security: ClientSecurity
 ) -> http.client.HTTPConnection:
     if scheme == "http":
-        return http.client.HTTPConnection(host, port, timeout=PATIENCE_S)
-    return http.client.HTTPSConnection(host, port, timeout=PATIENCE_S, context=security.tls)
+        return http.client.HTTPConnection(host, port, timeout=TIMEOUT_S)
+    return http.client.HTTPSConnection(host, port, timeout=TIMEOUT_S, context=security.tls)
 
 
 def _headers(security: ClientSecurity) -> dict[str, str]:

@@ -18,7 +18,7 @@ from tidings.protocol.batches.record_batch import read_header
 COUNTED_BYTES_MAX = 256 * 1024
 """The size limit for exact record counts. Larger partitions are estimated from their offsets."""
 
-ANSWER_BYTES_MAX = 4 * 1024 * 1024
+RESPONSE_BYTES_MAX = 4 * 1024 * 1024
 """The maximum bytes to fetch from a broker in one call. The rest is counted in later calls."""
 
 PARTITIONS_MAX = 100_000
@@ -108,7 +108,7 @@ async def _read(
         replica_id=-1,
         max_wait=0,
         min_bytes=0,
-        max_bytes=ANSWER_BYTES_MAX,
+        max_bytes=RESPONSE_BYTES_MAX,
         isolation_level=0,
         session_epoch=-1,
         topics=[{"topic": name, "partitions": asked} for name, asked in by_topic.items()],

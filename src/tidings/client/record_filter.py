@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 import msgspec
 
 from tidings import extras
-from tidings.client.consumer import Consumed
+from tidings.client.consumer import ConsumedRecord
 from tidings.client.schemas import RegisteredSchemas
 from tidings.client.search import Search, fold, literal_parts, searchable_text, unescape
 from tidings.data.schemas.decoding import schema_header
@@ -58,7 +58,7 @@ class RecordFilter:
         lowered = data.lower()
         return all(part in lowered for part in self._required) or self._schemas.may_occur_in(data)
 
-    def keep(self, record: Consumed) -> Consumed | None:
+    def keep(self, record: ConsumedRecord) -> ConsumedRecord | None:
         """Return the record if it matches.
 
         Raises:
@@ -77,7 +77,7 @@ class RecordFilter:
         """Describe likely mistakes in the conditions."""
         return [warning for condition in self._conditions for warning in condition.warnings()]
 
-    def _has_key(self, record: Consumed) -> bool:
+    def _has_key(self, record: ConsumedRecord) -> bool:
         if not self._keys:
             return True
         if record.fields.key is None:
@@ -89,7 +89,7 @@ class RecordFilter:
         )
         return any(spelling in self._keys for spelling in spellings)
 
-    def _has_terms(self, record: Consumed) -> bool:
+    def _has_terms(self, record: ConsumedRecord) -> bool:
         if not self._search.terms:
             return True
         scope = self._scope
@@ -101,7 +101,7 @@ class RecordFilter:
         # The line breaks keep a term from matching across two parts.
         return self._search.matches("\n".join(parts))
 
-    def _holds(self, record: Consumed) -> bool:
+    def _holds(self, record: ConsumedRecord) -> bool:
         if not self._conditions:
             return True
         headers = reversed(record.fields.headers)  # As in SQL, the first of a name counts.
@@ -115,13 +115,13 @@ class RecordFilter:
         }
         return all(condition.matches(fields) for condition in self._conditions)
 
-    def _text(self, record: Consumed, part: str) -> str:
+    def _text(self, record: ConsumedRecord, part: str) -> str:
         data = record.fields.key if part == "key" else record.fields.value
         header = schema_header(record.fields.headers, part)
         decoded = self._schemas.to_json(data, header, is_exact=True)
         return unescape(decoded.text) if decoded and decoded.text else searchable_text(data)
 
-    def _value(self, record: Consumed, part: str) -> object:
+    def _value(self, record: ConsumedRecord, part: str) -> object:
         """Return a key or value as conditions see it: decoded, parsed as JSON, or as a string."""
         data = record.fields.key if part == "key" else record.fields.value
         decoded = self._schemas.to_value(data, schema_header(record.fields.headers, part))

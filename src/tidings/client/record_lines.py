@@ -8,7 +8,7 @@ from typing import Annotated, NamedTuple
 
 import msgspec
 
-from tidings.client.consumer import Consumed
+from tidings.client.consumer import ConsumedRecord
 from tidings.errors import InvalidRequest
 from tidings.inputs.text import decode_line
 from tidings.protocol.batches.records import Headers
@@ -49,7 +49,7 @@ class RecordLine(NamedTuple):
     partition: int | None
 
 
-def json_of(record: Consumed, key: Json, value: Json) -> dict[str, Json]:
+def json_of(record: ConsumedRecord, key: Json, value: Json) -> dict[str, Json]:
     """Return a record's JSON line. `key` and `value` are raw bytes or their decoded form."""
     fields = record.fields
     return {

@@ -10,9 +10,9 @@ from tidings.client.cluster import Cluster
 from tidings.errors import InvalidRequest
 
 if TYPE_CHECKING:
-    from tidings.data.schemas.decoding import Decoded, Told
+    from tidings.data.schemas.decoding import Decoded, DescribedValue
     from tidings.data.schemas.encoding import SchemaEncoder
-    from tidings.data.schemas.parsed import ParsedSchema
+    from tidings.data.schemas.parsed_schema import ParsedSchema
     from tidings.data.schemas.topic_records import SchemaVersion
 
 REFRESH_INTERVAL_S = 1.0
@@ -81,7 +81,7 @@ class RegisteredSchemas:
 
     def to_json(
         self, data: bytes | None, header: bytes | None = None, *, is_exact: bool = False
-    ) -> "Told | None":
+    ) -> "DescribedValue | None":
         """Return a key or value as JSON, or None if it has no known schema.
 
         With `is_exact`, `encode` turns the JSON back into the same value.

@@ -18,7 +18,7 @@ from tidings.client.consumer import (
     MAX_WAIT_MS,
     OPEN,
     PARTITION_BYTES_MAX,
-    Consumed,
+    ConsumedRecord,
     Marked,
     fetch_marked,
 )
@@ -56,7 +56,7 @@ class Filter(Protocol[KeptT_co]):
         This check is much faster than decoding the records.
         """
 
-    def keep(self, record: Consumed) -> KeptT_co | None:
+    def keep(self, record: ConsumedRecord) -> KeptT_co | None:
         """Return the wanted part of a record, or None if it does not match."""
 
 
@@ -69,7 +69,7 @@ class Match(NamedTuple, Generic[T]):
     kept: T
 
 
-class _Sifted(NamedTuple, Generic[T]):
+class _Filtered(NamedTuple, Generic[T]):
     """The result of searching one partition's fetched bytes."""
 
     matches: list[Match[T]]
@@ -94,7 +94,7 @@ class _Partition(Generic[T]):
     ready: deque[Match[T]] = field(default_factory=deque)
 
 
-class Browsing(Generic[T]):
+class TopicSearch(Generic[T]):
     """A search through a topic."""
 
     def __init__(
@@ -287,7 +287,7 @@ async def follow(
         yield sorted(matches, key=lambda match: match.timestamp_ms)
 
 
-def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Sifted[T]:
+def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:
     """Search the records of a window in fetched bytes."""
     number, data = fetched.partition, fetched.data
     matches: list[Match[T]] = []
@@ -312,10 +312,10 @@ def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Sifted[T]:
             offset = base_offset + delta
             if offset in inside:
                 times.append(fields.timestamp_ms)
-                kept = filter_.keep(Consumed(number, offset, fields, transaction))
+                kept = filter_.keep(ConsumedRecord(number, offset, fields, transaction))
                 if kept is not None:
                     matches.append(Match(number, offset, fields.timestamp_ms, kept))
-    return _Sifted(matches, looked_at, times, end_of(data))
+    return _Filtered(matches, looked_at, times, end_of(data))
 
 
 async def _in_thread(work: Callable[[], T]) -> T:

@@ -94,7 +94,7 @@ class ClusterSource:
         return [Part(*partition) for partition in partitions]
 
 
-_PASSING = (
+_RETRIABLE = (
     ErrorCode.offset_out_of_range,
     ErrorCode.not_leader_or_follower,
     ErrorCode.leader_not_available,
@@ -102,4 +102,4 @@ _PASSING = (
 
 
 def _is_passing(error: BaseException) -> bool:
-    return isinstance(error, BrokerRefused) and error.code in _PASSING
+    return isinstance(error, BrokerRefused) and error.code in _RETRIABLE

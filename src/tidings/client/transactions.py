@@ -9,7 +9,7 @@ from tidings.client.errors import check
 
 ABORT_TIMEOUT_MS = 60_000
 
-_PASSING = (
+_RETRIABLE = (
     ErrorCode.coordinator_load_in_progress,
     ErrorCode.coordinator_not_available,
     ErrorCode.not_coordinator,
@@ -18,7 +18,7 @@ _PASSING = (
 )
 
 
-_CAN_BE_ABORTED = "Ongoing"
+_ABORTABLE = "Ongoing"
 
 
 class TransactionInfo(NamedTuple):
@@ -73,7 +73,7 @@ async def describe(cluster: Cluster, transactional_id: str) -> TransactionInfo:
             [(topic.topic, number) for topic in state.topics for number in topic.partitions],
         )
 
-    return await patiently(find, _PASSING)
+    return await patiently(find, _RETRIABLE)
 
 
 async def abort(cluster: Cluster, transactional_id: str) -> bool:
@@ -85,7 +85,7 @@ async def abort(cluster: Cluster, transactional_id: str) -> bool:
     Raises:
         BrokerRefused: There is no such id.
     """
-    if (await describe(cluster, transactional_id)).state != _CAN_BE_ABORTED:
+    if (await describe(cluster, transactional_id)).state != _ABORTABLE:
         return False
 
     async def take_over() -> None:
@@ -98,5 +98,5 @@ async def abort(cluster: Cluster, transactional_id: str) -> bool:
         )
         check(f"transactional id {transactional_id}", answer.error_code)
 
-    await patiently(take_over, _PASSING)
+    await patiently(take_over, _RETRIABLE)
     return True

@@ -1,4 +1,4 @@
-/* Folding the usual appends of a submission, compiled: see usual_appends.py.
+/* Folding the usual appends of a submission, compiled: see append_fast_path.py.
  *
  * It has only the case in which every rule of `State._append` says yes. Whatever else there is, it
  * leaves to that, before anything has changed: a refusal, a repeated batch, a transaction, the first
@@ -10,7 +10,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define VERSION 1 /* usual_appends.py takes no other */
+#define VERSION 1 /* append_fast_path.py takes no other */
 #define RECORD_COUNT_MAX INT32_MAX
 #define SEQUENCE_MAX INT32_MAX
 
@@ -303,8 +303,8 @@ static PyObject *learn(PyObject *module, PyObject *args)
 }
 
 static PyMethodDef methods[] = {
-    {"fold_usual", fold_usual, METH_VARARGS, "See usual_appends.py."},
-    {"learn", learn, METH_VARARGS, "See usual_appends.py."},
+    {"fold_usual", fold_usual, METH_VARARGS, "See append_fast_path.py."},
+    {"learn", learn, METH_VARARGS, "See append_fast_path.py."},
     {NULL, NULL, 0, NULL},
 };
 

@@ -1,4 +1,4 @@
-from tidings.core.usual_appends import FoldUsual
+from tidings.core.append_fast_path import FoldUsual
 
 VERSION: int
 

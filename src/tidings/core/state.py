@@ -17,6 +17,7 @@ at any time, without changing any result.
 
 from collections.abc import Iterator, Sequence
 
+from tidings.core.append_fast_path import fold_usual
 from tidings.core.blob_numbers import BlobNumbers, data_blob, number_of
 from tidings.core.collection import Collection, Condemned
 from tidings.core.entry import (
@@ -102,7 +103,6 @@ from tidings.core.segments import move_to_segment
 from tidings.core.shared_documents import SharedDocuments
 from tidings.core.topics import Topic, Topics
 from tidings.core.transactions import ANY_GROUP, TransactionalProducer, Transactions
-from tidings.core.usual_appends import fold_usual
 from tidings.types import Offset, Slot, TopicPartition
 
 PRODUCER_IDS_PER_MS = 1000

@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from tidings.engine.read.watch import Watch
 from tidings.errors import InvalidRequest
 
-CLOSE_PATIENCE_S = 10.0
+CLOSE_TIMEOUT_S = 10.0
 """How long closing waits for calls in progress."""
 
 
@@ -62,5 +62,5 @@ class Lifetime:
     async def drain(self) -> None:
         """Wait for calls in progress, for a limited time."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(CLOSE_PATIENCE_S):
+            async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 await self._is_idle.wait()

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from tidings import extras
 from tidings.core.entry import CommitOffsets
-from tidings.data.sql.opening import open_session
+from tidings.data.sql.async_session import open_session
 from tidings.embedded.arguments import mapping, text, texts, whole
 from tidings.embedded.batches import PlacedRecord, PlannedBatch, fields_of, plan_batches
 from tidings.embedded.lifetime import Lifetime

@@ -12,8 +12,8 @@ from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.log import EmbeddedLog
 from tidings.engine.log import Log
 from tidings.errors import TidingsError
+from tidings.inputs.file_permissions import make_private
 from tidings.inputs.paths import read_place
-from tidings.inputs.private import make_private
 from tidings.ports import Clock
 from tidings.storage.standalone import ENGINE, Alone, Storage, in_memory
 from tidings.stores.folder import open_folder

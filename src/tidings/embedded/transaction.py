@@ -23,7 +23,7 @@ class NewRecords(NamedTuple):
     compression: CompressionName
 
 
-CarryOut = Callable[[Sequence[NewRecords], Sequence[Commit]], Awaitable[list[Record]]]
+Execute = Callable[[Sequence[NewRecords], Sequence[Commit]], Awaitable[list[Record]]]
 
 
 class Transaction:
@@ -33,7 +33,7 @@ class Transaction:
     either everything was written or nothing.
     """
 
-    def __init__(self, carry_out: CarryOut) -> None:
+    def __init__(self, carry_out: Execute) -> None:
         """`carry_out` writes the buffered changes."""
         self._carry_out = carry_out
         self._changes: list[NewRecords] = []

@@ -8,7 +8,7 @@ shows a valid form.
 - `conditions`: `value.total > 100`.
 - `lines`: the lines of a file or pipe, with any line endings.
 - `paths`: files, folders and `memory:`.
-- `private`: files that other users of the machine must not read.
+- `file_permissions`: files that other users of the machine must not read.
 - `properties`: Java's properties files.
 - `quantities`: `64MiB`, `7d`.
 - `rows`: CSV, JSON and Parquet files.
@@ -17,5 +17,5 @@ shows a valid form.
 - `type_hints`: `value.total:double`.
 - `urls`: credentials in URLs.
 
-`visible` handles output: it escapes client-supplied text for terminals and log lines.
+`escaping` handles output: it escapes client-supplied text for terminals and log lines.
 """

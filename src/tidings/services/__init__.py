@@ -6,5 +6,6 @@
 - `iceberg` writes topics as Iceberg tables and serves their catalog.
 
 The console and the REST proxy are Kafka clients. `visitors` identifies the sender of a request,
-`access` pools connections per visitor, and `in_process` connects both services to their own broker.
+`connection_pool` pools connections per visitor, and `in_process` connects both services to their
+own broker.
 """

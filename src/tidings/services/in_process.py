@@ -17,7 +17,7 @@ from tidings.kafka.server.request_handler import Peer, accept
 from tidings.protocol.security.principal import ANONYMOUS, Client, user
 from tidings.services.visitors import Visitor
 
-ANSWER_BYTES_MAX = 16 * 1024 * 1024
+RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 """The maximum size of a response that contains records."""
 
 _SIZE_BYTES = 4
@@ -33,7 +33,7 @@ async def reach_inside(broker: Broker, listeners: Sequence[Listening], who: Visi
         Unavailable: The broker cannot answer, or the visitor's user was deleted.
     """
     listener = _listener_for(who, listeners)
-    connection = Connection(str(listener.told.host), _Inside(broker, listener, who))
+    connection = Connection(str(listener.told.host), _InProcessConnection(broker, listener, who))
     await connection.learn_versions()
     security = ClientSecurity(
         neighbour_context() if listener.settings.protocol.is_encrypted else None,
@@ -47,7 +47,7 @@ def client_of(who: Visitor) -> Client:
     return Client(who.host, ANONYMOUS if who.user is None else user(who.user.name))
 
 
-class _Inside:
+class _InProcessConnection:
     """A `Wire` that calls a broker's request handlers directly."""
 
     is_encrypted = True
@@ -69,7 +69,7 @@ class _Inside:
         if pending.api.module == "describe_groups":
             # The group may have just been created on another coordinator.
             await broker.catch_up()
-        response = await self._handler.answer(broker, self._peer, pending, ANSWER_BYTES_MAX)
+        response = await self._handler.answer(broker, self._peer, pending, RESPONSE_BYTES_MAX)
         return b"".join(response)[_SIZE_BYTES:]
 
     def close(self) -> None:

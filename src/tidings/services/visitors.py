@@ -24,9 +24,9 @@ class Visitor(NamedTuple):
     """None if the service has no logins."""
 
 
-_ANYBODY = Visitor()
+_ANONYMOUS = Visitor()
 
-visitor: ContextVar[Visitor] = ContextVar("visitor", default=_ANYBODY)
+visitor: ContextVar[Visitor] = ContextVar("visitor", default=_ANONYMOUS)
 """The sender of the current request."""
 
 
@@ -35,7 +35,7 @@ def visitor_of(scope: Scope) -> Visitor:
     return Visitor(scope["client"][0] if scope["client"] else "", user_of(scope))
 
 
-class ForEach(Generic[T]):
+class PerVisitor(Generic[T]):
     """Holds a separate value for each visitor."""
 
     def __init__(self, make: Callable[[], T]) -> None:

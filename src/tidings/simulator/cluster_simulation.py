@@ -9,13 +9,13 @@ from tidings.simulator.brokers.cluster_world import ClusterWorld
 from tidings.simulator.clients.cluster_clients import ClusterClients, create_topic
 from tidings.simulator.clients.consumer_member import ConsumerMember
 from tidings.simulator.clients.group_member import GroupMember, observe
-from tidings.simulator.clients.queue_member import (
+from tidings.simulator.clients.recording import within
+from tidings.simulator.clients.share_member import (
     DELIVERIES_MAX,
-    QueueMember,
+    ShareMember,
     await_empty_queue,
     configure_queue,
 )
-from tidings.simulator.clients.recording import within
 from tidings.simulator.clients.streams_member import StreamsMember
 from tidings.simulator.cluster_plan import CLASSIC, CONSUMER, STREAMS, ClusterPlan
 from tidings.simulator.judges.group_audit import GroupReference
@@ -62,7 +62,7 @@ async def run_cluster(plan: ClusterPlan, outcome: Outcome) -> None:
         if plan.sharer_count:
             await begin(configure_queue(world), "operator")
         members += [
-            begin(QueueMember(world, queue, host).run(), host) for host in world.sharer_hosts
+            begin(ShareMember(world, queue, host).run(), host) for host in world.sharer_hosts
         ]
         await main_phase(world, clients)
         await prove_service(world, clients)

@@ -27,7 +27,7 @@ from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.protocol.security.principal import Client
-from tidings.simulator.brokers.lone_broker import LoneWorld, NoAnswer
+from tidings.simulator.brokers.single_broker import NoResponse, SingleBrokerWorld
 from tidings.simulator.clients.recording import within
 from tidings.simulator.judges.queue_judge import QueueJudge
 from tidings.simulator.plan import Plan
@@ -87,7 +87,7 @@ def draw_groups(seed: int) -> Plan:
 class _Member:
     """A share consumer that is replaced by a new member whenever it dies."""
 
-    def __init__(self, world: LoneWorld, judge: QueueJudge, number: int) -> None:
+    def __init__(self, world: SingleBrokerWorld, judge: QueueJudge, number: int) -> None:
         self._world = world
         self._judge = judge
         self._number = number
@@ -109,7 +109,7 @@ class _Member:
                 if not self._world.is_healed and self._rng.random() < 0.1:
                     await self._fail()
                 await self._acknowledge()
-            except NoAnswer:
+            except NoResponse:
                 await asyncio.sleep(self._rng.uniform(0, MOMENT_S))
 
     async def _fail(self) -> None:
@@ -138,7 +138,7 @@ class _Member:
 
         try:
             acquired = await self._world.ask(fetch)
-        except NoAnswer:
+        except NoResponse:
             self._judge.lost_response([0])
             raise
         if acquired:
@@ -192,7 +192,7 @@ async def _fill(broker: Broker, rng: Random) -> int:
     return end
 
 
-async def _await_empty_queue(world: LoneWorld, end: int) -> None:
+async def _await_empty_queue(world: SingleBrokerWorld, end: int) -> None:
     async def start_offset(broker: Broker) -> int:
         await broker.log.barrier()
         return max((live.partition.start_offset for live in broker.sharing.partitions), default=0)
@@ -202,14 +202,14 @@ async def _await_empty_queue(world: LoneWorld, end: int) -> None:
         try:
             if await world.ask(start_offset) >= end:
                 return
-        except NoAnswer:
+        except NoResponse:
             continue
 
 
 # Consumers that are idle --------------------------------------------------------------------------
 
 
-async def _commit_rarely(world: LoneWorld, number: int) -> None:
+async def _commit_rarely(world: SingleBrokerWorld, number: int) -> None:
     """Commit just as offset retention examines a long-idle group."""
     rng = Random(f"{world.plan.seed}/idle consumer {number}")
     group_id = f"idle {number}"
@@ -247,7 +247,7 @@ async def run_groups(plan: Plan, outcome: Outcome) -> None:
     rng = Random(f"{plan.seed}/backlog")
     async with asyncio.TaskGroup() as tasks:
         settings = BrokerSettings(offsets_retention_minutes=RETENTION_MINUTES)
-        world = LoneWorld(plan, tasks, outcome.trace, settings)
+        world = SingleBrokerWorld(plan, tasks, outcome.trace, settings)
         world.start_all()
         await asyncio.sleep(0)
         end = await world.ask(lambda broker: _fill(broker, rng))

@@ -13,7 +13,7 @@ from tidings.simulator.delivery_simulation import (
     draw_delivery,
     run_delivery,
 )
-from tidings.simulator.faults.restored import RESTORED, draw_restored, run_restored
+from tidings.simulator.faults.rollback import RESTORED, draw_restored, run_restored
 from tidings.simulator.focused_plans import PUBLISHING, UPKEEP, draw_publishing, draw_upkeep
 from tidings.simulator.group_simulation import GROUPS, draw_groups, run_groups
 from tidings.simulator.node_simulation import run_nodes

@@ -13,10 +13,10 @@ from typing import Final, Generic, TypeVar
 
 from tidings.core.pages import PageFormat
 from tidings.engine.log import Log
-from tidings.simulator.faults.weather import Weather
+from tidings.simulator.faults.fault_model import FaultModel
 from tidings.simulator.judges.audit import Auditor
 from tidings.simulator.judges.backup_judge import BackupJudge
-from tidings.simulator.nodes.life import Life
+from tidings.simulator.nodes.incarnation import Incarnation
 from tidings.simulator.nodes.storage import Storage
 from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
@@ -47,7 +47,7 @@ class SimNode:
         self.clock = SimClock(asyncio.get_running_loop().time)
         self.life_count = 0
         # None while the node is down.
-        self.life: Life | None = None
+        self.life: Incarnation | None = None
 
     @property
     def log(self) -> Log | None:
@@ -61,7 +61,7 @@ class SimNode:
         return self.log
 
     @property
-    def running_life(self) -> Life:
+    def running_life(self) -> Incarnation:
         """The node's current life. Once all faults have ended, every node must have one."""
         assert self.life is not None, f"{self.node_id} is down although all faults have ended"
         return self.life
@@ -88,7 +88,12 @@ class World(ABC, Generic[N]):
     storage: Storage
 
     def __init__(
-        self, plan: Plan, tasks: asyncio.TaskGroup, trace: Trace, weather: Weather, nodes: list[N]
+        self,
+        plan: Plan,
+        tasks: asyncio.TaskGroup,
+        trace: Trace,
+        weather: FaultModel,
+        nodes: list[N],
     ) -> None:
         self.plan = plan
         self.trace = trace
@@ -135,11 +140,11 @@ class World(ABC, Generic[N]):
         self.trace.add(node.node_id, "starts", f"life {node.life_count}")
 
     @abstractmethod
-    def _begin(self, node: N) -> Life:
+    def _begin(self, node: N) -> Incarnation:
         """Create a new life of a node, and start its task."""
 
-    def _new_life(self, node: N) -> Life:
-        return Life(
+    def _new_life(self, node: N) -> Incarnation:
+        return Incarnation(
             node.node_id,
             node.life_count,
             weather=self.weather,
@@ -155,12 +160,12 @@ class World(ABC, Generic[N]):
             self._end_life(node, life)
             life.task.cancel()
 
-    def _end_life(self, node: N, life: Life) -> None:
+    def _end_life(self, node: N, life: Incarnation) -> None:
         """Mark a life as ended, and its node as down."""
         node.life = None
         life.is_over = True
 
-    def crash_in_call(self, life: Life, fault: str) -> None:
+    def crash_in_call(self, life: Incarnation, fault: str) -> None:
         """Kill a node during a store call, and restart it later."""
         node = next(node for node in self.nodes if node.node_id == life.node_id)
         if node.life is life:

@@ -43,11 +43,11 @@ LINGER_ON_POSTGRES_S = 0.002
 PAUSE_S = 1.0
 """The pause between attempts to open unavailable stores."""
 
-SAY_AGAIN_S = 60.0
+LOG_INTERVAL_S = 60.0
 """The interval between log messages about unavailable stores."""
 
 
-class Heard(Protocol):
+class OnEntry(Protocol):
     """A callback for a filled slot, with its entry if that is known."""
 
     def __call__(self, slot: Slot, entry: bytes | None, /) -> None:
@@ -57,7 +57,7 @@ class Heard(Protocol):
 class FollowedOrderStore(OrderStore, Protocol):
     """An order store that reports filled slots."""
 
-    async def follow(self, heard: Heard) -> None:
+    async def follow(self, heard: OnEntry) -> None:
         """Call `heard` for filled slots until cancelled; some slots may be skipped."""
 
 
@@ -102,7 +102,7 @@ async def open_shared(order_url: str, blobs_url: str) -> AsyncIterator[SharedSto
                 return
         if loop.time() >= say_at:
             logger.warning("the broker is waiting for its stores: %s", reason)
-            say_at = loop.time() + SAY_AGAIN_S
+            say_at = loop.time() + LOG_INTERVAL_S
         await asyncio.sleep(PAUSE_S)
 
 

@@ -62,7 +62,7 @@ READ_RETRIES_MAX = 3
 PART_BYTES = 8 * 1024 * 1024
 """Larger blobs are uploaded in concurrent parts of this size."""
 
-PARTS_AT_A_TIME = 4
+CONCURRENT_PARTS_MAX = 4
 
 KEY_CHARACTERS_MAX = 400
 """Object stores allow at least 1,024 bytes, including the URL's path and the journal's name."""
@@ -105,10 +105,10 @@ CLIENT_OPTIONS = frozenset(
 )
 """HTTP client options, which obstore takes separately from the store's options."""
 
-_OF_PROVIDERS = ("AWS_", "AZURE_", "GOOGLE_")
+_PROVIDER_OPTIONS = ("AWS_", "AZURE_", "GOOGLE_")
 """The prefixes of the environment variables from which the library reads options."""
 
-TOLD_CHARACTERS_MAX = 300
+MESSAGE_CHARACTERS_MAX = 300
 
 
 class _Missing(Unavailable):
@@ -171,7 +171,7 @@ class S3BlobStore:
                 attributes={_CRC: f"{zlib.crc32(data):08x}"},
                 use_multipart=len(data) > PART_BYTES,
                 chunk_size=PART_BYTES,
-                max_concurrency=PARTS_AT_A_TIME,
+                max_concurrency=CONCURRENT_PARTS_MAX,
             )
         )
 
@@ -269,7 +269,7 @@ class S3BlobStore:
 
 
 def _error_text(error: Exception) -> str:
-    return str(error)[:TOLD_CHARACTERS_MAX]
+    return str(error)[:MESSAGE_CHARACTERS_MAX]
 
 
 def encoded(name: str) -> str:
@@ -317,7 +317,7 @@ def _store(url: str, timeout_s: float, *, retries_max: int) -> "ObjectStore":
 def _names_plain_http(options: Mapping[str, str]) -> bool:
     """Whether the URL or the environment specifies an endpoint without TLS."""
     variables = {
-        name: value for name, value in os.environ.items() if name.startswith(_OF_PROVIDERS)
+        name: value for name, value in os.environ.items() if name.startswith(_PROVIDER_OPTIONS)
     }
     return any(
         name.lower().endswith(("endpoint", "endpoint_url", "endpoint_url_s3", "base_url"))

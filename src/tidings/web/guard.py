@@ -31,13 +31,13 @@ DIGITS_MAX = 1000
 
 _LONG_NUMBER = re.compile(rb"\d{%d}" % (DIGITS_MAX + 1))
 
-_HERE = ("localhost", "host.docker.internal", "host.containers.internal")
+_LOCAL_HOSTS = ("localhost", "host.docker.internal", "host.containers.internal")
 """Names for this machine, including those that containers use for their host."""
 
 _PRIVATE = ("internal", "local", "localhost")
 """Top-level domains that never occur in the public DNS."""
 
-_OF_BROWSERS = ("accept-language", "origin", "referer", "sec-fetch-mode", "sec-fetch-site")
+_BROWSER_HEADERS = ("accept-language", "origin", "referer", "sec-fetch-mode", "sec-fetch-site")
 """Browsers send at least one of these headers."""
 
 
@@ -114,7 +114,7 @@ class Guard:
         return None
 
     def _may_be_asked_as(self, host: str, headers: Headers, scope: Scope) -> bool:
-        if not host or host in _HERE or host.endswith(".localhost") or host in self._names:
+        if not host or host in _LOCAL_HOSTS or host.endswith(".localhost") or host in self._names:
             return True
         if _ip_address(host) is not None:
             return True
@@ -122,7 +122,7 @@ class Guard:
         if reached is None or reached.is_loopback:
             return False
         is_private = "." not in host or host.rpartition(".")[2] in _PRIVATE
-        return is_private or not any(name in headers for name in _OF_BROWSERS)
+        return is_private or not any(name in headers for name in _BROWSER_HEADERS)
 
 
 def user_of(scope: Scope) -> User | None:

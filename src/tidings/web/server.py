@@ -24,16 +24,16 @@ BODIES_BYTES_MAX = 128 * 1024 * 1024
 HEAD_BYTES_MAX = 16 * 1024
 """The maximum size of a request line plus headers."""
 
-PATIENCE_S = 10.0
+TIMEOUT_S = 10.0
 """The timeout for a client to send its request headers, and to read a response."""
 
-BODY_PATIENCE_S = 60.0
+BODY_TIMEOUT_S = 60.0
 """The timeout for a client to send its request body."""
 
 ACCEPT_PAUSE_S = 1.0
 """The delay after a failure to accept a connection."""
 
-IDLE_PATIENCE_S = 60
+IDLE_TIMEOUT_S = 60
 """The keep-alive timeout for idle connections."""
 
 _logger = logging.getLogger(__name__)
@@ -57,7 +57,7 @@ class HttpServer:
             lifespan="auto",
             ws="none",
             proxy_headers=False,
-            timeout_keep_alive=IDLE_PATIENCE_S,
+            timeout_keep_alive=IDLE_TIMEOUT_S,
             h11_max_incomplete_event_size=HEAD_BYTES_MAX,
         )
         self._config.load()
@@ -108,7 +108,7 @@ class HttpServer:
         async def shake_hands(client: socket.socket) -> None:
             with suppress(OSError):
                 await loop.connect_accepted_socket(
-                    connection, client, ssl=tls, ssl_handshake_timeout=PATIENCE_S
+                    connection, client, ssl=tls, ssl_handshake_timeout=TIMEOUT_S
                 )
 
         def forget(client: socket.socket, arrival: asyncio.Task[None]) -> None:
@@ -210,12 +210,12 @@ class _Connection(H11Protocol):
         patience_s: float | None = None
         cycle = self._newest_cycle()
         if cycle is None:
-            patience_s = PATIENCE_S
+            patience_s = TIMEOUT_S
         elif cycle.response_complete:
             # The client may not have read the response yet, even if the connection is closing.
-            patience_s = IDLE_PATIENCE_S + PATIENCE_S
+            patience_s = IDLE_TIMEOUT_S + TIMEOUT_S
         elif self.flow.write_paused:
-            patience_s = PATIENCE_S
+            patience_s = TIMEOUT_S
         self._waiting.pop(self, None)
         waits = patience_s is not None or (cycle is not None and cycle.more_body)
         if waits and not self.transport.is_closing():
@@ -245,7 +245,7 @@ class _Bounded:
         if scope["type"] != "http":
             await self._application(scope, receive, send)
             return
-        until_s = asyncio.get_running_loop().time() + BODY_PATIENCE_S
+        until_s = asyncio.get_running_loop().time() + BODY_TIMEOUT_S
         left = self._body_bytes_max
         is_whole = False
 
@@ -257,7 +257,7 @@ class _Bounded:
                 async with asyncio.timeout_at(until_s):
                     message = await receive()
             except TimeoutError:
-                text = f"The request body did not arrive within {BODY_PATIENCE_S:g} s."
+                text = f"The request body did not arrive within {BODY_TIMEOUT_S:g} s."
                 raise HTTPException(408, text) from None
             size = len(message.get("body", b""))
             left -= size

@@ -1,7 +1,7 @@
 """The verdict as a whole."""
 
 import pytest
-from recorded import Recorded, only_anomaly
+from history_builders import Recorded, only_anomaly
 
 from tidings.challenge.checker.kafka import check
 from tidings.challenge.checker.verdict import INSTANCES_MAX, Tally, bad_names

@@ -1,7 +1,7 @@
 """How far polls were behind: conservative, and never a fault."""
 
 import pytest
-from recorded import EVENT_GAP_NS, Recorded
+from history_builders import EVENT_GAP_NS, Recorded
 
 from tidings.challenge.checker.kafka import check
 from tidings.challenge.checker.lag import worst_realtime_lag

@@ -4,7 +4,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from recorded import Recorded, names_of
+from history_builders import Recorded, names_of
 
 from tidings.challenge.checker.history import Event
 from tidings.challenge.checker.kafka import check

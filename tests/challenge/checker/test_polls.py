@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from recorded import Recorded, names_of, only_anomaly, proof, sent
+from history_builders import Recorded, names_of, only_anomaly, proof, sent
 
 from tidings.challenge.checker.kafka import check
 from tidings.types import Json

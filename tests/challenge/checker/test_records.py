@@ -1,7 +1,7 @@
 """Each anomaly of records: a history that has it and nothing else, and near misses."""
 
 import pytest
-from recorded import Recorded, names_of, only_anomaly, proof, sent
+from history_builders import Recorded, names_of, only_anomaly, proof, sent
 
 from tidings.challenge.checker.kafka import check
 from tidings.types import Json

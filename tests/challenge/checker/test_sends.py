@@ -1,7 +1,7 @@
 """Each anomaly of sends: a history that has it and nothing else, and near misses that do not."""
 
 import pytest
-from recorded import Polled, Recorded, names_of, only_anomaly, proof, sent
+from history_builders import Polled, Recorded, names_of, only_anomaly, proof, sent
 
 from tidings.challenge.checker.kafka import check
 from tidings.types import Json

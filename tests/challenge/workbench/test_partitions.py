@@ -5,7 +5,7 @@ import pytest
 from tidings.challenge.workbench.partitions import (
     NODES_MIN,
     PARTITIONS,
-    Unheard,
+    BlockedSenders,
     bridge,
     cut_off_third,
     deafen,
@@ -19,7 +19,7 @@ NODES = ["n0", "n1", "n2", "n3", "n4"]
 SEEDS = range(30)
 
 
-def is_mutual(unheard: Unheard) -> bool:
+def is_mutual(unheard: BlockedSenders) -> bool:
     return all(node in unheard[sender] for node in unheard for sender in unheard[node])
 
 

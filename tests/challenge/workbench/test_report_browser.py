@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from browser import Browser, find_browser
-from reported import EVIL, store_run
+from sample_run import EVIL, store_run
 
 from tidings.challenge.workbench.report.load import load_record
 from tidings.challenge.workbench.report.page import write_report

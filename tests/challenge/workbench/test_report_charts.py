@@ -1,7 +1,7 @@
 from typing import Any
 
 import pytest
-from reported import SKIPPING, record
+from sample_run import SKIPPING, record
 from test_summary import history, polled, sent
 
 from tidings.challenge.workbench.report.charts import (

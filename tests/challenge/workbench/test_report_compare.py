@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 from in_process import make_settings
-from reported import SKIPPING, record, store_run
+from sample_run import SKIPPING, record, store_run
 from test_summary import history, polled, sent
 
 from tidings import cli

@@ -9,7 +9,7 @@ from tidings.challenge.workbench.report import messages as packing
 from tidings.challenge.workbench.report.messages import (
     BODY_CHARS_MAX,
     PART_MESSAGES,
-    Packed,
+    PackedMessages,
     message_rates,
     pack,
     peer_of,
@@ -28,7 +28,7 @@ def message(sent_us: int, *, text: str = "", lost: bool = False, dest: str = "n1
     )
 
 
-def unpack(packed: Packed, place: int) -> list[list[object]]:
+def unpack(packed: PackedMessages, place: int) -> list[list[object]]:
     data = packed.parts[place].data
     assert data is not None
     rows: list[list[object]] = msgspec.json.decode(gzip.decompress(b64decode(data)))

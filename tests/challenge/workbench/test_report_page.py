@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 from click.testing import CliRunner
-from reported import EVIL, SKIPPING, record, store_run
+from sample_run import EVIL, SKIPPING, record, store_run
 from test_summary import history, polled, sent
 
 from tidings import cli

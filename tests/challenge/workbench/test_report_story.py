@@ -1,11 +1,11 @@
 import pytest
-from reported import SKIPPING, record, store_run
+from sample_run import SKIPPING, record, store_run
 from test_summary import history, polled, sent
 
 from tidings.challenge.checker.kafka import check
 from tidings.challenge.checker.operations import read_operations
+from tidings.challenge.workbench.report.diagram import COLUMNS_MAX, choose_columns, picture
 from tidings.challenge.workbench.report.load import load_record
-from tidings.challenge.workbench.report.picture import COLUMNS_MAX, choose_columns, picture
 from tidings.challenge.workbench.report.story import (
     CYCLE_MEANING,
     LATER_POLLS_MAX,

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from strangers import channel_to
+from rogue_peers import channel_to
 from tcp_nodes import Node, introduce, run_real, running, until
 
 from tidings.kafka.cluster.peers import PeerAddress

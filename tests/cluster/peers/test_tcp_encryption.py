@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 import trustme
-from strangers import connected_to, listening, relay
+from rogue_peers import connected_to, listening, relay
 from tcp_nodes import Node, introduce, run_real, running, until
 
 from tidings.kafka.cluster.peers import Encryption

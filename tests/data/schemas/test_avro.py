@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from tidings.data.schemas import avro_json
 from tidings.data.schemas.avro import AvroSchema
-from tidings.data.schemas.parsed import Source
+from tidings.data.schemas.parsed_schema import Source
 
 PRIMITIVES = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"]
 VALUES = {

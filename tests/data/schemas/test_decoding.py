@@ -11,7 +11,7 @@ from tidings.data.schemas.avro import AvroSchema
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.decoding import Decoder, schema_header
 from tidings.data.schemas.guids import guid_of
-from tidings.data.schemas.parsed import Source
+from tidings.data.schemas.parsed_schema import Source
 from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
 
 AVRO = """

@@ -6,7 +6,7 @@ from json_values import changed, schemas, values
 from jsonschema import Draft7Validator
 
 from tidings.data.schemas.json_schema import JsonSchema
-from tidings.data.schemas.parsed import Source
+from tidings.data.schemas.parsed_schema import Source
 
 
 def parsed(schema):

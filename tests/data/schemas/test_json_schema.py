@@ -6,7 +6,7 @@ import re
 import pytest
 
 from tidings.data.schemas.json_schema import JsonSchema
-from tidings.data.schemas.parsed import InvalidSchema, Referenced, Source
+from tidings.data.schemas.parsed_schema import InvalidSchema, Referenced, Source
 
 NAME = {"type": "object", "properties": {"name": {"type": "string"}}}
 OBJECT = {"type": "object"}

@@ -7,7 +7,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from tidings.data.schemas import proto_compiler
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.decoding import Decoder
-from tidings.data.schemas.parsed import InvalidSchema, Referenced, Source
+from tidings.data.schemas.parsed_schema import InvalidSchema, Referenced, Source
 from tidings.data.schemas.protobuf import parse_all
 from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
 from tidings.errors import Unavailable

@@ -22,7 +22,7 @@ from tidings.client.cluster import join
 from tidings.client.errors import BrokerRefused
 from tidings.client.topic_source import ClusterSource
 from tidings.client.topics import delete_records
-from tidings.data.sql.opening import open_session
+from tidings.data.sql.async_session import open_session
 from tidings.embedded.topic_source import LogSource
 from tidings.protocol.batches.fetched import batches_of
 from tidings.testing.real_broker import RunningBroker

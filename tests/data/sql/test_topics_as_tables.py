@@ -11,7 +11,7 @@ import tidings
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
 from tidings.data.sql import reader, table
-from tidings.data.sql.opening import open_session
+from tidings.data.sql.async_session import open_session
 from tidings.embedded import NewRecord
 from tidings.errors import InvalidRequest, UnknownTopicOrPartition
 

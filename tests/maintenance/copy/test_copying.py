@@ -7,7 +7,7 @@ from random import Random
 from typing import TypeVar
 
 import pytest
-from moving_world import SMALL_PAGES, World
+from migration_world import SMALL_PAGES, World
 
 from tidings.engine.log import Log
 from tidings.errors import Corrupt, Fenced, InvalidRequest, Unavailable

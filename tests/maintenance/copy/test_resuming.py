@@ -6,7 +6,7 @@ from copy import deepcopy
 from random import Random
 
 import pytest
-from moving_world import SETTINGS, SMALL_PAGES, copier_between, new_stores
+from migration_world import SETTINGS, SMALL_PAGES, copier_between, new_stores
 from test_copying import read_all
 
 from tidings.engine.log import Log

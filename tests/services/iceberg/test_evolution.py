@@ -5,13 +5,13 @@ from datetime import date
 from random import Random
 
 import pytest
-from kept_table import KeptTable, batch_of
+from in_memory_table import KeptTable, batch_of
 from msgspec.structs import replace
 
 from row_oracle import random_records, recoverable, same
 from tidings.protocol.batches.records import RecordFields
 from tidings.services.iceberg.format import Names
-from tidings.services.iceberg.worker import appending, upkeep
+from tidings.services.iceberg.worker import append, upkeep
 from tidings.topics.compaction_keys import KeyedBatches
 
 
@@ -150,7 +150,7 @@ def test_empty_lists_and_objects_are_kept_and_get_their_types_later(table: KeptT
 def test_large_table_stores_late_items_as_json_until_it_is_rebuilt(
     table: KeptTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(appending, "RETYPED_BYTES_MAX", 0)
+    monkeypatch.setattr(append, "RETYPED_BYTES_MAX", 0)
     for value in (ALWAYS_EMPTY, FILLED, FILLED):
         table.append_json(value)
     value = table.column("value")[2]
@@ -214,7 +214,7 @@ def test_rebuild_can_turn_strings_into_objects(table: KeptTable) -> None:
 
 def test_rows_that_were_typed_before_a_rebuild_are_not_added_after_it(table: KeptTable) -> None:
     table.append_json({"n": 1})
-    addition = appending.Addition(table.topic, table.base, table.schemas, table.store)
+    addition = append.Addition(table.topic, table.base, table.schemas, table.store)
     addition.add([batch_of([RecordFields(0, None, b'{"n": 2}', ())], 1)])
     addition.close(Names("table/b/", 0))
     table.rebuild("value.n:double")
@@ -227,7 +227,7 @@ def test_every_record_is_recoverable_after_commits_merges_and_rebuilds(
 ) -> None:
     rng = Random(seed)
     monkeypatch.setattr(upkeep, "MERGED_FILES_MIN", 2)
-    monkeypatch.setattr(appending, "RETYPED_BYTES_MAX", rng.choice([0, 2**20]))
+    monkeypatch.setattr(append, "RETYPED_BYTES_MAX", rng.choice([0, 2**20]))
     sent: list[tuple[bytes | None, dict | None]] = []
     for _ in range(4):
         records = [
@@ -260,8 +260,8 @@ def test_tombstones_and_empty_objects_need_no_type(table: KeptTable) -> None:
 def test_one_commit_adds_no_more_than_memory_holds(
     table: KeptTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(appending, "ROWS_MAX", 3)
-    addition = appending.Addition(table.topic, None, table.schemas, table.store)
+    monkeypatch.setattr(append, "ROWS_MAX", 3)
+    addition = append.Addition(table.topic, None, table.schemas, table.store)
     batch = batch_of([RecordFields(0, None, b"{}", ())] * 2, 0)
     assert [addition.add([batch, batch]) for _ in range(2)] == [2, 0]
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import fastavro
 import pytest
-from kept_table import KeptTable
+from in_memory_table import KeptTable
 
-from tidings.data.columns.registered import declared
+from tidings.data.columns.registered import declared_types
 from tidings.data.columns.registered.avro import is_known
 from tidings.data.schemas.avro_types import AvroReader
 from tidings.data.schemas.catalog import Catalog
@@ -163,7 +163,7 @@ def doubled(count: int) -> dict[str, Any]:
 
 
 def test_schema_with_billions_of_fields_keeps_nobody_waiting(table: KeptTable, monkeypatch) -> None:
-    monkeypatch.setattr(declared, "FIELDS_MAX", 100)
+    monkeypatch.setattr(declared_types, "FIELDS_MAX", 100)
     schema = doubled(40)
     register(table, ("AVRO", json.dumps(schema)))
     value = framed(1, b"\0\0")

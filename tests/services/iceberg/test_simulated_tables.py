@@ -45,7 +45,7 @@ def impatience(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "PAUSE_S", 0.5)
     monkeypatch.setattr(files, "RESERVED_MS_MAX", 2_000)
     monkeypatch.setattr(cleanup, "STEP_MS", 4_000)
-    monkeypatch.setattr(cleanup, "LOOK_INTERVAL_S", 1.0)
+    monkeypatch.setattr(cleanup, "CHECK_INTERVAL_S", 1.0)
 
 
 @pytest.mark.parametrize("seed", range(8))

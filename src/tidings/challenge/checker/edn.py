@@ -66,7 +66,7 @@ _CHARACTERS = {
 _CONSTANTS = {"nil": None, "true": True, "false": False}
 
 
-class Unfinished(InvalidRequest):
+class IncompleteForm(InvalidRequest):
     """The input ends inside a collection or string."""
 
 
@@ -109,7 +109,7 @@ def read_edn_values(text: str) -> list[Json]:
             position = len(text) - len(text[position:].lstrip(" ,\t\r\n"))
             is_truncated = text[position : position + 1] == '"' or text.startswith('#"', position)
             raise _syntax_error(
-                text, position, "this is not EDN", Unfinished if is_truncated else None
+                text, position, "this is not EDN", IncompleteForm if is_truncated else None
             )
         kind = token.lastgroup
         assert kind is not None, "every alternative of the token is a named group"
@@ -146,7 +146,9 @@ def read_edn_values(text: str) -> list[Json]:
         else:
             form.items.append(value)
     if enclosing:
-        raise _syntax_error(text, form.position, "what begins here is never finished", Unfinished)
+        raise _syntax_error(
+            text, form.position, "what begins here is never finished", IncompleteForm
+        )
     return form.items
 
 

@@ -27,7 +27,7 @@ from typing import Any, BinaryIO, Literal, cast
 
 import msgspec
 
-from tidings.challenge.checker.edn import Unfinished, read_edn_values
+from tidings.challenge.checker.edn import IncompleteForm, read_edn_values
 from tidings.errors import InvalidRequest
 from tidings.inputs.text import as_utf8
 from tidings.types import Json
@@ -113,7 +113,7 @@ def _events(
             unfinished, start_line = b"", number
             if line:
                 yield from read_events(line)
-        except Unfinished as error:
+        except IncompleteForm as error:
             if unfinished or not line:
                 raise _invalid_event(path, start_line, error) from error
             unfinished = line

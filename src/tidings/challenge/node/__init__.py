@@ -7,8 +7,8 @@
 
 The designs that do not use the engine share these modules:
 
-- `layout` names all keys. `records`, `growing_list`, `offset_counter` and `committed_offsets` store
-  their values.
+- `layout` names all keys. `records`, `append_only_list`, `offset_counter` and `committed_offsets`
+  store their values.
 - `group_commit` batches sends, and `polls` reads many keys concurrently.
 - `offset_index` and `gossip_buffer` hold the `gossip` design's known offsets and unsent updates.
 - `freshness` forces seq-kv to show its latest state.

@@ -5,7 +5,7 @@ import random
 from collections.abc import Awaitable, Callable, Collection
 from typing import TypeVar
 
-AT_ONCE_MAX = 64
+CONCURRENCY_MAX = 64
 """The default concurrency of `for_each`."""
 
 BACKOFF_FIRST_S = 0.01
@@ -19,7 +19,7 @@ async def for_each(
     items: Collection[Item],
     action: Callable[[Item], Awaitable[None]],
     *,
-    at_once: int = AT_ONCE_MAX,
+    at_once: int = CONCURRENCY_MAX,
 ) -> None:
     """Await `action` for every item, with at most `at_once` running concurrently.
 

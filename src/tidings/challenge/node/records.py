@@ -19,7 +19,7 @@ from tidings.types import Json
 RECORDS_CACHED_MAX = 32_768
 """Maximum number of cached records, across all keys."""
 
-CALLS_AT_ONCE_MAX = 1_024
+CONCURRENT_CALLS_MAX = 1_024
 """Maximum number of concurrent reads and creates."""
 
 Record = dict[str, Json]
@@ -38,7 +38,7 @@ class Records:
     def __init__(self, caller: Caller) -> None:
         self._kv = KeyValue(caller, "seq-kv", timeout_s=CALL_TIMEOUT_S)
         self._cache: LruCache[tuple[str, int], Record] = LruCache(RECORDS_CACHED_MAX)
-        self._call_slots = asyncio.Semaphore(CALLS_AT_ONCE_MAX)
+        self._call_slots = asyncio.Semaphore(CONCURRENT_CALLS_MAX)
         # The (key, offset) pairs that are being read.
         self._reading: dict[tuple[str, int], asyncio.Event] = {}
 

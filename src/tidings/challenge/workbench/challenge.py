@@ -19,7 +19,7 @@ from tidings.challenge.checker.verdict import Verdict
 from tidings.challenge.workbench.figures import measure_messages
 from tidings.challenge.workbench.report.compare import (
     COMPARISON,
-    Compared,
+    ComparedRun,
     summarize,
     table_lines,
     write_comparison,
@@ -76,7 +76,7 @@ def compare(all_settings: Sequence[Settings], store: Path, display: Display) -> 
         store: The folder for the comparison.
         display: Shows the progress and the summaries.
     """
-    compared: list[Compared] = []
+    compared: list[ComparedRun] = []
     worst = EXIT_VALID
     for settings in all_settings:
         display.say(f"\n{settings.name}")

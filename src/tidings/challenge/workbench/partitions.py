@@ -18,11 +18,11 @@ from typing import Final
 
 from tidings.challenge.workbench.settings import PartitionKind
 
-Unheard = dict[str, list[str]]
+BlockedSenders = dict[str, list[str]]
 """For each receiver, the senders whose messages it drops."""
 
 
-def split(one_side: Sequence[str], other_side: Sequence[str]) -> Unheard:
+def split(one_side: Sequence[str], other_side: Sequence[str]) -> BlockedSenders:
     """Separate two groups of nodes."""
     return {
         **{node: list(other_side) for node in one_side},
@@ -30,34 +30,34 @@ def split(one_side: Sequence[str], other_side: Sequence[str]) -> Unheard:
     }
 
 
-def isolate_one(nodes: Sequence[str], rng: Random) -> Unheard:
+def isolate_one(nodes: Sequence[str], rng: Random) -> BlockedSenders:
     """Separate one node from all others."""
     alone, *others = rng.sample(nodes, len(nodes))
     return split([alone], others)
 
 
-def halve(nodes: Sequence[str], rng: Random) -> Unheard:
+def halve(nodes: Sequence[str], rng: Random) -> BlockedSenders:
     """Separate a random minority (or half) from the rest."""
     shuffled = rng.sample(nodes, len(nodes))
     middle = len(nodes) // 2
     return split(shuffled[:middle], shuffled[middle:])
 
 
-def cut_off_third(nodes: Sequence[str], rng: Random) -> Unheard:
+def cut_off_third(nodes: Sequence[str], rng: Random) -> BlockedSenders:
     """Separate the largest random group of fewer than a third of the nodes from the rest."""
     shuffled = rng.sample(nodes, len(nodes))
     count = (len(nodes) - 1) // 3
     return split(shuffled[:count], shuffled[count:])
 
 
-def bridge(nodes: Sequence[str], rng: Random) -> Unheard:
+def bridge(nodes: Sequence[str], rng: Random) -> BlockedSenders:
     """Separate two groups, except for one node that hears both. Needs at least three nodes."""
     between, *others = rng.sample(nodes, len(nodes))
     middle = len(others) // 2
     return {between: [], **split(others[:middle], others[middle:])}
 
 
-def deafen(nodes: Sequence[str], rng: Random) -> Unheard:
+def deafen(nodes: Sequence[str], rng: Random) -> BlockedSenders:
     """Make up to half of the nodes drop messages from the others, but not vice versa."""
     shuffled = rng.sample(nodes, len(nodes))
     count = rng.randint(1, max(1, len(nodes) // 2))
@@ -65,11 +65,11 @@ def deafen(nodes: Sequence[str], rng: Random) -> Unheard:
     return {**{node: list(heard) for node in deaf}, **{node: [] for node in heard}}
 
 
-def ring_of_majorities(nodes: Sequence[str], rng: Random) -> Unheard:
+def ring_of_majorities(nodes: Sequence[str], rng: Random) -> BlockedSenders:
     """Make each node hear a different majority."""
     shuffled = rng.sample(nodes, len(nodes))
     size = len(nodes) // 2 + 1
-    unheard: Unheard = {}
+    unheard: BlockedSenders = {}
     for start in range(len(shuffled)):
         rotated = shuffled[start:] + shuffled[:start]
         heard, center = rotated[:size], rotated[size // 2]
@@ -77,7 +77,7 @@ def ring_of_majorities(nodes: Sequence[str], rng: Random) -> Unheard:
     return unheard
 
 
-PARTITIONS: Final[dict[PartitionKind, Callable[[Sequence[str], Random], Unheard]]] = {
+PARTITIONS: Final[dict[PartitionKind, Callable[[Sequence[str], Random], BlockedSenders]]] = {
     PartitionKind.HALVES: halve,
     PartitionKind.BRIDGE: bridge,
     PartitionKind.ONE: isolate_one,

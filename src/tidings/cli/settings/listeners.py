@@ -29,11 +29,11 @@ PROTOCOLS_METAVAR = "NAME:PROTOCOL,…"
 _KAFKA_NAME = re.compile(r"(?!HTTPS?$)[A-Z][A-Z0-9_-]*")
 """A listener's name in front of `://`."""
 
-_ONLY_PORT = re.compile(r":[0-9]+")
+_PORT_ONLY = re.compile(r":[0-9]+")
 
-EVERYWHERE = "0.0.0.0"  # noqa: S104 -- what people mean who leave out the host, as Kafka's files do
+WILDCARD_HOST = "0.0.0.0"  # noqa: S104 -- an omitted host means this, as in Kafka
 
-_UNREACHABLE = (EVERYWHERE, "::")
+_UNREACHABLE = (WILDCARD_HOST, "::")
 
 
 class Place(NamedTuple):
@@ -60,7 +60,7 @@ Protocols = Mapping[str, SecurityProtocol]
 def listeners_of(context: click.Context, parameter: click.Parameter, text: str | None) -> Places:
     """Parse `--listen`; a click callback."""
     del context, parameter
-    return _places(text, port_min=0, default_host=EVERYWHERE)
+    return _places(text, port_min=0, default_host=WILDCARD_HOST)
 
 
 def advertised_of(context: click.Context, parameter: click.Parameter, text: str | None) -> Places:
@@ -100,7 +100,7 @@ def _places(text: str | None, *, port_min: int, default_host: str = "") -> Place
     places: Places = {}
     for part in [] if text is None else text.split(","):
         name, protocol, where = _split_name(part.strip())
-        if default_host and _ONLY_PORT.fullmatch(where):
+        if default_host and _PORT_ONLY.fullmatch(where):
             where = default_host + where
         try:
             address = read_address(where, port_min=port_min)

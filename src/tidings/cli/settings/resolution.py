@@ -20,7 +20,7 @@ from tidings.inputs.text import decode_text
 PREFIX = "TIDINGS_SERVE"
 """The prefix of the environment variables."""
 
-_OF_KUBERNETES = re.compile(
+_KUBERNETES_VARIABLE = re.compile(
     rf"{PREFIX}_(?:\w+_)?(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT_\d+_(?:TCP|UDP|SCTP)(?:_\w+)?)"
 )
 """Variables that Kubernetes injects for a Service named `tidings-serve` or `tidings-serve-…`.
@@ -32,14 +32,14 @@ setting, to a URL: see `_SERVICE_URL`.
 _SERVICE_URL = re.compile(r"(?:tcp|udp|sctp)://\S+")
 
 
-OF_LISTENERS = "listener_name_"
-"""The key prefix of per-listener settings; see `tidings.cli.settings.single_listeners`."""
+LISTENER_PREFIX = "listener_name_"
+"""The key prefix of per-listener settings; see `tidings.cli.settings.listener_overrides`."""
 
 
 _DEFAULTS = f"{__name__}.defaults"
 
 
-class Given(NamedTuple):
+class ResolvedValue(NamedTuple):
     """The value of a setting as the user wrote it."""
 
     place: str
@@ -109,15 +109,15 @@ def settings_of(command: click.Command) -> list[Setting]:
     return [option for option in command.params if isinstance(option, Setting)]
 
 
-def set_defaults(context: click.Context, defaults: Mapping[str, Given]) -> None:
+def set_defaults(context: click.Context, defaults: Mapping[str, ResolvedValue]) -> None:
     """Set fallback values, by key, for settings not given as an option or a variable."""
     context.meta[_DEFAULTS] = defaults
     context.default_map = {key: given.value for key, given in defaults.items()}
 
 
-def defaults_of(context: click.Context) -> Mapping[str, Given]:
+def defaults_of(context: click.Context) -> Mapping[str, ResolvedValue]:
     """Return the values stored by `set_defaults`."""
-    defaults: Mapping[str, Given] = context.meta.get(_DEFAULTS, {})
+    defaults: Mapping[str, ResolvedValue] = context.meta.get(_DEFAULTS, {})
     return defaults
 
 
@@ -136,14 +136,14 @@ def check_variables(keys: list[str]) -> None:
     known = {key.upper(): variable_of(key) for key in keys}
     for variable in sorted(os.environ):
         name = variable.removeprefix(f"{PREFIX}_")
-        if name.startswith(OF_LISTENERS.upper()) or _is_of_kubernetes(variable):
+        if name.startswith(LISTENER_PREFIX.upper()) or _is_of_kubernetes(variable):
             continue
         if name not in (variable, *known):
             raise click.UsageError(unknown(f"{variable} in the environment", name, known))
 
 
 def _is_of_kubernetes(variable: str) -> bool:
-    if _OF_KUBERNETES.fullmatch(variable):
+    if _KUBERNETES_VARIABLE.fullmatch(variable):
         return True
     return variable.endswith("_PORT") and bool(_SERVICE_URL.fullmatch(os.environ[variable]))
 

@@ -8,9 +8,9 @@ from typing import cast
 
 import click
 
+from tidings.cli.settings.listener_overrides import Values
 from tidings.cli.settings.resolution import is_given, origin, read_text
 from tidings.cli.settings.security import SECURITY_SETTINGS, USERS_VARIABLE
-from tidings.cli.settings.single_listeners import Values
 from tidings.cli.settings.sources import kafka_translation
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
 from tidings.protocol.security.principal import ANONYMOUS
@@ -24,7 +24,12 @@ from tidings.protocol.security.settings import (
 )
 
 _KEYSTORE = ("ssl_keystore_location", "ssl_keystore_certificate_chain")
-_OF_KEY = ("ssl_key_location", "ssl_keystore_key", "ssl_key_password", "ssl_key_password_file")
+_KEY_SETTINGS = (
+    "ssl_key_location",
+    "ssl_keystore_key",
+    "ssl_key_password",
+    "ssl_key_password_file",
+)
 
 
 def secured(
@@ -39,7 +44,7 @@ def secured(
     if any(key.startswith("ssl_") for key in own):
         if any(key in own for key in _KEYSTORE):
             # A listener with its own certificate must not inherit the broker's private key.
-            values = values | dict.fromkeys((*_KEYSTORE, *_OF_KEY))
+            values = values | dict.fromkeys((*_KEYSTORE, *_KEY_SETTINGS))
         if listener.protocol.has_login:
             values = values | {"ssl_client_auth": ClientAuth.NONE.value}
         tls = tls_settings(context, values, own)

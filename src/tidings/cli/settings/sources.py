@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from tidings.cli.settings.listeners import EVERYWHERE
+from tidings.cli.settings.listeners import WILDCARD_HOST
 from tidings.cli.settings.resolution import (
-    OF_LISTENERS,
-    Given,
+    LISTENER_PREFIX,
+    ResolvedValue,
     check_kind,
     check_variables,
     key_of,
@@ -75,7 +75,7 @@ def _load(context: click.Context, *, config: Path | None, kafka_environment: boo
         context.meta[_TRANSLATION] = translation
         defaults |= translation.settings
         if kafka_environment and "listen" not in translation.settings:
-            defaults.setdefault("host", Given("--kafka-environment", EVERYWHERE))
+            defaults.setdefault("host", ResolvedValue("--kafka-environment", WILDCARD_HOST))
     set_defaults(context, defaults)
 
 
@@ -91,7 +91,7 @@ def _translate(file: Path | None, *, kafka_environment: bool) -> "Translation":
     return translation.translate(kafka_properties)
 
 
-def _read_toml(context: click.Context, file: Path) -> dict[str, Given]:
+def _read_toml(context: click.Context, file: Path) -> dict[str, ResolvedValue]:
     settings = {setting.key: setting for setting in settings_of(context.command)}
     try:
         document = tomllib.loads(read_text(file))
@@ -102,8 +102,8 @@ def _read_toml(context: click.Context, file: Path) -> dict[str, Given]:
     values = {}
     for name, table in document.items():
         for key, value in _flatten(name, table):
-            values[key] = Given(f"{key} in {file}", value)
-            if key.startswith(OF_LISTENERS):
+            values[key] = ResolvedValue(f"{key} in {file}", value)
+            if key.startswith(LISTENER_PREFIX):
                 continue
             if key not in settings:
                 raise click.UsageError(

@@ -96,7 +96,7 @@ def tables_parts(context: click.Context, values: Mapping[str, object]) -> list[W
             raise InvalidRequest(extras.TABLES.missing_message("Writing Iceberg tables"))
         logger.info("Iceberg tables are disabled: the 'tables' extra is not installed")
         return []
-    from tidings.services.iceberg.catalog.part import catalog_part  # noqa: PLC0415 -- only where it can work
+    from tidings.services.iceberg.catalog.web_part import catalog_part  # noqa: PLC0415 -- only where it can work
 
     around, is_direct = addresses_in(str(values["blobs"] or "")), bool(values["tables_direct"])
     if is_direct and around == BROKER_ONLY:

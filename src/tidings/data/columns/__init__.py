@@ -5,7 +5,7 @@ into rows. The key and the value each have a `column`, which works in three step
 
 1. It decodes records, with `json_records` or with the schemas in `registered`.
 2. `inference` derives a type from them. `types` is the type model.
-3. `fitting` fits one value into the type, and notes the fields that do not fit. Regular records
+3. `coercion` fits one value into the type, and notes the fields that do not fit. Regular records
    take a faster bulk path through `arrays`, with the same result.
 
 `export` creates an Arrow table or a Parquet file.

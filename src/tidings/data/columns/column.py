@@ -12,7 +12,7 @@ import pyarrow.compute as pc
 from tidings.data.columns import types
 from tidings.data.columns.arrays import Conformed, Irregular, any_of, arrow_type, conform, rows_in
 from tidings.data.columns.batches import text_in
-from tidings.data.columns.fitting import Fitter
+from tidings.data.columns.coercion import Fitter
 from tidings.data.columns.inference import Profile, infer
 from tidings.data.columns.json_records import are_objects, parse_json, parse_objects
 from tidings.data.columns.registered.cursors import Cursors, Read

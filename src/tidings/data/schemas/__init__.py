@@ -3,7 +3,7 @@
 - `topic_records` defines the records of the `_schemas` topic, and `catalog` builds the registry
   state from them.
 - `guids` derives a schema's GUID from its content.
-- `parsed` is the interface that all formats implement, and `formats` dispatches to them.
+- `parsed_schema` is the interface that all formats implement, and `formats` dispatches to them.
 - `avro`: `avro_types` parses schemas, `avro_schema_writer` serializes them, and
   `avro_compatibility` compares them. `avro_reader` decodes values for programs, and `avro_json`
   converts them to and from editable JSON.
@@ -13,7 +13,7 @@
   `json_rules` compares schemas as other registries do. `json_containment` proves that every old
   value is still valid, using `json_node`, `json_limits` and `json_equality`. `json_patterns`
   matches regular expressions.
-- `protobuf`: `proto_compiler` runs protoc, `proto_text` writes .proto files, and `proto_built_in`
+- `protobuf`: `proto_compiler` runs protoc, `proto_text` writes .proto files, and `proto_builtins`
   provides the files that can be imported without a reference. `proto_compatibility` compares
   schemas, `proto_order` normalizes their order, and `proto_json` and `varints` read messages.
 - `decoding` turns the bytes of a record into a value, and `encoding` turns JSON into bytes.

@@ -15,7 +15,7 @@ from tidings.data.schemas.avro_reader import is_endless, runtime_schema
 from tidings.data.schemas.avro_schema_writer import canonical, normalized
 from tidings.data.schemas.avro_types import AvroReader
 from tidings.data.schemas.json_text import check_depth, compact, parse_json
-from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema, Source, identity_of
+from tidings.data.schemas.parsed_schema import InvalidSchema, ParsedSchema, Source, identity_of
 from tidings.types import Json
 
 _COMMENT = re.compile(r'("(?:[^"\\]|\\.)*")|//[^\n]*|/\*.*?\*/', re.DOTALL)

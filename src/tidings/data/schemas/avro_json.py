@@ -35,7 +35,7 @@ DIGITS_MAX: Final = 4000
 
 _FLOATS: Final = {"float": struct.Struct("<f"), "double": struct.Struct("<d")}
 _DURATION: Final = struct.Struct("<III")
-_ENDLESS: Final = {"NaN": float("nan"), "Infinity": float("inf"), "-Infinity": float("-inf")}
+_NON_FINITE: Final = {"NaN": float("nan"), "Infinity": float("inf"), "-Infinity": float("-inf")}
 """The non-finite numbers, which JSON lacks, by their usual names."""
 
 
@@ -162,7 +162,7 @@ def _told(number: int, logical: str) -> Json:
 
 
 def _name_of(number: float) -> str:
-    return next((name for name, constant in _ENDLESS.items() if constant == number), "NaN")
+    return next((name for name, constant in _NON_FINITE.items() if constant == number), "NaN")
 
 
 def _bytes(data: bytes, schema: AvroType, *, is_standard: bool) -> Json:
@@ -224,10 +224,10 @@ def _write(out: bytearray, value: Json, schema: AvroType, where: str) -> None:
                 raise ValueError(f"{where}: {value} is too large for the type {schema.kind}")
             _write_number(out, number)
         case (("float" | "double" as kind), int() | float() | str()) if type(value) is not bool:
-            if isinstance(value, str) and value not in _ENDLESS:
+            if isinstance(value, str) and value not in _NON_FINITE:
                 raise _misfit(value, schema, where)
             try:
-                out += _FLOATS[kind].pack(_ENDLESS[value] if isinstance(value, str) else value)
+                out += _FLOATS[kind].pack(_NON_FINITE[value] if isinstance(value, str) else value)
             except (OverflowError, struct.error) as error:
                 raise ValueError(f"{where}: {value} is too large for the type {kind}") from error
         case "string", str():

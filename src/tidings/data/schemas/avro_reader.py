@@ -14,7 +14,7 @@ from uuid import UUID
 from fastavro.read import LOGICAL_READERS
 
 from tidings.data.schemas.avro_types import NAMED, PRIMITIVES, AvroType
-from tidings.data.schemas.parsed import FarTime
+from tidings.data.schemas.parsed_schema import OutOfRangeTime
 from tidings.types import Json
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -90,7 +90,7 @@ def _or_far(convert: Callable[[int], object]) -> Callable[..., object]:
         try:
             return convert(count)
         except (OverflowError, ValueError):
-            return FarTime(count)
+            return OutOfRangeTime(count)
 
     return read
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from math import floor, isfinite, isnan, log10
 from typing import Final
 
-from tidings.data.schemas.parsed import InvalidSchema
+from tidings.data.schemas.parsed_schema import InvalidSchema
 from tidings.types import Json
 
 PRIMITIVES: Final = ("null", "boolean", "int", "long", "float", "double", "bytes", "string")
@@ -24,7 +24,7 @@ _UNKNOWN: Final = "unknown"
 _RESERVED: Final = frozenset(
     ("doc", "fields", "items", "name", "namespace", "size", "symbols", "values", "type", "aliases")
 )
-_OF_FIELDS: Final = frozenset(("default", "doc", "name", "order", "type", "aliases"))
+_FIELD_KEYS: Final = frozenset(("default", "doc", "name", "order", "type", "aliases"))
 """The reserved attributes of fields. All others are kept unchanged."""
 
 _ORDERS: Final = ("ascending", "descending", "ignore")
@@ -328,7 +328,7 @@ def _field(document: Json, where: str) -> AvroField:
         document.get("default", MISSING),
         order.lower(),
         _aliases(document, where),
-        {key: value for key, value in document.items() if key not in _OF_FIELDS},
+        {key: value for key, value in document.items() if key not in _FIELD_KEYS},
     )
 
 

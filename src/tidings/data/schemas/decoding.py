@@ -20,7 +20,7 @@ import msgspec
 
 from tidings.data.schemas.catalog import DEFAULT_CONTEXT, Catalog
 from tidings.data.schemas.formats import Parser
-from tidings.data.schemas.parsed import FarTime, ParsedSchema, RoundedTime
+from tidings.data.schemas.parsed_schema import OutOfRangeTime, ParsedSchema, RoundedTime
 from tidings.data.schemas.topic_records import SchemaVersion
 from tidings.errors import Unavailable
 from tidings.types import Json
@@ -46,7 +46,7 @@ class Decoded(NamedTuple):
     """Why decoding failed, or ""."""
 
 
-class Told(NamedTuple):
+class DescribedValue(NamedTuple):
     """A value as JSON text, and its writer schema."""
 
     text: str
@@ -124,7 +124,7 @@ class Decoder:
 
     def tell(
         self, data: bytes | None, header: bytes | None = None, *, for_change: bool = False
-    ) -> Told | None:
+    ) -> DescribedValue | None:
         """Return a key or value as one line of JSON, or None if its writer schema is unknown.
 
         With `for_change`, the text round-trips through `encode`. It then names types where the
@@ -134,8 +134,8 @@ class Decoder:
             result = self._attempt(data, header, _for_change if for_change else _one_line)
         except Unavailable as error:
             schema = self.schema_of(data, header)
-            return None if schema is None else Told("", schema, str(error))
-        return None if result is None else Told(result[0] or "", *result[1:])
+            return None if schema is None else DescribedValue("", schema, str(error))
+        return None if result is None else DescribedValue(result[0] or "", *result[1:])
 
     def encode(self, subject: str, version: int, text: str, like: bytes | None = None) -> bytes:
         """Encode a key or value from JSON, as a serializer does.
@@ -226,7 +226,7 @@ def _one_line(schema: ParsedSchema, payload: bytes) -> str:
 
 def _plain(value: object) -> Json:
     """The `enc_hook` for the types that msgspec does not support."""
-    if isinstance(value, FarTime):
+    if isinstance(value, OutOfRangeTime):
         return value.count
     if isinstance(value, RoundedTime):
         return datetime.combine(value, value.timetz())

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from tidings.data.schemas.parsed import ParsedSchema
+from tidings.data.schemas.parsed_schema import ParsedSchema
 from tidings.data.schemas.topic_records import SchemaVersion
 from tidings.inputs.rows.columns import BOOLEAN, NUMBER, REQUIRED_STRING, STRING
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from importlib import import_module
 
 from tidings.data.schemas.catalog import Catalog
-from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema, Referenced, Source
+from tidings.data.schemas.parsed_schema import InvalidSchema, ParsedSchema, Referenced, Source
 from tidings.data.schemas.topic_records import SchemaVersion
 
 AVRO = "AVRO"

@@ -3,7 +3,7 @@
 Python's `re` lacks some of Java's syntax, so this rejects only what is invalid in any dialect.
 """
 
-from tidings.data.schemas.parsed import InvalidSchema
+from tidings.data.schemas.parsed_schema import InvalidSchema
 
 
 def check_pattern(pattern: str, where: str) -> None:

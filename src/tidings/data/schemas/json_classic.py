@@ -12,16 +12,16 @@ from tidings.data.schemas.json_parts import (
     Part,
     wrong,
 )
-from tidings.data.schemas.json_reader import LIMITS, OF_NUMBERS, TYPES, Reader
+from tidings.data.schemas.json_reader import LIMITS, NUMBER_KEYWORDS, TYPES, Reader
 from tidings.data.schemas.json_text import compact
 from tidings.types import Json
 
-_OF_STRINGS: Final = ("minLength", "maxLength", "pattern", "format")
-_OF_OBJECTS: Final = (
+_STRING_KEYWORDS: Final = ("minLength", "maxLength", "pattern", "format")
+_OBJECT_KEYWORDS: Final = (
     *("properties", "required", "minProperties", "maxProperties", "dependencies"),
     *("patternProperties", "additionalProperties"),
 )
-_OF_ARRAYS: Final = ("items", "additionalItems", "minItems", "maxItems", "uniqueItems")
+_ARRAY_KEYWORDS: Final = ("items", "additionalItems", "minItems", "maxItems", "uniqueItems")
 
 
 class ClassicReader(Reader):
@@ -94,10 +94,10 @@ class ClassicReader(Reader):
     def _by_kind(self) -> dict[str, tuple[str, ...]]:
         later = self.loader.draft > 4
         return {
-            "array": (*_OF_ARRAYS, "contains") if later else _OF_ARRAYS,
-            "object": (*_OF_OBJECTS, "propertyNames") if later else _OF_OBJECTS,
-            "number": OF_NUMBERS,
-            "string": _OF_STRINGS,
+            "array": (*_ARRAY_KEYWORDS, "contains") if later else _ARRAY_KEYWORDS,
+            "object": (*_OBJECT_KEYWORDS, "propertyNames") if later else _OBJECT_KEYWORDS,
+            "number": NUMBER_KEYWORDS,
+            "string": _STRING_KEYWORDS,
         }
 
     def _of_kind(
@@ -134,7 +134,7 @@ class ClassicReader(Reader):
 
     def _number(self, own: set[str]) -> dict[str, Json]:
         rules: dict[str, Json] = {}
-        for name in OF_NUMBERS:
+        for name in NUMBER_KEYWORDS:
             if name in own and name.startswith("exclusive") and self.loader.draft == 4:
                 self.keys.truth(name)
             elif name in own:

@@ -13,7 +13,7 @@ from tidings.data.schemas.json_parts import (
     Part,
     wrong,
 )
-from tidings.data.schemas.json_reader import LIMITS, OF_NUMBERS, TYPES, Reader
+from tidings.data.schemas.json_reader import LIMITS, NUMBER_KEYWORDS, TYPES, Reader
 from tidings.types import Json
 
 
@@ -82,7 +82,7 @@ class ModernReader(Reader):
                 readers[name] = lambda kind=kind, name=name: self._one(  # type: ignore[misc]
                     kind, name, int(keys.number(name))
                 )
-        for name in OF_NUMBERS[:4]:
+        for name in NUMBER_KEYWORDS[:4]:
             readers[name] = lambda name=name: self._one("number", name, keys.number(name))  # type: ignore[misc]
         for name in (ALL_OF, ANY_OF, ONE_OF):
             readers[name] = lambda name=name: self._combined(name)  # type: ignore[misc]

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NoReturn, TypeVar
 from urllib.parse import unquote, urldefrag, urljoin
 
-from tidings.data.schemas.parsed import InvalidSchema
+from tidings.data.schemas.parsed_schema import InvalidSchema
 from tidings.types import Json
 
 T = TypeVar("T")

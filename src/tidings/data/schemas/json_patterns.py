@@ -17,7 +17,7 @@ from jsonschema.validators import extend
 from tidings.core.name_pattern import InvalidPattern, NamePattern, compile_pattern
 from tidings.types import Json
 
-WAYS_MAX: Final = 10_000_000
+PATHS_MAX: Final = 10_000_000
 """The maximum number of backtracking paths allowed for `re`; this takes under a second."""
 
 _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
@@ -39,7 +39,7 @@ def matches(pattern: str, text: str) -> bool:
     """
     compiled = _compiled(pattern)
     ways = compiled.choices + (compiled.repeats + 1) * log2(len(text) + 1)
-    if ways <= log2(WAYS_MAX):
+    if ways <= log2(PATHS_MAX):
         return compiled.pattern.search(text) is not None
     return _table(pattern).matches(text)
 

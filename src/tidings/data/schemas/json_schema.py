@@ -30,7 +30,13 @@ from tidings.data.schemas.json_parts import Part
 from tidings.data.schemas.json_patterns import with_patterns
 from tidings.data.schemas.json_rules import TooComplex, objections
 from tidings.data.schemas.json_text import compact, first_json
-from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema, Referenced, Source, identity_of
+from tidings.data.schemas.parsed_schema import (
+    InvalidSchema,
+    ParsedSchema,
+    Referenced,
+    Source,
+    identity_of,
+)
 from tidings.types import Json
 
 PROBLEMS_MAX: Final = 20

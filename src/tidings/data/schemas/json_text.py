@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable, Iterable
 from typing import NoReturn
 
-from tidings.data.schemas.parsed import InvalidSchema
+from tidings.data.schemas.parsed_schema import InvalidSchema
 from tidings.types import Json
 
 DEPTH_MAX = 100

@@ -22,7 +22,7 @@ _REPEATED: Final = FieldDescriptorProto.LABEL_REPEATED
 _REQUIRED: Final = FieldDescriptorProto.LABEL_REQUIRED
 _MESSAGES: Final = (FieldDescriptorProto.TYPE_MESSAGE, FieldDescriptorProto.TYPE_GROUP)
 
-_ALIKE: Final[Mapping[int, str]] = {
+_INTERCHANGEABLE: Final[Mapping[int, str]] = {
     _TYPES.Value(f"TYPE_{kind.upper()}"): family
     for family, kinds in {
         "plain integers": ("int32", "int64", "uint32", "uint64", "bool", "enum"),
@@ -196,9 +196,9 @@ class _Comparison:
                 places = ours.file, theirs.file
                 name = now.type_name
                 yield from self._message(ours.message, theirs.message, name, places)
-        elif _ALIKE[now.type] != _ALIKE[before.type]:
+        elif _INTERCHANGEABLE[now.type] != _INTERCHANGEABLE[before.type]:
             yield mismatch
-        elif _ALIKE[now.type] != "strings" and not is_in_map:
+        elif _INTERCHANGEABLE[now.type] != "strings" and not is_in_map:
             labels = self._read.label(now, files[0]), self._written.label(before, files[1])
             if None not in labels and labels[0] != labels[1]:
                 yield f"{where}: its label (optional, required or repeated) changed"
@@ -216,8 +216,8 @@ def _moved(reader: DescriptorProto, writer: DescriptorProto, name: str) -> Itera
         written = before.get(field.number)
         if written is None or _choice(reader, field) == _choice(writer, written):
             continue
-        is_packed = _ALIKE.get(written.type) not in (None, "strings")
-        if _ALIKE.get(field.type) != _ALIKE.get(written.type) or (
+        is_packed = _INTERCHANGEABLE.get(written.type) not in (None, "strings")
+        if _INTERCHANGEABLE.get(field.type) != _INTERCHANGEABLE.get(written.type) or (
             is_packed and written.label == _REPEATED != field.label
         ):
             mismatch = f"{_type_name(written)} cannot be read as {_type_name(field)}"

@@ -16,7 +16,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
-from tidings.data.schemas.parsed import FarTime, RoundedTime
+from tidings.data.schemas.parsed_schema import OutOfRangeTime, RoundedTime
 from tidings.types import Json
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -79,7 +79,7 @@ def _time_of(message: Message) -> object:
     try:
         moment = _EPOCH + timedelta(seconds=seconds, microseconds=nanos // 1000)
     except OverflowError:
-        return FarTime(seconds)
+        return OutOfRangeTime(seconds)
     return RoundedTime.combine(moment, moment.timetz()) if nanos % 1000 else moment
 
 

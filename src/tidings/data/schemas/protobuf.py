@@ -15,8 +15,8 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
 from tidings.data.schemas.json_text import compact
-from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema, Source, identity_of
-from tidings.data.schemas.proto_built_in import CONFLUENT, google_file
+from tidings.data.schemas.parsed_schema import InvalidSchema, ParsedSchema, Source, identity_of
+from tidings.data.schemas.proto_builtins import CONFLUENT, google_file
 from tidings.data.schemas.proto_compatibility import incompatibilities
 from tidings.data.schemas.proto_compiler import FILE_NAME, Job, compile_all
 from tidings.data.schemas.proto_json import fill, value_of

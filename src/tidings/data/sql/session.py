@@ -16,7 +16,7 @@ import pyarrow.dataset as ds
 
 from tidings.data.columns.converter import RAW_COLUMNS
 from tidings.data.columns.registered.schemas import Schemas
-from tidings.data.sql import duck
+from tidings.data.sql import duckdb_compat
 from tidings.data.sql.names import fields_of, identifier, names_topic, quoted, with_numbered
 from tidings.data.sql.reader import read_catalog
 from tidings.data.sql.source import Reader
@@ -79,7 +79,7 @@ class Session:
             # DuckDB spills to this directory, which only its owner may read.
             self._spill = tempfile.TemporaryDirectory(prefix="tidings-sql-")
             settings["temp_directory"] = self._spill.name
-        self._connection = duck.connect(settings)
+        self._connection = duckdb_compat.connect(settings)
         if time_zone is not None:
             self._set_time_zone(time_zone)
         if is_locked:
@@ -156,13 +156,13 @@ class Session:
 
     def _reason(self, error: duckdb.Error) -> str:
         """Return the error message for an invalid query."""
-        column = duck.missing_column(error)
+        column = duckdb_compat.missing_column(error)
         if column is not None:
             fields = [field for table in self.tables.values() for field in fields_of(table.schema)]
             suggestions = [name for name in fields if name.endswith(f".{identifier(column)}")]
             if suggestions:
                 return f"there is no column {column}. Did you mean {' or '.join(suggestions[:3])}?"
-        return duck.plain(error)
+        return duckdb_compat.plain(error)
 
     def _numbered(self) -> dict[str, str]:
         """Return the fields that `distinct` has renamed in every table, with their new names."""
@@ -233,8 +233,8 @@ class Session:
         return result
 
     def _rows(self, query: str, take: Callable[[pa.RecordBatchReader], T], batch_rows: int) -> T:
-        with duck.read(self._connection, query, batch_rows) as rows:
-            return take(duck.with_unique_names(rows))
+        with duckdb_compat.read(self._connection, query, batch_rows) as rows:
+            return take(duckdb_compat.with_unique_names(rows))
 
     def _add_missing(self, query: str, error: duckdb.Error) -> bool:
         """Register the topic named in a missing-table error; return False for other errors.
@@ -242,13 +242,13 @@ class Session:
         Raises:
             UnknownTopicOrPartition: There is no such topic.
         """
-        name = duck.missing_table(error)
+        name = duckdb_compat.missing_table(error)
         if name is None or name in self.tables:
             return False
         topics = self.topics()
         alike = [topic for topic in topics if topic.casefold() == name.casefold()]
         if not alike:
-            if duck.is_file(error):
+            if duckdb_compat.is_file(error):
                 return False
             raise UnknownTopicOrPartition(f"there is no topic {name}{_hint(name, topics)}")
         topic = name if name in alike else alike[0]
@@ -283,7 +283,7 @@ class Session:
     def _survey(self, error: duckdb.Error) -> bool:
         """Examine all records if sampling may explain an error; return whether to retry."""
         tables = list(self.tables.values())
-        if (column := duck.missing_column(error)) is not None:
+        if (column := duckdb_compat.missing_column(error)) is not None:
             # Raw columns enter the schema only when a record or a query needs them.
             if column not in RAW_COLUMNS.values():
                 return False
@@ -293,7 +293,7 @@ class Session:
             return bool(lacking)
         if not isinstance(error, duckdb.BinderException):
             return False
-        if duck.missing_field(error) is None:
+        if duckdb_compat.missing_field(error) is None:
             tables = [table for table in tables if not table.is_complete]
         return any(table.survey() for table in tables)
 

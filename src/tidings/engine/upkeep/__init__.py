@@ -7,5 +7,5 @@
 - `collector`, `rewriter` and `orphans` delete garbage, in `rounds`. `dead_sections` finds garbage
   even when pages are damaged. A `chore` continues after failures, and `deletion` deletes many
   blobs.
-- `shifts` schedules this node's rounds.
+- `schedule` schedules this node's rounds.
 """

@@ -24,7 +24,7 @@ from tidings.engine.upkeep.deletion import delete_all
 from tidings.engine.upkeep.orphans import Orphans
 from tidings.engine.upkeep.rewriter import Rewriter
 from tidings.engine.upkeep.rounds import Rounds
-from tidings.engine.upkeep.shifts import Shifts
+from tidings.engine.upkeep.schedule import Shifts
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.reserve import Reserve
 from tidings.engine.write.submitter import Submitter

@@ -38,7 +38,7 @@ logger = logging.getLogger(__name__)
 READ_BYTES = 1024 * 1024
 """Record bytes per read."""
 
-BYTES_AT_ONCE = 32 * 1024
+BYTES_PER_STEP = 32 * 1024
 """The record bytes to examine before yielding to other tasks."""
 
 NO_TIME_MS = -1
@@ -146,7 +146,7 @@ class _Draft:
         return entries
 
 
-class _Overtaken(Exception):
+class _Superseded(Exception):
     """Another node has changed the partition concurrently."""
 
 
@@ -184,7 +184,7 @@ class Compaction:
         """
         try:
             await self._rewrite(await self._note_keys())
-        except _Overtaken:
+        except _Superseded:
             logger.debug("%s was changed while it was compacted", self._plan.name)
 
     async def _note_keys(self) -> Offset:
@@ -255,14 +255,14 @@ class Compaction:
         """Replace the range from the start of the draft to `end` with the draft.
 
         Raises:
-            _Overtaken: Another node has changed the range.
+            _Superseded: Another node has changed the range.
             Unavailable: The fold refused the extent, or a store did not respond.
         """
         draft, self._draft = self._draft, _Draft(end)
         entries = draft.entries(self._highest_ms)
         if not entries:
             # The plan ends with a batch, so the draft is never empty.
-            raise _Overtaken
+            raise _Superseded
         self._highest_ms = entries[-1].highest_ms
         if not draft.is_changed and len(draft.former) == 1:
             return
@@ -283,7 +283,7 @@ class Compaction:
         if not isinstance(result, Done):
             raise Unavailable(f"{plan.name} was not compacted: {result}")
         if not result.changed:
-            raise _Overtaken
+            raise _Superseded
 
     def _left_of(self, batch: RecordBatch) -> Left | None:
         if self._is_aborted(batch):
@@ -305,20 +305,20 @@ class Compaction:
         """Yield the batches between two offsets, and let other tasks run in between.
 
         Raises:
-            _Overtaken: The batches no longer exist.
+            _Superseded: The batches no longer exist.
         """
         examined_bytes = 0
         while offset < end:
             batches = await self._reader.fetch(self._plan.name, offset, READ_BYTES)
             if not batches:
                 # The topic was deleted, and a new one with the same name ends here.
-                raise _Overtaken
+                raise _Superseded
             for batch in batches:
                 if batch.base_offset >= end:
                     return
                 yield batch
                 examined_bytes += len(batch.data)
-                if examined_bytes >= BYTES_AT_ONCE:
+                if examined_bytes >= BYTES_PER_STEP:
                     examined_bytes = 0
                     await asyncio.sleep(0)
                 offset = Offset(batch.last_offset + 1)

@@ -24,7 +24,7 @@ from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.chore import Chore
 from tidings.engine.upkeep.compaction import BatchFormat, Compaction, Expiry, Plan
-from tidings.engine.upkeep.shifts import Shifts
+from tidings.engine.upkeep.schedule import Shifts
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.preference import Preference
 from tidings.ports import Clock
@@ -32,7 +32,7 @@ from tidings.types import Offset, TopicPartition
 
 _DAY_MS = 24 * 60 * 60 * 1000
 
-_FOR_EVER_MS = 2**63 - 1
+_FOREVER_MS = 2**63 - 1
 
 
 class _Rules(NamedTuple):
@@ -125,7 +125,7 @@ class Compactor:
                 share = (
                     _Cleaned.of(partition).dirty_share(partition.end_bytes) if partition else 0.0
                 )
-                if share > rules.dirty_ratio_min or (share and rules.lag_max_ms < _FOR_EVER_MS):
+                if share > rules.dirty_ratio_min or (share and rules.lag_max_ms < _FOREVER_MS):
                     shares[name] = share
         return sorted(shares, key=lambda name: -shares[name])
 
@@ -140,7 +140,7 @@ class Compactor:
         return _Rules(
             float(value("min.cleanable.dirty.ratio", "0.5")),
             int(value("min.compaction.lag.ms", "0")),
-            int(value("max.compaction.lag.ms", str(_FOR_EVER_MS))),
+            int(value("max.compaction.lag.ms", str(_FOREVER_MS))),
             int(value("segment.ms", str(7 * _DAY_MS))),
             int(value("segment.bytes", str(1024**3))),
             int(value("delete.retention.ms", str(_DAY_MS))),

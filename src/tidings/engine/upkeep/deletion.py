@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from tidings.errors import TidingsError
 from tidings.ports import BlobStore
 
-DELETED_AT_ONCE = 16
+CONCURRENT_DELETES_MAX = 16
 """Concurrent deletions. There may be thousands, and a remote store takes tens of milliseconds for
 each."""
 
@@ -28,7 +28,7 @@ async def delete_all(blobs: BlobStore, names: Sequence[str]) -> None:
                 failures.append(error)
 
     async with asyncio.TaskGroup() as group:
-        for _ in range(min(DELETED_AT_ONCE, len(names))):
+        for _ in range(min(CONCURRENT_DELETES_MAX, len(names))):
             group.create_task(delete_some())
     if failures:
         raise failures[0]

@@ -21,7 +21,7 @@ from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.chore import Chore
 from tidings.engine.upkeep.compaction import BatchFormat, Compaction, Plan
-from tidings.engine.upkeep.shifts import Shifts
+from tidings.engine.upkeep.schedule import Shifts
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.preference import Preference
 from tidings.types import Offset, TopicPartition

@@ -23,7 +23,7 @@ from tidings.engine.journal import Journal
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.chore import Chore
-from tidings.engine.upkeep.shifts import Shifts
+from tidings.engine.upkeep.schedule import Shifts
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.submitter import Submitter
 from tidings.errors import TidingsError

@@ -29,7 +29,7 @@ from tidings.web.prometheus import Family
 
 logger = logging.getLogger(__name__)
 
-_EVERYWHERE = ("0.0.0.0", "::")  # noqa: S104 -- they are refused
+_WILDCARD_HOSTS = ("0.0.0.0", "::")  # noqa: S104 -- they are refused
 """Wildcard addresses, to which no client can connect."""
 
 _INCARNATION_BITS = 64
@@ -42,7 +42,7 @@ def check_advertised(settings: BrokerSettings) -> None:
         InvalidRequest: A listener on a wildcard address has no advertised address.
     """
     for listener in settings.every_listener:
-        if listener.advertised_host is None and listener.host in _EVERYWHERE:
+        if listener.advertised_host is None and listener.host in _WILDCARD_HOSTS:
             raise InvalidRequest(
                 "Other brokers advertise this broker's address to clients, so it cannot be "
                 f"{listener.host}. Add --advertise "

@@ -26,7 +26,7 @@ from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.names import INTERNAL_TOPICS, name_refusal
 
-PARTITIONS_PER_ANSWER_MAX = 2000
+PARTITIONS_PER_RESPONSE_MAX = 2000
 """The maximum page size of DescribeTopicPartitions. Clients may request fewer partitions."""
 
 _ENDPOINT_BROKER = 1
@@ -92,7 +92,7 @@ async def describe_topic_partitions(broker: Broker, context: Context, request: E
         start = _Place(request.cursor.topic_name, request.cursor.partition_index)
         if start.partition < 0 or (request.topics and start.topic not in names):
             return {"topics": [_refused(name, ErrorCode.invalid_request) for name in names]}
-    limit = min(max(1, request.response_partition_limit), PARTITIONS_PER_ANSWER_MAX)
+    limit = min(max(1, request.response_partition_limit), PARTITIONS_PER_RESPONSE_MAX)
     return await _from_place(
         broker, context, [name for name in names if name >= start.topic], start, limit
     )

@@ -23,7 +23,7 @@ _RIGHT_OF = {_GROUP: DESCRIBE_GROUP, _TRANSACTION: DESCRIBE_TRANSACTIONAL_ID}
 
 _MANY_KEYS_FROM = 4
 
-_NOBODY: dict[str, Any] = {"node_id": -1, "host": "", "port": -1}
+_NO_COORDINATOR: dict[str, Any] = {"node_id": -1, "host": "", "port": -1}
 
 
 async def find_coordinator(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
@@ -49,20 +49,20 @@ def _coordinator(broker: Broker, context: Context, key_type: int, key: str) -> d
     if key_type in _KEY_OF:
         right = _RIGHT_OF[key_type]
         if not context.allows(right, key):
-            return {**error_fields(lacking(right, key)), **_NOBODY}
+            return {**error_fields(lacking(right, key)), **_NO_COORDINATOR}
         if key_type == _TRANSACTION and not _has_transactions(broker):
             # An older broker would respond with an error that is fatal for the producer.
             return {
                 "error_code": ErrorCode.coordinator_not_available,
                 "error_message": "a broker runs an older version without transactions",
-                **_NOBODY,
+                **_NO_COORDINATOR,
             }
         coordinator = preferred_broker(broker.brokers, context.listener, _KEY_OF[key_type](key))
         if coordinator is None:
             return {
                 "error_code": ErrorCode.coordinator_not_available,
                 "error_message": "the coordinator lacks the listener that this request used",
-                **_NOBODY,
+                **_NO_COORDINATOR,
             }
         return {
             "error_code": ErrorCode.none,
@@ -73,5 +73,5 @@ def _coordinator(broker: Broker, context: Context, key_type: int, key: str) -> d
     return {
         "error_code": ErrorCode.invalid_request,
         "error_message": f"unsupported coordinator key type {key_type}",
-        **_NOBODY,
+        **_NO_COORDINATOR,
     }

@@ -74,7 +74,7 @@ _OLDER_STATES = {
 }
 """The closest classic state, for clients that know only classic states."""
 
-_OPERATIONS_NOT_ASKED = -(2**31)
+_OPERATIONS_NOT_REQUESTED = -(2**31)
 
 
 async def with_operations(
@@ -92,7 +92,7 @@ async def with_operations(
 
 
 def _with_operations(context: Context, request: Entity, group: dict[str, Any]) -> dict[str, Any]:
-    operations = _OPERATIONS_NOT_ASKED
+    operations = _OPERATIONS_NOT_REQUESTED
     if group["error_code"] == ErrorCode.none and field(
         request, "include_authorized_operations", default=False
     ):

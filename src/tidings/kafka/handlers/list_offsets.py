@@ -57,7 +57,7 @@ async def list_offsets(broker: Broker, context: Context, request: Entity) -> dic
     outage = await _barrier_error(broker.log)
     is_committed = field(request, "isolation_level", 0) == _READ_COMMITTED
     twice = await _named_twice(request.topics)
-    asked = _Asked(broker, context, twice, outage, is_committed)
+    asked = _Query(broker, context, twice, outage, is_committed)
     return {
         "topics": (
             {
@@ -86,7 +86,7 @@ async def _named_twice(topics: Iterable[Entity]) -> set[tuple[str, int]]:
     return duplicates
 
 
-class _Asked(NamedTuple):
+class _Query(NamedTuple):
     """The state that all partitions of a request share."""
 
     broker: Broker
@@ -96,7 +96,7 @@ class _Asked(NamedTuple):
     is_committed: bool
 
 
-async def _answers(asked: _Asked, topic: Entity) -> AsyncIterator[dict[str, Any]]:
+async def _answers(asked: _Query, topic: Entity) -> AsyncIterator[dict[str, Any]]:
     for partition in topic.partitions:
         yield await _answer(asked, topic.name, partition)
 
@@ -110,7 +110,7 @@ async def _barrier_error(log: Log) -> TidingsError | None:
     return None
 
 
-async def _answer(asked: _Asked, topic: str, partition: Entity) -> dict[str, Any]:
+async def _answer(asked: _Query, topic: str, partition: Entity) -> dict[str, Any]:
     try:
         error_code, result = await _find(asked, topic, partition)
         stable = asked.broker.log.state.stable_offset(
@@ -136,7 +136,7 @@ async def _answer(asked: _Asked, topic: str, partition: Entity) -> dict[str, Any
     }
 
 
-async def _find(asked: _Asked, topic: str, partition: Entity) -> tuple[ErrorCode, Found]:
+async def _find(asked: _Query, topic: str, partition: Entity) -> tuple[ErrorCode, Found]:
     log, context = asked.broker.log, asked.context
     if not context.allows(DESCRIBE_TOPIC, topic):
         return DESCRIBE_TOPIC.refusal, NOTHING

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     _Change = dict[Scram, Credential | None]
 
-_FINE = {"error_code": ErrorCode.none, "error_message": None}
+_NO_ERROR = {"error_code": ErrorCode.none, "error_message": None}
 
 
 async def describe_user_scram_credentials(
@@ -36,7 +36,7 @@ async def describe_user_scram_credentials(
     requested = [user.name for user in request.users or ()]
     duplicates = await repeated(requested)
     names = list(dict.fromkeys(requested)) or users.names()
-    return {**_FINE, "results": (_described(users, name, name in duplicates) for name in names)}
+    return {**_NO_ERROR, "results": (_described(users, name, name in duplicates) for name in names)}
 
 
 def _described(users: "Users", name: str, is_repeated: bool) -> dict[str, Any]:  # noqa: FBT001
@@ -54,7 +54,7 @@ def _described(users: "Users", name: str, is_repeated: bool) -> dict[str, Any]: 
     ]
     return {
         "user": name,
-        **(_FINE if refusal is None else error_fields(refusal)),
+        **(_NO_ERROR if refusal is None else error_fields(refusal)),
         "credential_infos": infos if refusal is None else [],
     }
 
@@ -110,7 +110,7 @@ async def _carry_out(users: "Users", name: str, change: "_Change | Refused") -> 
         await users.change(name, change)
     except REFUSALS as refusal:
         return error_fields(refusal)
-    return _FINE
+    return _NO_ERROR
 
 
 def _scram(number: int) -> "Scram":

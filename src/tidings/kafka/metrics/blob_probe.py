@@ -20,10 +20,10 @@ INTERVAL_S = 10.0
 RETRY_S = 3.0
 """The pause between two probes after a failure."""
 
-PATIENCE_S = 5.0
+TIMEOUT_S = 5.0
 """The timeout of a probe."""
 
-IN_A_ROW = 2
+STATE_CHANGE_THRESHOLD = 2
 """The number of consecutive failures or successes that change the state."""
 
 PROBE = "probe"
@@ -56,14 +56,14 @@ class BlobProbe:
     async def _probe(self) -> str | None:
         """Return why the store is unavailable right now, or None."""
         try:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 if self._puts.put_failure is None:
                     await self._blobs.get(PROBE)
                 else:
                     await self._blobs.put(PROBE, _PROBE_BYTES)
                     self._puts.put_failure = None
         except TimeoutError:
-            return f"no response within {PATIENCE_S:g} s"
+            return f"no response within {TIMEOUT_S:g} s"
         except TidingsError as error:
             return str(error)
         return None
@@ -74,7 +74,7 @@ class BlobProbe:
             self.trouble = failure
             return
         self._against += 1
-        if self._against < IN_A_ROW:
+        if self._against < STATE_CHANGE_THRESHOLD:
             return
         self._against = 0
         self.trouble = failure

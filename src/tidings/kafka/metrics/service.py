@@ -26,7 +26,7 @@ from tidings.web.lazy_server import serving
 from tidings.web.prometheus import CONTENT_TYPE, render
 from tidings.web.supervision import supervised
 
-READY_PATIENCE_S = 2.0
+READY_TIMEOUT_S = 2.0
 """The timeout for the order store in a readiness check."""
 
 
@@ -97,10 +97,10 @@ async def readiness(broker: Broker, probe: BlobProbe | None = None) -> Page:
     if not broker.log.has_recovered:
         return Page(503, b"reading the journal\n")
     try:
-        async with asyncio.timeout(READY_PATIENCE_S):
+        async with asyncio.timeout(READY_TIMEOUT_S):
             await broker.log.barrier()
     except TimeoutError:
-        return Page(503, b"the order store does not answer in %d s\n" % READY_PATIENCE_S)
+        return Page(503, b"the order store does not answer in %d s\n" % READY_TIMEOUT_S)
     except TidingsError as error:
         return Page(503, f"the order store does not answer: {error}\n".encode())
     if probe is not None and probe.trouble is not None:

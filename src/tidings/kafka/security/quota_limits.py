@@ -34,8 +34,8 @@ class Limit(StrEnum):
     """Connections per second."""
 
 
-_OF_IP = (Limit.CONNECTIONS,)
-_WHOLE = (Limit.PRODUCED_BYTES, Limit.FETCHED_BYTES, Limit.CONNECTIONS)
+_IP_QUOTAS = (Limit.CONNECTIONS,)
+_INTEGER_QUOTAS = (Limit.PRODUCED_BYTES, Limit.FETCHED_BYTES, Limit.CONNECTIONS)
 
 Entity = tuple[tuple[str, str | None], ...]
 """A quota entity: (type, name) pairs sorted by type. A name of None means the default."""
@@ -69,7 +69,7 @@ def limit_of(entity: Entity, name: str, value: float | None) -> Limit:
     Raises:
         InvalidRequest: This kind does not exist for the entity, or the value is invalid.
     """
-    supported = [kind for kind in Limit if (kind in _OF_IP) == (entity[0][0] == IP)]
+    supported = [kind for kind in Limit if (kind in _IP_QUOTAS) == (entity[0][0] == IP)]
     if name not in supported:
         raise InvalidRequest(f"{name!r} is not a quota for this entity; use {', '.join(supported)}")
     limit = Limit(name)
@@ -77,7 +77,7 @@ def limit_of(entity: Entity, name: str, value: float | None) -> Limit:
         return limit
     if not (math.isfinite(value) and value > 0):
         raise InvalidRequest(f"{name} must be above 0, not {value}")
-    if limit in _WHOLE and value != int(value):
+    if limit in _INTEGER_QUOTAS and value != int(value):
         raise InvalidRequest(f"{name} must be an integer, not {value}")
     return limit
 

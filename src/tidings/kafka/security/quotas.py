@@ -23,7 +23,7 @@ WINDOW_S = 10.0
 BUSY_DELAY_S_MAX = 1.0
 """The maximum throttle time for exceeding `request_percentage`."""
 
-PURSES_MAX = 20_000
+BUCKETS_MAX = 20_000
 """The maximum number of tracked clients; the least recently used are dropped first."""
 
 
@@ -31,7 +31,7 @@ CLIENT_ID_MAX = 256
 """Client ids are truncated to this length."""
 
 
-class Purse:
+class TokenBucket:
     """A token bucket for one or several clients. It holds at most `WINDOW_S` seconds of quota."""
 
     __slots__ = ("_spent_until_s",)
@@ -59,7 +59,7 @@ class Quotas:
         self._version = -1
         self._limits = Limits({})
         # Least recently used first.
-        self._purses: dict[tuple[Limit, Owner], Purse] = {}
+        self._purses: dict[tuple[Limit, Owner], TokenBucket] = {}
 
     @property
     def limits(self) -> Limits:
@@ -100,10 +100,10 @@ class Quotas:
         quota = self.limits.find(Limit.FETCHED_BYTES, client.user, client_id or "")
         return math.inf if quota is None else quota[1] * WINDOW_S
 
-    def _purse(self, limit: Limit, owner: Owner) -> Purse:
+    def _purse(self, limit: Limit, owner: Owner) -> TokenBucket:
         key = (limit, owner)
-        purse = self._purses.pop(key, None) or Purse()
-        if len(self._purses) >= PURSES_MAX:
+        purse = self._purses.pop(key, None) or TokenBucket()
+        if len(self._purses) >= BUCKETS_MAX:
             del self._purses[next(iter(self._purses))]
         self._purses[key] = purse
         return purse

@@ -22,7 +22,7 @@ from tidings.web.users import IsUser, User
 
 logger = logging.getLogger(__name__)
 
-IsRight = Callable[[str, str, str], Awaitable[bool]]
+CheckPassword = Callable[[str, str, str], Awaitable[bool]]
 """Whether a user with this name and password may connect from this address."""
 
 
@@ -43,7 +43,7 @@ class Protection(NamedTuple):
     names: Sequence[str] = ()
 
 
-def protection(broker: Broker, host: str, is_right: IsRight) -> Protection:
+def protection(broker: Broker, host: str, is_right: CheckPassword) -> Protection:
     """Return protection that requires a login, and HTTPS unless the address is loopback.
 
     If the broker has no certificate, plain HTTP is used, just as Kafka logins then use no TLS.

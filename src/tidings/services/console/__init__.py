@@ -1,15 +1,15 @@
 """The web console for viewing and managing a Kafka cluster.
 
 `application` handles the browser's requests. It is an ordinary Kafka client (see
-`tidings.services.access`), so it works with any Kafka broker.
+`tidings.services.connection_pool`), so it works with any Kafka broker.
 
 - `topics`, `records`, `groups`, `transactions`, `brokers`, `acls`, `users`, `quotas`, `tables` and
   `sql` have the request handlers. `schemas` forwards requests to a schema registry. `configs` has
   helpers for topic and broker configs.
 - `record_views` formats the records that a search selects, `content` their keys and values, and
-  `registered` decodes those that have a schema.
+  `schema_decoding` decodes those that have a schema.
 - `producer` sends one record, and `upload` the rows of a file.
 - `cache` caches slow results, and `lag_history` samples consumer lag while the console is open.
-- `safety` adds security headers, and `responses` has helpers for requests and responses.
+- `middleware` adds security headers, and `responses` has helpers for requests and responses.
 - `page` has the static files, and `files` serves them.
 """

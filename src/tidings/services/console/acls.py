@@ -27,10 +27,10 @@ from tidings.protocol.security.acls import (
     ResourceType,
     is_host,
 )
-from tidings.services.access import Access
-from tidings.services.console.cache import Fresh
+from tidings.services.connection_pool import ConnectionPool
+from tidings.services.console.cache import TimedCache
 from tidings.services.console.responses import Json, body_of, number_of
-from tidings.services.visitors import ForEach
+from tidings.services.visitors import PerVisitor
 
 COUNT_MAX = 200
 """The maximum number of rules in a response."""
@@ -57,9 +57,9 @@ class Rule(msgspec.Struct, forbid_unknown_fields=True):
     is_denied: bool = False
 
 
-def routes(access: Access) -> list[Route]:
+def routes(access: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
-    known = ForEach(Fresh[list[Rule] | None])
+    known = PerVisitor(TimedCache[list[Rule] | None])
 
     async def listed(request: Request) -> Response:
         """Return one page of the rules that match a search."""

@@ -13,7 +13,7 @@ from starlette.types import ASGIApp
 
 import tidings
 from tidings.data.sql.query_process import Queries
-from tidings.services.access import Access, Reach
+from tidings.services.connection_pool import ConnectionPool, Reach
 from tidings.services.console import (
     acls,
     brokers,
@@ -29,8 +29,8 @@ from tidings.services.console import (
     users,
 )
 from tidings.services.console.lag_history import LagHistory
+from tidings.services.console.middleware import RequestContext
 from tidings.services.console.responses import FAILURES, Json, explain
-from tidings.services.console.safety import RequestContext
 from tidings.services.console.sql import queries as sql
 from tidings.services.visitors import visitor
 from tidings.web.supervision import supervised
@@ -49,7 +49,7 @@ def console_application(
 
     With `knows_visitors`, permissions are per visitor. Otherwise, all share those of `reach`.
     """
-    access = Access(reach)
+    access = ConnectionPool(reach)
     history = LagHistory(access)
     queries = Queries()
 

@@ -9,24 +9,24 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from tidings.client import topics
+from tidings.client.authorized_operations import may_describe_cluster
 from tidings.client.brokers import cluster_state
 from tidings.client.cluster import Cluster
 from tidings.client.configs import ALL_BROKERS, Owner, change_configs, describe_configs
 from tidings.client.errors import BrokerRefused
 from tidings.client.metrics_client import Page, read_page
 from tidings.client.overview import Overview, overview
-from tidings.client.rights import may_describe_cluster
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.addresses import write_address
 from tidings.inputs.urls import without_password
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS
-from tidings.services.access import Access
-from tidings.services.console.cache import Fresh
+from tidings.services.connection_pool import ConnectionPool
+from tidings.services.console.cache import TimedCache
 from tidings.services.console.configs import explained, plain
 from tidings.services.console.responses import Json, body_of
-from tidings.services.visitors import ForEach
+from tidings.services.visitors import PerVisitor
 
-_APART_S = 1.0
+_SAMPLE_GAP_S = 1.0
 """The minimum time between two metric readings that are compared."""
 
 
@@ -61,7 +61,7 @@ class Activity:
         loop = asyncio.get_running_loop()
         now_s = loop.time()
         before = self._before
-        if before is not None and now_s - before.at_s < _APART_S:
+        if before is not None and now_s - before.at_s < _SAMPLE_GAP_S:
             return self._told
         page = await loop.run_in_executor(None, read_page, self.url)
         self._before = _Reading(page, now_s)
@@ -70,10 +70,10 @@ class Activity:
         return self._told
 
 
-def routes(access: Access, metrics_url: str | None) -> list[Route]:
+def routes(access: ConnectionPool, metrics_url: str | None) -> list[Route]:
     """Return the routes of this module. `metrics_url` is one broker's metrics endpoint."""
     activity = Activity(metrics_url)
-    size = ForEach(Fresh[_Size])
+    size = PerVisitor(TimedCache[_Size])
 
     async def listed(_request: Request) -> Response:
         async with access.cluster() as cluster:

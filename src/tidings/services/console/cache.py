@@ -13,7 +13,7 @@ KEPT_TIMES = 20
 T = TypeVar("T")
 
 
-class Fresh(Generic[T]):
+class TimedCache(Generic[T]):
     """A value that is recomputed when it expires."""
 
     def __init__(self) -> None:

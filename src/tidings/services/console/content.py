@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from tidings.client.search import is_json, unescape
-from tidings.services.console.registered import Registered
+from tidings.services.console.schema_decoding import Registered
 
 PREVIEW_CHARACTERS = 2000
 """The maximum length of a key or value in a list."""

@@ -17,7 +17,7 @@ from tidings.web.forwarding import forwarded_prefix
 FOLDER = Path(__file__).parent / "page"
 
 _KEPT = "max-age=31536000, immutable"
-_ASKED_AGAIN = "no-cache"
+_REVALIDATE = "no-cache"
 
 # On Windows, MIME types come from the system registry, which other programs may change.
 mimetypes.add_type("text/javascript", ".js")
@@ -34,7 +34,7 @@ def index(request: Request) -> Response:
     root = f"{prefix}/" if prefix else "../" * depth or "./"
     html = (FOLDER / "index.html").read_text(encoding="utf-8")
     html = html.replace('"/page/', f'"/page/{_version()}/').replace('="/', f'="{root}')
-    return HTMLResponse(html, headers={"Cache-Control": _ASKED_AGAIN, "Vary": "X-Forwarded-Prefix"})
+    return HTMLResponse(html, headers={"Cache-Control": _REVALIDATE, "Vary": "X-Forwarded-Prefix"})
 
 
 def route() -> Mount:
@@ -48,7 +48,7 @@ class _Files(StaticFiles):
         response = await super().get_response(path, scope)
         # During an upgrade the page may come from another broker, whose files differ.
         is_ours = scope["path_params"]["version"] == await run_in_threadpool(_version)
-        response.headers["Cache-Control"] = _KEPT if is_ours else _ASKED_AGAIN
+        response.headers["Cache-Control"] = _KEPT if is_ours else _REVALIDATE
         return response
 
 

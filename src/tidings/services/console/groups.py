@@ -17,11 +17,11 @@ from tidings.client.errors import BrokerRefused
 from tidings.client.group_details import GroupOffset, ListedGroup
 from tidings.client.search import Search
 from tidings.client.topics import Place, summary
-from tidings.services.access import Access
-from tidings.services.console.cache import Fresh
+from tidings.services.connection_pool import ConnectionPool
+from tidings.services.console.cache import TimedCache
 from tidings.services.console.lag_history import LagHistory, Pace
 from tidings.services.console.responses import Json, body_of, number_of
-from tidings.services.visitors import ForEach
+from tidings.services.visitors import PerVisitor
 
 COUNT_MAX = 50
 """The maximum number of groups in a response, because each group needs separate Kafka requests."""
@@ -46,9 +46,9 @@ class Move(msgspec.Struct, forbid_unknown_fields=True):
     """Return the new offsets without committing them."""
 
 
-def routes(access: Access, history: LagHistory) -> list[Route]:
+def routes(access: ConnectionPool, history: LagHistory) -> list[Route]:
     """Return the routes of this module. `id` is a query parameter, as it may hold any character."""
-    figures = ForEach(Fresh[list[Row]])
+    figures = PerVisitor(TimedCache[list[Row]])
 
     async def listed(request: Request) -> Response:
         """Return one page of the groups that match a search."""

@@ -11,7 +11,7 @@ from tidings.client.group_details import GroupOffset, group_offsets, listed_grou
 from tidings.client.topics import Place
 from tidings.clock import SystemClock
 from tidings.errors import TidingsError
-from tidings.services.access import Access
+from tidings.services.connection_pool import ConnectionPool
 from tidings.services.visitors import Visitor, visitor
 
 INTERVAL_S = 5.0
@@ -109,7 +109,7 @@ _Seen = tuple[Visitor, str]
 class LagHistory:
     """Samples group lag while the console is in use."""
 
-    def __init__(self, access: Access) -> None:
+    def __init__(self, access: ConnectionPool) -> None:
         self._access = access
         self._recordings: dict[_Seen, Recording] = {}
         # The last view of each group, in loop time; most recent last.

@@ -10,13 +10,13 @@ from starlette.exceptions import HTTPException
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consumer import Consumed, consume
+from tidings.client.consumer import ConsumedRecord, consume
 from tidings.client.producer import Producer, first_failure
 from tidings.clock import SystemClock
 from tidings.data.schemas.decoding import header_name
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields
-from tidings.services.console.registered import Schemas
+from tidings.services.console.schema_decoding import Schemas
 
 _NOTHING = RecordFields(0, None, None, ())
 
@@ -96,7 +96,7 @@ async def append(cluster: Cluster, schemas: Schemas, topic: str, wanted: NewReco
         raise failure[1]
 
 
-async def record_at(cluster: Cluster, topic: str, partition: int, offset: int) -> Consumed:
+async def record_at(cluster: Cluster, topic: str, partition: int, offset: int) -> ConsumedRecord:
     """Fetch the record at an offset.
 
     Raises:

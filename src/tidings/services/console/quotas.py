@@ -8,7 +8,7 @@ from starlette.routing import Route
 from tidings.client import quotas as client
 from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import read_size
-from tidings.services.access import Access
+from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.responses import Json, body_of
 
 
@@ -21,7 +21,7 @@ class QuotaChange(msgspec.Struct, forbid_unknown_fields=True):
     """Numeric limits by quota name. Byte rates may have units, such as `10MiB`."""
 
 
-def routes(access: Access) -> list[Route]:
+def routes(access: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
 
     async def listed(_request: Request) -> Response:

@@ -6,12 +6,12 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from tidings.client.consumer import Consumed
+from tidings.client.consumer import ConsumedRecord
 from tidings.client.record_filter import RecordFilter
 from tidings.client.record_lines import json_of
 from tidings.data.schemas.decoding import schema_header
 from tidings.services.console.content import PREVIEW_CHARACTERS, shown
-from tidings.services.console.registered import Schemas
+from tidings.services.console.schema_decoding import Schemas
 
 Line = dict[str, object]
 """A line of a streamed response."""
@@ -20,10 +20,13 @@ T = TypeVar("T")
 
 
 class View(Generic[T]):
-    """A filter for `Browsing` that formats the matching records."""
+    """A filter for `TopicSearch` that formats the matching records."""
 
     def __init__(
-        self, selection: RecordFilter, schemas: Schemas, render: Callable[[Consumed, Schemas], T]
+        self,
+        selection: RecordFilter,
+        schemas: Schemas,
+        render: Callable[[ConsumedRecord, Schemas], T],
     ) -> None:
         self.selection = selection
         self._schemas = schemas
@@ -33,12 +36,14 @@ class View(Generic[T]):
         """See `Filter`."""
         return self.selection.may_keep(records)
 
-    def keep(self, record: Consumed) -> T | None:
+    def keep(self, record: ConsumedRecord) -> T | None:
         """See `Filter`."""
         return None if self.selection.keep(record) is None else self._render(record, self._schemas)
 
 
-def for_page(record: Consumed, schemas: Schemas, characters: int = PREVIEW_CHARACTERS) -> Line:
+def for_page(
+    record: ConsumedRecord, schemas: Schemas, characters: int = PREVIEW_CHARACTERS
+) -> Line:
     """Format a record for the web page."""
     fields = record.fields
     show = partial(shown, characters=characters, decode=schemas.decode)
@@ -57,7 +62,7 @@ def for_page(record: Consumed, schemas: Schemas, characters: int = PREVIEW_CHARA
     }
 
 
-def for_file(record: Consumed, schemas: Schemas) -> bytes:
+def for_file(record: ConsumedRecord, schemas: Schemas) -> bytes:
     """Return a record as the line that `tidings consume --json --decode` prints."""
 
     def decoded(part: str, data: bytes | None) -> object:

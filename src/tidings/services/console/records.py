@@ -15,16 +15,15 @@ from starlette.routing import Route
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consumer import Consumed
+from tidings.client.consumer import ConsumedRecord
 from tidings.client.record_filter import SCOPES, RecordFilter
-from tidings.client.topic_search import Browsing, Filter, Match, follow
+from tidings.client.topic_search import Filter, Match, TopicSearch, follow
 from tidings.clock import SystemClock
 from tidings.inputs.conditions.parser import read_condition
-from tidings.services.access import Access
+from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.content import WHOLE_CHARACTERS
 from tidings.services.console.producer import NewRecord, append, record_at
 from tidings.services.console.record_views import Line, View, for_file, for_page
-from tidings.services.console.registered import Schemas
 from tidings.services.console.responses import (
     FAILURES,
     Json,
@@ -33,6 +32,7 @@ from tidings.services.console.responses import (
     failure,
     number_of,
 )
+from tidings.services.console.schema_decoding import Schemas
 
 COUNT = 50
 COUNT_MAX = 500
@@ -52,7 +52,7 @@ _NEWEST, _OLDEST, _LIVE = "newest", "oldest", "live"
 T = TypeVar("T")
 
 
-def routes(access: Access) -> list[Route]:
+def routes(access: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
     schemas = Schemas()
 
@@ -122,7 +122,9 @@ def routes(access: Access) -> list[Route]:
 # Searching --------------------------------------------------------------------------------------
 
 
-async def _lines(access: Access, schemas: Schemas, request: Request) -> AsyncIterator[bytes]:
+async def _lines(
+    access: ConnectionPool, schemas: Schemas, request: Request
+) -> AsyncIterator[bytes]:
     encode = msgspec.json.Encoder().encode
     try:
         async with access.cluster() as cluster:
@@ -149,7 +151,7 @@ async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> Async
         return
     rest = query.get("rest")
     spans = _read_spans(rest, leaders) if rest else await _spans(cluster, topic, leaders, request)
-    browsing = Browsing(cluster, topic, leaders, spans, wanted, newest_first=order != _OLDEST)
+    browsing = TopicSearch(cluster, topic, leaders, spans, wanted, newest_first=order != _OLDEST)
     left = min(number_of(request, "count", COUNT) or COUNT, COUNT_MAX)
     if left < 0:
         raise HTTPException(400, "count must not be negative.")
@@ -165,7 +167,7 @@ async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> Async
     yield _progress(browsing) | ({"warnings": warnings} if warnings else {})
 
 
-def _progress(browsing: Browsing[Line]) -> Line:
+def _progress(browsing: TopicSearch[Line]) -> Line:
     """Return a search's progress and resume position."""
     return {
         "looked_at": browsing.looked_at,
@@ -174,7 +176,7 @@ def _progress(browsing: Browsing[Line]) -> Line:
     }
 
 
-async def _file(access: Access, schemas: Schemas, request: Request) -> AsyncIterator[bytes]:
+async def _file(access: ConnectionPool, schemas: Schemas, request: Request) -> AsyncIterator[bytes]:
     """Yield all matching records up to the current end."""
     topic = request.path_params["topic"]
     try:
@@ -193,7 +195,7 @@ async def _file(access: Access, schemas: Schemas, request: Request) -> AsyncIter
 
 
 def _filter(
-    schemas: Schemas, request: Request, render: Callable[[Consumed, Schemas], T]
+    schemas: Schemas, request: Request, render: Callable[[ConsumedRecord, Schemas], T]
 ) -> View[T]:
     """Build a request's record filter, which is the same as in `tidings consume`."""
     text = request.query_params.get("filter", "")

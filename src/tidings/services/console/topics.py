@@ -19,11 +19,11 @@ from tidings.client.search import Search
 from tidings.client.topics import Place, TopicSummary
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
-from tidings.services.access import Access
-from tidings.services.console.cache import Fresh
+from tidings.services.connection_pool import ConnectionPool
+from tidings.services.console.cache import TimedCache
 from tidings.services.console.configs import explained, plain
 from tidings.services.console.responses import Json, body_of, number_of
-from tidings.services.visitors import ForEach
+from tidings.services.visitors import PerVisitor
 from tidings.topics.configs import TOPIC_CONFIGS
 
 COUNT_MAX = 100
@@ -70,14 +70,14 @@ class KnownTopics:
     """The topics that a visitor may see."""
 
     def __init__(self) -> None:
-        self.summaries = Fresh[Mapping[str, TopicSummary]]()
-        self.figures = Fresh[list[TopicFigures]]()
+        self.summaries = TimedCache[Mapping[str, TopicSummary]]()
+        self.figures = TimedCache[list[TopicFigures]]()
         self.counts = RecordCounts()
 
 
-def routes(access: Access) -> list[Route]:
+def routes(access: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
-    known = ForEach(KnownTopics)
+    known = PerVisitor(KnownTopics)
 
     async def listed(request: Request) -> Response:
         async with access.cluster() as cluster:

@@ -6,7 +6,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from tidings.client import transactions
-from tidings.services.access import Access
+from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.responses import Json
 
 COUNT_MAX = 200
@@ -15,7 +15,7 @@ COUNT_MAX = 200
 _OPEN = ("Ongoing", "PrepareCommit", "PrepareAbort")
 
 
-def routes(access: Access) -> list[Route]:
+def routes(access: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
 
     async def listed(_request: Request) -> Response:

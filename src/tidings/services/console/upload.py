@@ -28,10 +28,10 @@ from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.rows.formats import ROW_FORMATS, detect_format
 from tidings.inputs.rows.model import RowFile, RowOptions, read_delimiter, read_types
 from tidings.inputs.text import read_encoding
-from tidings.services.access import Access
+from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.content import PREVIEW_CHARACTERS
-from tidings.services.console.registered import Schemas
 from tidings.services.console.responses import Json, choice_of, failure, number_of
+from tidings.services.console.schema_decoding import Schemas
 
 UPLOADS_MAX = 2
 """The maximum number of uploads processed concurrently. Further uploads wait."""
@@ -44,7 +44,7 @@ PREVIEW_RECORDS = 3
 _WHOLE = "whole"
 
 
-def routes(access: Access) -> list[Route]:
+def routes(access: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
     schemas = Schemas()
     slots = asyncio.Semaphore(UPLOADS_MAX)

@@ -11,7 +11,7 @@ from tidings.client.acls import remove_acls
 from tidings.client.search import Search
 from tidings.protocol.security.acls import AclFilter
 from tidings.protocol.security.principal import user
-from tidings.services.access import Access
+from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.responses import Json, body_of, number_of
 
 COUNT_MAX = 200
@@ -25,7 +25,7 @@ class NewPassword(msgspec.Struct, forbid_unknown_fields=True):
     password: str
 
 
-def routes(access: Access) -> list[Route]:
+def routes(access: ConnectionPool) -> list[Route]:
     """Return the routes of this module. Paths omit user names, which may contain any character."""
 
     async def listed(request: Request) -> Response:

@@ -31,7 +31,7 @@ from tidings.ports import BlobStore, Clock
 from tidings.services.iceberg.format import TableFormat
 from tidings.services.iceberg.table import read_newest
 
-LOOK_INTERVAL_S = 600.0
+CHECK_INTERVAL_S = 600.0
 """The interval between cleanup rounds."""
 
 STEP_MS = 60 * 60 * 1000
@@ -65,7 +65,7 @@ class Cleaner:
         now_s = asyncio.get_running_loop().time()
         if now_s < self._next_s or not self._log.state.shared.size_of(RESERVED):
             return False
-        self._next_s = now_s + LOOK_INTERVAL_S
+        self._next_s = now_s + CHECK_INTERVAL_S
         self._rounds += 1
         is_for_all = self._rounds % STAND_IN_ROUNDS == 0
         for topic_id, reserved in self._reserved().items():

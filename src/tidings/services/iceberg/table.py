@@ -30,7 +30,7 @@ from tidings.errors import (
     UnknownTopicOrPartition,
 )
 from tidings.ports import BlobStore, Clock
-from tidings.services.iceberg.committed import Committed
+from tidings.services.iceberg.committed_records import Committed
 from tidings.services.iceberg.files import Files
 from tidings.services.iceberg.format import Addition, Change, Merger, TableFormat, TopicInfo
 from tidings.topics.configs import TABLE_REBUILD, TABLE_TYPES

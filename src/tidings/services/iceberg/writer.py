@@ -31,10 +31,10 @@ from tidings.topics.configs import (
     UNLIMITED,
 )
 
-LOOK_S = 0.2
+CHECK_INTERVAL_S = 0.2
 """The interval at which this broker checks tables for new records."""
 
-LOOK_FOR_TABLES_S = 1.0
+DISCOVERY_INTERVAL_S = 1.0
 """The polling interval while there are no tables."""
 
 STAND_IN_INTERVALS = 3
@@ -115,7 +115,7 @@ class Writer:
                     await self._look(topic)
                 await self._drop_old(tables)
                 await self._tidy(tables)
-                await asyncio.sleep(LOOK_S if tables else LOOK_FOR_TABLES_S)
+                await asyncio.sleep(CHECK_INTERVAL_S if tables else DISCOVERY_INTERVAL_S)
         finally:
             await self._format.close()
 

@@ -46,7 +46,7 @@ class Rights(NamedTuple):
     changes: bool = True
 
 
-class Answers(Protocol):
+class RequestHandler(Protocol):
     """A registry backend: `RegistryService`, or a client for another cluster's registry."""
 
     async def ask(self, request: Request, *, may_change: bool = True) -> Reply:
@@ -54,7 +54,7 @@ class Answers(Protocol):
 
 
 def registry_application(
-    find: Callable[[], Answers], rights_of: Callable[[Client], Rights] = lambda _: Rights()
+    find: Callable[[], RequestHandler], rights_of: Callable[[Client], Rights] = lambda _: Rights()
 ) -> ASGIApp:
     """Return the ASGI application for the registry that `find` returns."""
 
@@ -73,7 +73,9 @@ def _client_of(asked: HttpRequest) -> Client:
     return Client(host) if known is None else Client(host, user(known.name))
 
 
-async def _answer(find: Callable[[], Answers], asked: HttpRequest, rights: Rights) -> Response:
+async def _answer(
+    find: Callable[[], RequestHandler], asked: HttpRequest, rights: Rights
+) -> Response:
     try:
         kind = _kind(asked)
         request = await _read(asked, rights)

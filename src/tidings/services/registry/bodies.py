@@ -4,7 +4,7 @@ import msgspec
 from msgspec.structs import replace
 
 from tidings.data.schemas.catalog import context_of, within
-from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema
+from tidings.data.schemas.parsed_schema import InvalidSchema, ParsedSchema
 from tidings.data.schemas.topic_records import Reference, SchemaVersion
 from tidings.services.registry.requests import Refused
 from tidings.services.registry.state import ALL_CONTEXTS, Registry

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from tidings.data.schemas.parsed import InvalidSchema, ParsedSchema
+from tidings.data.schemas.parsed_schema import InvalidSchema, ParsedSchema
 from tidings.data.schemas.topic_records import CONFIG, SchemaVersion
 from tidings.services.registry.bodies import Body, check_new, parse, schema_of
 from tidings.services.registry.requests import Refused, Reply, Request, version_number

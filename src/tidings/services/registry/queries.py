@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from tidings import __version__
 from tidings.data.schemas.catalog import DEFAULT_CONTEXT, context_of, same
 from tidings.data.schemas.formats import FORMATS
-from tidings.data.schemas.parsed import InvalidSchema
+from tidings.data.schemas.parsed_schema import InvalidSchema
 from tidings.data.schemas.topic_records import SchemaVersion
 from tidings.services.registry.requests import VERSION_MAX, Refused, Reply, Request
 from tidings.services.registry.state import Registry, content, told

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from tidings.data.schemas.catalog import context_of, same
 from tidings.data.schemas.guids import guid_of
-from tidings.data.schemas.parsed import ParsedSchema
+from tidings.data.schemas.parsed_schema import ParsedSchema
 from tidings.data.schemas.topic_records import CONFIG, SCHEMA, Key, SchemaVersion
 from tidings.services.registry.bodies import LATEST, Body, check_name, check_new, parse, schema_of
 from tidings.services.registry.compatibility import compare

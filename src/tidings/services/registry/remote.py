@@ -21,7 +21,7 @@ from tidings.client.cluster import Cluster
 from tidings.client.schema_topic import SchemaTopic
 from tidings.client.security import OAUTHBEARER, OPEN, ClientSecurity
 from tidings.errors import Unavailable
-from tidings.services.registry.application import Answers, registry_application
+from tidings.services.registry.application import RequestHandler, registry_application
 from tidings.services.registry.requests import Refused, Reply, Request
 from tidings.services.registry.routes import handle
 from tidings.services.registry.state import Registry
@@ -39,7 +39,7 @@ RESPONSE_BYTES_MAX = 64 * 1024 * 1024
 
 def remote_registry(connect: Callable[[], Awaitable[Cluster]], url: str | None) -> ASGIApp:
     """Return a proxy for the registry at `url`, or else a read-only view of the schemas topic."""
-    registry: Answers = TopicRegistry(connect) if url is None else UrlRegistry(url)
+    registry: RequestHandler = TopicRegistry(connect) if url is None else UrlRegistry(url)
     return registry_application(lambda: registry)
 
 

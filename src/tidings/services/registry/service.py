@@ -27,7 +27,7 @@ from tidings.types import TopicPartition
 TRIES_MAX = 100
 """The maximum number of attempts when other brokers append first."""
 
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 """The timeout of a request."""
 
 RECORDS_AT_ONCE = 1000
@@ -81,10 +81,10 @@ class RegistryService:
             Indeterminate: Something may have been changed.
         """
         try:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 return await self._answer(request, may_change=may_change)
         except TimeoutError as error:
-            raise Indeterminate(f"the broker's log did not answer in {PATIENCE_S:g} s") from error
+            raise Indeterminate(f"the broker's log did not answer in {TIMEOUT_S:g} s") from error
 
     def close(self) -> None:
         """Shut down the worker thread once its pending work is done."""

@@ -12,7 +12,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from tidings.client.errors import BrokerRefused
 from tidings.errors import TidingsError
-from tidings.services.access import Access, Reach
+from tidings.services.connection_pool import ConnectionPool, Reach
 from tidings.services.rest_proxy import instances, positions, producer, records, topics
 from tidings.services.rest_proxy.consumers import Consumers
 from tidings.services.rest_proxy.messages import Failure, error_response
@@ -26,7 +26,7 @@ _FAILURES = (Failure, HTTPException, TidingsError, BrokerRefused, ExceptionGroup
 
 def proxy_application(reach: Reach, registry: ASGIApp | None, rng: Random) -> Starlette:
     """Return the proxy for the cluster that `reach` connects to, with its schema registry."""
-    access = Access(reach)
+    access = ConnectionPool(reach)
     consumers = Consumers(reach, rng)
     schemas = ProxySchemas(registry)
 

@@ -14,7 +14,7 @@ from tidings.client.errors import BrokerRefused
 from tidings.client.group_reader import EXPELLED, GroupReader, Poll
 from tidings.client.topics import Place
 from tidings.errors import TidingsError
-from tidings.services.access import Reach
+from tidings.services.connection_pool import Reach
 from tidings.services.rest_proxy.formats import Format
 from tidings.services.rest_proxy.messages import ALREADY_EXISTS, INSTANCE_NOT_FOUND, Failure
 from tidings.services.visitors import Visitor, visitor

@@ -16,7 +16,7 @@ from tidings.clock import SystemClock
 from tidings.errors import Indeterminate, Unavailable
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields
-from tidings.services.access import Access
+from tidings.services.connection_pool import ConnectionPool
 from tidings.services.rest_proxy.formats import NULL, SCHEMA_TYPES, Format, format_of, to_bytes
 from tidings.services.rest_proxy.messages import (
     KAFKA_ERROR,
@@ -55,7 +55,7 @@ class NewRecords(msgspec.Struct, forbid_unknown_fields=True):
     value_schema_id: int | None = None
 
 
-def routes(access: Access, schemas: ProxySchemas) -> list[Route]:
+def routes(access: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
     """Return the routes of this module."""
 
     async def produce(request: Request) -> Response:

@@ -16,7 +16,7 @@ from tidings.client.consumer import fetch
 from tidings.client.errors import BrokerRefused
 from tidings.client.group_reader import Poll, Read
 from tidings.errors import TidingsError
-from tidings.services.access import Access
+from tidings.services.connection_pool import ConnectionPool
 from tidings.services.rest_proxy.consumers import FETCH_WAIT_S, INSTANCE, Consumers
 from tidings.services.rest_proxy.formats import (
     SCHEMA_TYPES,
@@ -39,7 +39,7 @@ _RECORDS_PER_TURN = 200
 """The number of records to convert before yielding to the event loop."""
 
 
-def routes(access: Access, consumers: Consumers, schemas: ProxySchemas) -> list[Route]:
+def routes(access: ConnectionPool, consumers: Consumers, schemas: ProxySchemas) -> list[Route]:
     """Return the routes of this module."""
     handlers = _Handlers(access, consumers, schemas)
     return [
@@ -50,7 +50,7 @@ def routes(access: Access, consumers: Consumers, schemas: ProxySchemas) -> list[
 
 @dataclass(frozen=True, slots=True)
 class _Handlers:
-    access: Access
+    access: ConnectionPool
     consumers: Consumers
     schemas: ProxySchemas
 

@@ -6,7 +6,7 @@ from starlette.routing import Route
 
 from tidings.client import admin
 from tidings.client.topics import TopicSummary, all_configs, summaries
-from tidings.services.access import Access
+from tidings.services.connection_pool import ConnectionPool
 from tidings.services.rest_proxy.messages import (
     PARTITION_NOT_FOUND,
     TOPIC_NOT_FOUND,
@@ -16,7 +16,7 @@ from tidings.services.rest_proxy.messages import (
 from tidings.types import Json
 
 
-def routes(access: Access) -> list[Route]:
+def routes(access: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
 
     async def root(_request: Request) -> Response:

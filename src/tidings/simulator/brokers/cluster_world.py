@@ -1,8 +1,8 @@
 """A simulated cluster of brokers, with their stores and their network.
 
 The brokers run the production code from the listening socket to the stores, including
-`tidings.kafka.serve` and `tidings.kafka.cluster.joining`. Sockets, stores, time and randomness are
-simulated.
+`tidings.kafka.serve` and `tidings.kafka.cluster.joining`. Sockets, stores, time and randomness
+are simulated.
 """
 
 import asyncio
@@ -25,8 +25,8 @@ from tidings.simulator.brokers.process import Process, ProcessLoop
 from tidings.simulator.brokers.tcp import TcpNetwork
 from tidings.simulator.brokers.watched_order import WatchedOrderStore, WatchedSlots, Watches
 from tidings.simulator.cluster_plan import ClusterPlan
-from tidings.simulator.faults.tcp_weather import TcpWeather
-from tidings.simulator.nodes.life import Answer, Crash, Execute, Life
+from tidings.simulator.faults.tcp_fault_model import TcpFaultModel
+from tidings.simulator.nodes.incarnation import Answer, Crash, Execute, Incarnation
 from tidings.simulator.nodes.storage import MemoryStorage
 from tidings.simulator.trace import Trace
 from tidings.simulator.world import SimNode, World
@@ -42,7 +42,7 @@ TOPIC: Final = "log"
 """The topic that holds all records."""
 
 
-class BrokerLife(Life):
+class BrokerIncarnation(Incarnation):
     """One life of one broker."""
 
     def __init__(self, process: Process, number: int, world: "ClusterWorld", crash: Crash) -> None:
@@ -62,16 +62,16 @@ class BrokerLife(Life):
         self.vanishes = False
 
     def pause(self) -> None:
-        """See `Life`."""
+        """See `Incarnation`."""
         self.process.is_stopped = not self.is_over
 
     def resume(self) -> None:
-        """See `Life`."""
+        """See `Incarnation`."""
         if not self.is_over:
             self._loop.resume(self.process)
 
     def call_store(self, kind: str, execute: Execute, refuse: Answer | None = None) -> None:
-        """See `Life`. The store keeps working while the process is paused."""
+        """See `Incarnation`. The store keeps working while the process is paused."""
         begin = super().call_store
         self._loop.call_soon(begin, kind, execute, refuse, context=self._loop.outside)
 
@@ -79,7 +79,7 @@ class BrokerLife(Life):
 class SimBroker(SimNode):
     """A broker. Its host has the same name."""
 
-    life: BrokerLife | None
+    life: BrokerIncarnation | None
 
     @property
     def log(self) -> Log | None:
@@ -96,7 +96,7 @@ class ClusterWorld(World[SimBroker]):
     def __init__(self, plan: ClusterPlan, tasks: asyncio.TaskGroup, trace: Trace) -> None:
         loop = asyncio.get_running_loop()
         assert isinstance(loop, ProcessLoop), "it runs on a loop of processes"
-        weather = TcpWeather(plan, trace)
+        weather = TcpFaultModel(plan, trace)
         brokers = [SimBroker(f"b{number}") for number in range(plan.node_count)]
         super().__init__(plan, tasks, trace, weather, brokers)
         self.loop = loop
@@ -128,10 +128,10 @@ class ClusterWorld(World[SimBroker]):
 
     # Lives --------------------------------------------------------------------------------------
 
-    def _begin(self, node: SimBroker) -> BrokerLife:
+    def _begin(self, node: SimBroker) -> BrokerIncarnation:
         self.network.come_back(node.node_id)
         process = Process(node.node_id)
-        life = BrokerLife(process, node.life_count, self, self.crash_in_call)
+        life = BrokerIncarnation(process, node.life_count, self, self.crash_in_call)
         name = f"{node.node_id}/{life.number}"
         life.task = self.loop.create_task(
             self._live(node, life), name=name, context=process.context
@@ -139,7 +139,7 @@ class ClusterWorld(World[SimBroker]):
         self._tasks.create_task(self._watch(node, life), name=f"watch {name}")
         return life
 
-    async def _live(self, broker: SimBroker, life: BrokerLife) -> None:
+    async def _live(self, broker: SimBroker, life: BrokerIncarnation) -> None:
         """Run a broker, as `tidings.kafka.serve.serve` does."""
         plan = self.plan
         rng = Random(f"{plan.seed}/{broker.node_id}/{life.number}")
@@ -201,7 +201,7 @@ class ClusterWorld(World[SimBroker]):
             group_consumer_heartbeat_interval_ms=self.plan.session_ms // 3,
         )
 
-    async def _open(self, life: BrokerLife, runtime: Runtime) -> SharedStorage:
+    async def _open(self, life: BrokerIncarnation, runtime: Runtime) -> SharedStorage:
         """Open the stores; see `tidings.storage.shared.open_shared`."""
         order = WatchedOrderStore(
             self.storage.order, life, self.trace, process=life.process, watches=self.watches
@@ -210,7 +210,7 @@ class ClusterWorld(World[SimBroker]):
         identity = await read_or_make_identity(order, runtime.secret_rng)
         return SharedStorage(order, blobs, identity, self.plan.settings)
 
-    async def _watch(self, broker: SimBroker, life: BrokerLife) -> None:
+    async def _watch(self, broker: SimBroker, life: BrokerIncarnation) -> None:
         """Wait until a life ends, and restart the broker if it exited by itself."""
         ended = asyncio.Event()
         life.task.add_done_callback(lambda _: ended.set(), context=self.loop.outside)
@@ -226,7 +226,7 @@ class ClusterWorld(World[SimBroker]):
         self._end_life(broker, life)
         await self._restart(broker)
 
-    def _check_end(self, broker: SimBroker, life: BrokerLife, error: BaseException) -> None:
+    def _check_end(self, broker: SimBroker, life: BrokerIncarnation, error: BaseException) -> None:
         """Fail unless the broker exited because it could not reach its stores at startup."""
         is_known = all(isinstance(leaf, Unavailable | Indeterminate) for leaf in _leaves(error))
         if not is_known or life.has_joined:
@@ -240,8 +240,8 @@ class ClusterWorld(World[SimBroker]):
             broker.life.vanishes = True
         self.crash(broker)
 
-    def _end_life(self, node: SimBroker, life: Life) -> None:
-        assert isinstance(life, BrokerLife), "brokers have no other lives"
+    def _end_life(self, node: SimBroker, life: Incarnation) -> None:
+        assert isinstance(life, BrokerIncarnation), "brokers have no other lives"
         super()._end_life(node, life)
         life.process.is_over = True
         life.server = None

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from tidings.simulator.brokers.process import Process, ProcessLoop, ProtocolFactory, current_process
-from tidings.simulator.faults.tcp_weather import RETRANSMIT_S, TcpWeather
+from tidings.simulator.faults.tcp_fault_model import RETRANSMIT_S, TcpFaultModel
 from tidings.simulator.trace import Trace
 from tidings.simulator.world import Links
 
@@ -258,7 +258,7 @@ class TcpListening:
 class TcpNetwork(Links):
     """The simulated network, with all connections and listening sockets."""
 
-    def __init__(self, loop: ProcessLoop, weather: TcpWeather, trace: Trace) -> None:
+    def __init__(self, loop: ProcessLoop, weather: TcpFaultModel, trace: Trace) -> None:
         super().__init__()
         self.loop = loop
         self.weather = weather

@@ -14,11 +14,11 @@ from tidings.kafka.cluster.registrations import CELL as BROKERS_CELL
 from tidings.ports import Appended, AppendOutcome
 from tidings.simulator.brokers.process import Process, ProcessLoop
 from tidings.simulator.nodes.faulty_stores import FaultyOrderStore
-from tidings.simulator.nodes.life import Life
+from tidings.simulator.nodes.incarnation import Incarnation
 from tidings.simulator.nodes.storage import MemoryStorage
 from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
-from tidings.storage.shared import FollowedOrderStore, Heard
+from tidings.storage.shared import FollowedOrderStore, OnEntry
 from tidings.stores.memory import MemoryOrderStore
 from tidings.types import Slot
 
@@ -39,7 +39,7 @@ class Watches:
         self._trace = trace
         self._chances = {name: plan.chances.get(name, 0.0) for name in ("push-lost", "push-late")}
         # For each process: the life that decides whether notifications arrive, and its callback.
-        self._watching: dict[Process, tuple[Life, Notify]] = {}
+        self._watching: dict[Process, tuple[Incarnation, Notify]] = {}
         self._newest = Slot(0)
         # Processes whose heartbeats do not reach the store.
         self.unheard: dict[Process, None] = {}
@@ -53,7 +53,7 @@ class Watches:
         for process in list(self._blind):
             self.restart(process)
 
-    def begin(self, process: Process, life: Life, notify: Notify) -> None:
+    def begin(self, process: Process, life: Incarnation, notify: Notify) -> None:
         """Notify a process of slots from now on."""
         self._watching[process] = (life, notify)
 
@@ -124,7 +124,7 @@ class WatchedOrderStore(FaultyOrderStore):
     def __init__(
         self,
         inner: MemoryOrderStore,
-        life: Life,
+        life: Incarnation,
         trace: Trace,
         *,
         process: Process,
@@ -151,7 +151,7 @@ class WatchedOrderStore(FaultyOrderStore):
     def _is_unheard(self, name: str) -> bool:
         return name == BROKERS_CELL and self._process in self._watches.unheard
 
-    async def follow(self, heard: Heard) -> None:
+    async def follow(self, heard: OnEntry) -> None:
         """See `FollowedOrderStore`."""
         self._watches.begin(self._process, self._life, heard)
         try:

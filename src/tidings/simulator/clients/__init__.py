@@ -4,7 +4,7 @@
   writes its history.
 - `churn`, `group_churn`, `transaction_churn`, `conditional_churn`, `compaction_churn`,
   `loop_producer`, `steady_producers` and `eager_producer` use the rest of the engine's API.
-- `kafka_process`, `group_member`, `consumer_member`, `streams_member` and `queue_member` speak
+- `kafka_process`, `group_member`, `consumer_member`, `streams_member` and `share_member` speak
   Kafka's protocol through `kafka_caller`, with one request in flight.
 - `pipelining_producer` and `waiting_consumer` speak it through a `pipeline`.
 """

@@ -7,7 +7,7 @@ from tidings.challenge.workbench.operations import Operation
 from tidings.challenge.workbench.settings import CLIENT_TIMEOUT_S
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld, SimBroker
 from tidings.simulator.clients.clients import RETRY_S, Clients
-from tidings.simulator.clients.kafka_caller import KafkaCaller, NoAnswer
+from tidings.simulator.clients.kafka_caller import KafkaCaller, NoResponse
 from tidings.simulator.clients.kafka_process import KafkaProcess
 from tidings.simulator.clients.recording import RecordedClient
 
@@ -27,7 +27,7 @@ async def create_topic(world: ClusterWorld) -> None:
             response = await calls.ask(
                 world.node_ids[0], "create_topics", topics=[topic], timeout=5_000
             )
-        except NoAnswer:
+        except NoResponse:
             await asyncio.sleep(RETRY_S)
             continue
         if response.topics[0].error_code in (0, 36):

@@ -12,7 +12,7 @@ from kio.schema.errors import ErrorCode
 from tidings.protocol.wire.schema import Entity
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld
 from tidings.simulator.clients.group_member import GroupMember, GroupRequestError
-from tidings.simulator.clients.kafka_caller import NoAnswer
+from tidings.simulator.clients.kafka_caller import NoResponse
 from tidings.simulator.judges.group_judge import GroupJudge
 
 _JOINS: Final = 0
@@ -49,7 +49,7 @@ class ConsumerMember(GroupMember):
     async def _beat(self) -> None:
         try:
             response = await self._heartbeat()
-        except NoAnswer:
+        except NoResponse:
             self._coordinator = None
             self._sends_all_fields = self._sends_owned = True
             return

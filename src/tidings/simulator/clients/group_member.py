@@ -18,7 +18,7 @@ from tidings.core.membership.subscription import (
 )
 from tidings.protocol.wire.schema import Entity
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld
-from tidings.simulator.clients.kafka_caller import KafkaCaller, NoAnswer
+from tidings.simulator.clients.kafka_caller import KafkaCaller, NoResponse
 from tidings.simulator.clients.kafka_process import fetch
 from tidings.simulator.judges.group_judge import GroupJudge
 
@@ -80,7 +80,7 @@ class GroupMember:
             try:
                 await self._join()
                 await self._consume()
-            except NoAnswer:
+            except NoResponse:
                 self._coordinator = None
             except GroupRequestError as away:
                 self._world.trace.count(f"sent away: {away.code.name}")
@@ -199,7 +199,7 @@ class GroupMember:
             beats = tasks.create_task(self._beat_meanwhile())
             try:
                 fetched = await fetch(self._fetches, self._rng.choice(self._world.node_ids), wanted)
-            except NoAnswer:
+            except NoResponse:
                 fetched = {}
             finally:
                 beats.cancel()
@@ -210,19 +210,19 @@ class GroupMember:
             if self._positions.get(int(key)) == wanted[key]:
                 self._positions[int(key)] = pairs[-1][0] + 1
 
-    async def _beat_meanwhile(self) -> GroupRequestError | NoAnswer:
+    async def _beat_meanwhile(self) -> GroupRequestError | NoResponse:
         """Send heartbeats during a slow fetch; return the error that ends them."""
         while True:
             await asyncio.sleep(self._session_s / 3)
             try:
                 await self._beat()
-            except (GroupRequestError, NoAnswer) as error:
+            except (GroupRequestError, NoResponse) as error:
                 return error
 
     async def _beat(self) -> None:
         try:
             response = await self._ask("heartbeat", generation_id=self._generation)
-        except NoAnswer:
+        except NoResponse:
             self._coordinator = None
             return
         _check(ErrorCode(response.error_code))
@@ -256,7 +256,7 @@ class GroupMember:
                 generation_id_or_member_epoch=self._generation,
                 topics=[{"name": TOPIC, "partitions": partitions}],
             )
-        except NoAnswer as error:
+        except NoResponse as error:
             self._coordinator = None
             refused = ErrorCode.not_coordinator
             return ErrorCode.coordinator_not_available if error.was_sent else refused
@@ -274,7 +274,7 @@ async def observe(world: ClusterWorld, judge: GroupJudge, host: str) -> None:
     partitions = list(range(world.plan.partition_count))
     while True:
         await asyncio.sleep(rng.uniform(0, POLL_S))
-        with contextlib.suppress(NoAnswer, GroupRequestError):
+        with contextlib.suppress(NoResponse, GroupRequestError):
             await _committed_offsets(calls, judge, f"observer of {host}", host, partitions)
 
 

@@ -8,7 +8,7 @@ from tidings.protocol.wire.schema import Entity
 from tidings.simulator.brokers.cluster_world import CLIENT_PORT
 
 
-class NoAnswer(Exception):
+class NoResponse(Exception):
     """A request got no response.
 
     Attributes:
@@ -41,7 +41,7 @@ class KafkaCaller:
                 return await connection.ask(module, **values)
         except (TimeoutError, Unavailable) as error:
             self.disconnect(host)
-            raise NoAnswer(str(error) or "the request timed out", was_sent=was_sent) from error
+            raise NoResponse(str(error) or "the request timed out", was_sent=was_sent) from error
         except asyncio.CancelledError:
             self.disconnect(host)
             raise

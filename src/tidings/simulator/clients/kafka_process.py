@@ -15,7 +15,7 @@ from tidings.client.consumer import records_of
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, encode_batch
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld
-from tidings.simulator.clients.kafka_caller import KafkaCaller, NoAnswer
+from tidings.simulator.clients.kafka_caller import KafkaCaller, NoResponse
 from tidings.types import Json
 
 RETRY_S: Final = 0.1
@@ -39,7 +39,7 @@ NOT_DONE: Final = (
 )
 """Errors after which a record is certainly not stored."""
 
-PASSING: Final = (*NOT_DONE, ErrorCode.request_timed_out)
+RETRIABLE: Final = (*NOT_DONE, ErrorCode.request_timed_out)
 
 
 class _Failed(Exception):
@@ -107,7 +107,7 @@ class KafkaProcess:
             metadata = await self._calls.ask(
                 self._some_broker(), "metadata", topics=[{"name": TOPIC}]
             )
-        except NoAnswer:
+        except NoResponse:
             return
         hosts = {item.node_id: item.host for item in metadata.brokers}
         self._leaders = {
@@ -152,7 +152,7 @@ class KafkaProcess:
                     transactional_id=None,
                     transaction_timeout_ms=0,
                 )
-            except NoAnswer as error:
+            except NoResponse as error:
                 if asyncio.get_running_loop().time() > until_s:
                     raise _Failed(str(error), definite=True) from error
             else:
@@ -176,12 +176,12 @@ class KafkaProcess:
                     {"name": TOPIC, "partition_data": [{"index": int(key), "records": data}]}
                 ],
             )
-        except NoAnswer as error:
+        except NoResponse as error:
             raise _Failed(str(error), definite=not error.was_sent) from error
         [[produced]] = [topic.partition_responses for topic in response.responses]
         code = ErrorCode(produced.error_code)
         if code is not ErrorCode.none:
-            assert code in PASSING, f"{host} refused message {message} of {key}: {code.name}"
+            assert code in RETRIABLE, f"{host} refused message {message} of {key}: {code.name}"
             raise _Failed(code.name, definite=code in NOT_DONE)
         offset: int = produced.base_offset
         return offset
@@ -199,7 +199,7 @@ class KafkaProcess:
             return [["poll", {}]]
         try:
             records = await fetch(self._calls, self._some_broker(), self._offsets)
-        except NoAnswer as error:
+        except NoResponse as error:
             raise _Failed(str(error), definite=True) from error
         for key, pairs in records.items():
             self._offsets[key] = pairs[-1][0] + 1
@@ -237,10 +237,10 @@ async def fetch(
     for result in [result for response in reply.responses for result in response.partitions]:
         code = ErrorCode(result.error_code)
         if code is not ErrorCode.none:
-            assert code in PASSING, (
+            assert code in RETRIABLE, (
                 f"{host} refused to fetch partition {result.partition_index}: {code.name}"
             )
-            raise NoAnswer(code.name, was_sent=True)
+            raise NoResponse(code.name, was_sent=True)
         key = str(result.partition_index)
         pairs = [
             [record.offset, int(record.fields.value or b"")]

@@ -28,7 +28,7 @@ from tidings.errors import (
     UnknownTopicOrPartition,
 )
 from tidings.simulator.clients.eager_producer import commit_eagerly
-from tidings.simulator.nodes.life import Life
+from tidings.simulator.nodes.incarnation import Incarnation
 from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
 from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.types import TopicPartition
@@ -206,7 +206,7 @@ class SteadyProducer:
             comes_late.reach_stores()
             await asyncio.sleep(IDLE_S)
 
-    def _send_late_request(self, claim: InTransaction) -> Life | None:
+    def _send_late_request(self, claim: InTransaction) -> Incarnation | None:
         """Send a transaction's first request so that it arrives after the transaction has ended."""
         node = self._rng.choice(self._world.nodes)
         if node.life is not None and node.log is not None:

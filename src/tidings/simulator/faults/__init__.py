@@ -1,8 +1,9 @@
 """Fault injection for simulated clusters.
 
-- `nemesis` injects the plan's lasting faults. `weather` and `tcp_weather` delay and drop messages.
+- `nemesis` injects the plan's lasting faults. `fault_model` and `tcp_fault_model` delay and drop
+  messages.
 - `hardship` has faults that last until the nodes have made progress.
 - `sweep` fails each call of a run in turn.
-- `damage` makes a page unreadable, and `restored` rolls the order store back.
+- `damage` makes a page unreadable, and `rollback` rolls the order store back.
 - `copy_faults` fails the store calls of `tidings copy`, and kills it.
 """

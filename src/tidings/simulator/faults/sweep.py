@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import count
 
-from tidings.simulator.faults.weather import FAILING_CALL
+from tidings.simulator.faults.fault_model import FAILING_CALL
 from tidings.simulator.node_simulation import run_nodes
 from tidings.simulator.plan import FailingCall, Plan
 from tidings.simulator.simulation import Outcome, execute

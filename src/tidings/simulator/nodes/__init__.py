@@ -1,5 +1,5 @@
 """Simulated Maelstrom nodes.
 
-`node_world` creates them. `life` is one process of a node, from start to crash. `storage`,
+`node_world` creates them. `incarnation` is one process of a node, from start to crash. `storage`,
 `faulty_stores`, `watched_service` and `network` form its environment.
 """

@@ -18,7 +18,7 @@ from tidings.ports import (
     append_with_blobs,
     room_of,
 )
-from tidings.simulator.nodes.life import Answer, Life
+from tidings.simulator.nodes.incarnation import Answer, Incarnation
 from tidings.simulator.trace import Trace
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.types import Slot
@@ -44,7 +44,10 @@ class _Lost(Exception):
 
 
 async def _ask(
-    life: Life, kind: str, call: Callable[[], Coroutine[Any, Any, T]], lack: str = "order-away"
+    life: Incarnation,
+    kind: str,
+    call: Callable[[], Coroutine[Any, Any, T]],
+    lack: str = "order-away",
 ) -> T:
     if lack in life.lacks:
         await asyncio.sleep(REFUSAL_S)
@@ -80,7 +83,7 @@ def _time_out(response: asyncio.Future[T]) -> None:
 class FaultyOrderStore:
     """One node's view of the order store, with injected faults."""
 
-    def __init__(self, inner: MemoryOrderStore, life: Life, trace: Trace) -> None:
+    def __init__(self, inner: MemoryOrderStore, life: Incarnation, trace: Trace) -> None:
         self._inner = inner
         self._life = life
         self._trace = trace
@@ -170,10 +173,10 @@ class FaultyBlobStore:
     def __init__(
         self,
         inner: MemoryBlobStore,
-        life: Life,
+        life: Incarnation,
         trace: Trace,
         *,
-        owners: dict[str, Life],
+        owners: dict[str, Incarnation],
         damaged: Container[str],
     ) -> None:
         """Wrap the blob store for one life of a node.

@@ -11,8 +11,8 @@ from collections.abc import Callable
 import msgspec
 
 from tidings.challenge.workbench.network import Message
-from tidings.simulator.faults.weather import Weather
-from tidings.simulator.nodes.life import Answer, Life
+from tidings.simulator.faults.fault_model import FaultModel
+from tidings.simulator.nodes.incarnation import Answer, Incarnation
 from tidings.simulator.nodes.watched_service import WatchedService
 from tidings.simulator.trace import Trace
 from tidings.simulator.world import Links
@@ -26,15 +26,17 @@ _encode = msgspec.json.Encoder().encode
 class SimNetwork(Links):
     """Carries messages between the lives of nodes, services and clients."""
 
-    def __init__(self, services: dict[str, WatchedService], weather: Weather, trace: Trace) -> None:
+    def __init__(
+        self, services: dict[str, WatchedService], weather: FaultModel, trace: Trace
+    ) -> None:
         super().__init__()
         self._services = services
         self._weather = weather
         self._trace = trace
-        self._lives: dict[str, Life] = {}
+        self._lives: dict[str, Incarnation] = {}
         self._clients: dict[str, Callable[[Message], None] | None] = {}
 
-    def attach(self, life: Life) -> None:
+    def attach(self, life: Incarnation) -> None:
         """Deliver a node's messages to its new life from now on."""
         self._lives[life.node_id] = life
 
@@ -56,7 +58,7 @@ class SimNetwork(Links):
         line = _encode(message)
         asyncio.get_running_loop().call_soon(self._reach, life, line)
 
-    def _reach(self, life: Life, line: bytes) -> None:
+    def _reach(self, life: Incarnation, line: bytes) -> None:
         if life.is_over:
             self._trace.count("message-to-the-dead")
             return
@@ -64,7 +66,7 @@ class SimNetwork(Links):
 
     # Nodes --------------------------------------------------------------------------------------
 
-    def take_line(self, life: Life, line: bytes) -> None:
+    def take_line(self, life: Incarnation, line: bytes) -> None:
         """Route a line of output from a node."""
         if life.is_over:
             return
@@ -89,7 +91,7 @@ class SimNetwork(Links):
             self._weather.note_arrival(loop.time() + delay_s)
             loop.call_later(delay_s, self._arrive, source, receiver, line)
 
-    def _arrive(self, source: str, receiver: Life, line: bytes) -> None:
+    def _arrive(self, source: str, receiver: Incarnation, line: bytes) -> None:
         if (source, receiver.node_id) in self.cut:
             self._trace.count("message-cut-off")
         else:
@@ -97,7 +99,7 @@ class SimNetwork(Links):
 
     # Services -----------------------------------------------------------------------------------
 
-    def _call_service(self, life: Life, name: str, request: dict[str, Json]) -> None:
+    def _call_service(self, life: Incarnation, name: str, request: dict[str, Json]) -> None:
         service = self._services[name]
         is_append = name == "lin-kv" and request["type"] == "cas"
 

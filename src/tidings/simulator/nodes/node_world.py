@@ -33,10 +33,10 @@ from tidings.core.limits import TOPIC_ID_BYTES
 from tidings.engine.log import Log
 from tidings.errors import Corrupt
 from tidings.ports import BlobStore, OrderStore
-from tidings.simulator.faults.weather import Weather
+from tidings.simulator.faults.fault_model import FaultModel
 from tidings.simulator.judges.audit import Auditor
 from tidings.simulator.nodes.faulty_stores import FaultyOrderStore
-from tidings.simulator.nodes.life import Life
+from tidings.simulator.nodes.incarnation import Incarnation
 from tidings.simulator.nodes.network import SimNetwork
 from tidings.simulator.nodes.storage import JOURNAL, MemoryStorage, ServiceStorage, history_rng
 from tidings.simulator.plan import Plan
@@ -124,7 +124,7 @@ class NodeWorld(World[EngineNode]):
 
     def __init__(self, plan: Plan, tasks: asyncio.TaskGroup, trace: Trace) -> None:
         nodes = [EngineNode(f"n{number}") for number in range(plan.node_count)]
-        super().__init__(plan, tasks, trace, Weather(plan, trace), nodes)
+        super().__init__(plan, tasks, trace, FaultModel(plan, trace), nodes)
         self.memory = None if plan.on_services else MemoryStorage(plan)
         self.services = ServiceStorage(plan, trace)
         self.storage = self.memory or self.services
@@ -135,7 +135,7 @@ class NodeWorld(World[EngineNode]):
 
     # Lives --------------------------------------------------------------------------------------
 
-    def _begin(self, node: EngineNode) -> Life:
+    def _begin(self, node: EngineNode) -> Incarnation:
         life = self._new_life(node)
         rng = Random(f"{self.plan.seed}/{node.node_id}/{life.number}")
         life.node = Node(
@@ -152,14 +152,16 @@ class NodeWorld(World[EngineNode]):
         init = {"type": "init", "node_id": node_id, "node_ids": self.node_ids, "msg_id": 1}
         return msgspec.Raw(msgspec.json.encode(init))
 
-    async def _live(self, life: Life) -> None:
+    async def _live(self, life: Incarnation) -> None:
         try:
             await life.node.run()
         except asyncio.CancelledError:
             if not life.is_over:
                 raise
 
-    def _make_design(self, node: EngineNode, life: Life, network: Network, rng: Random) -> Design:
+    def _make_design(
+        self, node: EngineNode, life: Incarnation, network: Network, rng: Random
+    ) -> Design:
         if self.plan.design != "journal":
             return self._create(network, rng)
         order: OrderStore
@@ -194,7 +196,7 @@ class NodeWorld(World[EngineNode]):
         is_upgraded = asyncio.get_running_loop().time() >= self.plan.upgraded_after_s
         return NEWEST_LEVEL if is_upgraded else self.plan.former_level
 
-    def _end_life(self, node: EngineNode, life: Life) -> None:
+    def _end_life(self, node: EngineNode, life: Incarnation) -> None:
         super()._end_life(node, life)
         node.equip(None, None)
 

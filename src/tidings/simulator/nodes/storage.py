@@ -11,7 +11,7 @@ from tidings.errors import Unavailable
 from tidings.ports import AppendOutcome, Room, Trimmed
 from tidings.simulator.faults.copy_faults import MemoryStores
 from tidings.simulator.nodes.faulty_stores import FaultyBlobStore, at_once
-from tidings.simulator.nodes.life import Life
+from tidings.simulator.nodes.incarnation import Incarnation
 from tidings.simulator.nodes.watched_service import WatchedService
 from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
@@ -164,15 +164,15 @@ class MemoryStorage:
         self.blobs = _BoundedBlobs(self.disk)
         self.inline_bytes_max = plan.inline_bytes_max
         # See `FaultyBlobStore`.
-        self.owners: dict[str, Life] = {}
+        self.owners: dict[str, Incarnation] = {}
         # Blobs that cannot be read; see `tidings.simulator.faults.damage`.
         self.damaged: dict[str, None] = {}
 
-    def blobs_of(self, life: Life, trace: Trace) -> FaultyBlobStore:
+    def blobs_of(self, life: Incarnation, trace: Trace) -> FaultyBlobStore:
         """Return the fault-injecting blob store for one life of a node."""
         return FaultyBlobStore(self.blobs, life, trace, owners=self.owners, damaged=self.damaged)
 
-    def disown(self, life: Life) -> None:
+    def disown(self, life: Incarnation) -> None:
         """Record that a life skipped entries, so it will not learn the outcome of its blobs."""
         for name in [name for name, owner in self.owners.items() if owner is life]:
             del self.owners[name]

@@ -43,7 +43,7 @@ from tidings.stores.etcd.messages import (
     range_request,
     transaction,
 )
-from tidings.stores.etcd.watcher import Follower, Heard
+from tidings.stores.etcd.watcher import Follower, OnEntry
 from tidings.stores.steps import read_in_steps
 from tidings.types import Slot
 
@@ -280,7 +280,7 @@ class EtcdOrderStore:
 
     # Following ----------------------------------------------------------------------------------
 
-    async def follow(self, heard: Heard) -> None:
+    async def follow(self, heard: OnEntry) -> None:
         """Call `heard` for filled slots until cancelled; this only reduces read staleness.
 
         While a watch is open, every slot is reported with its entry. A new watch also reports the

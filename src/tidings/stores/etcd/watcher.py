@@ -35,7 +35,7 @@ CHECK_S = 5.0
 PAUSE_S = 0.5
 """The pause before a new watch."""
 
-Heard = Callable[[Slot, bytes | None], None]
+OnEntry = Callable[[Slot, bytes | None], None]
 """A callback for a filled slot, with its entry if that is known."""
 
 
@@ -43,7 +43,7 @@ class Follower:
     """Follows one journal."""
 
     def __init__(
-        self, client: EtcdClient, slots: str, heard: Heard, *, check_s: float = CHECK_S
+        self, client: EtcdClient, slots: str, heard: OnEntry, *, check_s: float = CHECK_S
     ) -> None:
         """Follow the keys with the prefix `slots`. Nothing happens until `run` is called."""
         self._check_s = check_s

@@ -1,6 +1,6 @@
 """The order store and the blob store in one PostgreSQL database (`postgres` extra).
 
-`opening` checks the server and opens both stores. An append (`order`) and a put (`blobs`) are one
+`bootstrap` checks the server and opens both stores. An append (`order`) and a put (`blobs`) are one
 SQL statement each; `connections` runs statements with deadlines and translates errors.
 
 - `servers` finds the primary among the servers that a URL names; `address` parses the URL.
@@ -8,7 +8,7 @@ SQL statement each; `connections` runs statements with deadlines and translates 
 """
 
 from tidings.stores.postgres.blobs import PostgresBlobStore
-from tidings.stores.postgres.opening import PostgresStores, open_postgres
+from tidings.stores.postgres.bootstrap import PostgresStores, open_postgres
 from tidings.stores.postgres.order import PostgresOrderStore
 
 __all__ = ["PostgresBlobStore", "PostgresOrderStore", "PostgresStores", "open_postgres"]

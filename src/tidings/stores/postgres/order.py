@@ -57,7 +57,7 @@ CHECK_S = 5.0
 PAUSE_S = 0.5
 """The pause before the follower reconnects."""
 
-Heard = Callable[[Slot, bytes | None], None]
+OnEntry = Callable[[Slot, bytes | None], None]
 """A callback for a filled slot, with its entry if that is known."""
 
 _FOLLOWS = """coalesce((
@@ -273,7 +273,7 @@ class PostgresOrderStore:
 
     # Following ----------------------------------------------------------------------------------
 
-    async def follow(self, heard: Heard) -> None:
+    async def follow(self, heard: OnEntry) -> None:
         """Call `heard` for filled slots until cancelled; this only reduces read staleness.
 
         After an outage, only the last slot is reported. Behind a pooler, which does not forward
@@ -289,7 +289,7 @@ class PostgresOrderStore:
                 logger.warning("PostgreSQL does not report new slots: %s", error)
             await asyncio.sleep(PAUSE_S)
 
-    async def _listen(self, heard: Heard) -> None:
+    async def _listen(self, heard: OnEntry) -> None:
         session = await self._connections.connect()
         connection = session.connection
         try:
@@ -309,7 +309,7 @@ class PostgresOrderStore:
         finally:
             connection.terminate()
 
-    def _listener(self, heard: Heard) -> Callable[..., None]:
+    def _listener(self, heard: OnEntry) -> Callable[..., None]:
         def take(_connection: object, _process: int, _channel: str, payload: object) -> None:
             slot, _, journal = str(payload).partition(" ")
             if journal == self._journal:
@@ -317,7 +317,7 @@ class PostgresOrderStore:
 
         return take
 
-    async def _tell_end(self, session: Session, heard: Heard) -> None:
+    async def _tell_end(self, session: Session, heard: OnEntry) -> None:
         """Check that the server responds, and report the last slot in case it was missed."""
         async with asyncio.timeout(CHECK_S):
             rows = await session.fetch(_END, self._journal)

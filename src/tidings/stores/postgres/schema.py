@@ -119,14 +119,14 @@ async def migrate(connection: Connection, journal: str) -> None:
     except asyncpg.InsufficientPrivilegeError as error:
         raise AccessDenied(
             f"PostgreSQL does not let this role use its tables ({error}). As an administrator, "
-            + (_GRANT_USE if is_made else _GRANT_MAKING).format(role=role)
+            + (_GRANT_USE if is_made else _GRANT_CREATE).format(role=role)
         ) from error
 
 
 _HAS_SCHEMA = "SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'tidings')"
 """Avoids `to_regnamespace`, which may miss a schema created during the wait for the lock."""
 
-_GRANT_MAKING = "CREATE SCHEMA tidings AUTHORIZATION {role}"
+_GRANT_CREATE = "CREATE SCHEMA tidings AUTHORIZATION {role}"
 _GRANT_USE = (
     "GRANT USAGE ON SCHEMA tidings TO {role};"
     " GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA tidings TO {role}."

@@ -19,11 +19,11 @@ import asyncio
 import random
 from collections.abc import Mapping, Sequence
 
+from tidings.challenge.node.append_only_list import AppendOnlyLists
 from tidings.challenge.node.committed_offsets import CommittedOffsets
 from tidings.challenge.node.concurrency import Backoff
 from tidings.challenge.node.design import Body, Network, Polled
 from tidings.challenge.node.group_commit import GroupCommit
-from tidings.challenge.node.growing_list import GrowingLists
 from tidings.challenge.node.layout import log_name
 from tidings.challenge.node.polls import poll_each
 from tidings.errors import TidingsError
@@ -38,7 +38,7 @@ class Naive:
 
     def __init__(self, network: Network, rng: random.Random) -> None:
         self._rng = rng
-        self._logs = GrowingLists(network, rng)
+        self._logs = AppendOnlyLists(network, rng)
         self._committed = CommittedOffsets(network, rng)
         self._sends = GroupCommit(self._append)
 

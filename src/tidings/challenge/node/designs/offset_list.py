@@ -29,11 +29,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import count
 
+from tidings.challenge.node.append_only_list import AppendOnlyLists
 from tidings.challenge.node.committed_offsets import CommittedOffsets
 from tidings.challenge.node.concurrency import Backoff
 from tidings.challenge.node.design import Body, Network, Polled
 from tidings.challenge.node.group_commit import GroupCommit
-from tidings.challenge.node.growing_list import GrowingLists
 from tidings.challenge.node.layout import offset_list_name
 from tidings.challenge.node.lru_cache import LruCache
 from tidings.challenge.node.polls import POLL_RECORDS_MAX, poll_each
@@ -58,7 +58,7 @@ class OffsetList:
 
     def __init__(self, network: Network, rng: random.Random) -> None:
         self._rng = rng
-        self._lists = GrowingLists(network, rng)
+        self._lists = AppendOnlyLists(network, rng)
         self._records = Records(network)
         self._committed = CommittedOffsets(network, rng)
         self._sends = GroupCommit(self._append)

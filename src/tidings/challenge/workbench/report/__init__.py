@@ -3,7 +3,7 @@
 `load` reads a run into a `record`, and `page` assembles the report. Most of it is rendered here as
 SVG; the browser draws only the message diagram. The size of every part is bounded.
 
-- `story` explains an anomaly, and `picture` draws it.
+- `story` explains an anomaly, and `diagram` draws it.
 - `charts` plots the values of `series` over time, and marks the `fault_periods`.
 - `offsets` plots the offsets of individual keys.
 - `messages` packs messages for the browser.

@@ -29,7 +29,7 @@ _BAR_LABELS: Final = 150
 
 
 @dataclass(frozen=True, slots=True)
-class Compared:
+class ComparedRun:
     """The data of a run that a comparison needs."""
 
     run_name: str
@@ -51,7 +51,7 @@ class Compared:
     faults: list[FaultPeriod]
 
 
-def summarize(run: RunRecord) -> Compared:
+def summarize(run: RunRecord) -> ComparedRun:
     """Extract the data of `run`. The charts omit the final polls."""
     end_s = run.settings["time_limit_s"] if run.settings else run.duration_s
     bins = cut(end_s)
@@ -65,7 +65,7 @@ def summarize(run: RunRecord) -> Compared:
     def quantile(kind: str, name: str) -> float:
         return kinds[kind].latencies_ms.get(name, 0.0) if kind in kinds else 0.0
 
-    return Compared(
+    return ComparedRun(
         run_name=run.name,
         valid=not run.reasons,
         reasons=", ".join(run.reasons),
@@ -84,7 +84,7 @@ def summarize(run: RunRecord) -> Compared:
     )
 
 
-HEADS: Final = (
+HEADINGS: Final = (
     "",
     "verdict",
     "ops/s",
@@ -97,7 +97,7 @@ HEADS: Final = (
 )
 
 
-def rows(compared: Sequence[Compared]) -> list[list[str]]:
+def rows(compared: Sequence[ComparedRun]) -> list[list[str]]:
     """Return the table, one row for each run."""
     return [
         [
@@ -115,10 +115,10 @@ def rows(compared: Sequence[Compared]) -> list[list[str]]:
     ]
 
 
-def table_lines(compared: Sequence[Compared]) -> Iterator[str]:
+def table_lines(compared: Sequence[ComparedRun]) -> Iterator[str]:
     """Return the table as plain lines."""
-    cells = [list(HEADS), *rows(compared)]
-    widths = [max(len(row[index]) for row in cells) for index in range(len(HEADS))]
+    cells = [list(HEADINGS), *rows(compared)]
+    widths = [max(len(row[index]) for row in cells) for index in range(len(HEADINGS))]
     for row in cells:
         first, *others = row
         padded = (cell.rjust(width) for cell, width in zip(others, widths[1:], strict=True))
@@ -128,12 +128,12 @@ def table_lines(compared: Sequence[Compared]) -> Iterator[str]:
             yield f"{run.run_name} is INVALID: {run.reasons}"
 
 
-def write_comparison(path: Path, compared: Sequence[Compared], seed: int) -> None:
+def write_comparison(path: Path, compared: Sequence[ComparedRun], seed: int) -> None:
     """Write the page to `path`, replacing any existing file."""
     path.write_text(render_comparison(compared, seed), encoding="utf-8")
 
 
-def render_comparison(compared: Sequence[Compared], seed: int) -> str:
+def render_comparison(compared: Sequence[ComparedRun], seed: int) -> str:
     """Return the page as HTML."""
     names = [run.run_name for run in compared]
     colors = {name: f"c{index % 8}" for index, name in enumerate(names)}
@@ -152,7 +152,7 @@ def render_comparison(compared: Sequence[Compared], seed: int) -> str:
         if not run.valid
     ]
     sections = [
-        tag("section", table(list(HEADS), rows(compared)), *invalid, id="table"),
+        tag("section", table(list(HEADINGS), rows(compared)), *invalid, id="table"),
         tag(
             "section",
             tag("h2", "Server messages per operation"),
@@ -164,7 +164,7 @@ def render_comparison(compared: Sequence[Compared], seed: int) -> str:
     return document(f"Compared: {', '.join(names)}", header, tag("nav", *links), *sections)
 
 
-def _over_time(compared: Sequence[Compared], colors: Mapping[str, str]) -> Markup:
+def _over_time(compared: Sequence[ComparedRun], colors: Mapping[str, str]) -> Markup:
     return join(
         tag("h3", "Median latency of sends"),
         _overlay(compared, colors, "ms", {run.run_name: run.send_ms for run in compared}),
@@ -174,7 +174,7 @@ def _over_time(compared: Sequence[Compared], colors: Mapping[str, str]) -> Marku
 
 
 def _overlay(
-    compared: Sequence[Compared],
+    compared: Sequence[ComparedRun],
     colors: Mapping[str, str],
     unit: str,
     series: Mapping[str, Sequence[Value]],

@@ -38,7 +38,7 @@ class Part(msgspec.Struct, kw_only=True):
     """None if it did not fit."""
 
 
-class Packed(msgspec.Struct, kw_only=True):
+class PackedMessages(msgspec.Struct, kw_only=True):
     """All messages of a run."""
 
     names: list[str]
@@ -48,7 +48,9 @@ class Packed(msgspec.Struct, kw_only=True):
     total: int
 
 
-def pack(messages: Sequence[LoggedMessage], windows_s: Sequence[tuple[float, float]]) -> Packed:
+def pack(
+    messages: Sequence[LoggedMessage], windows_s: Sequence[tuple[float, float]]
+) -> PackedMessages:
     """Pack messages for the report.
 
     Args:
@@ -76,7 +78,7 @@ def pack(messages: Sequence[LoggedMessage], windows_s: Sequence[tuple[float, flo
             parts[index].data = data
         else:
             break
-    return Packed(names=list(names), parts=parts, kept=kept, total=len(messages))
+    return PackedMessages(names=list(names), parts=parts, kept=kept, total=len(messages))
 
 
 def _by_importance(parts: Sequence[Part], windows_s: Sequence[tuple[float, float]]) -> list[int]:

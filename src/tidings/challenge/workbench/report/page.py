@@ -11,10 +11,10 @@ from tidings.challenge.checker.verdict import INSTANCES_MAX
 from tidings.challenge.workbench.figures import QUANTILES
 from tidings.challenge.workbench.message_log import LoggedMessage, read_messages
 from tidings.challenge.workbench.report.charts import latency_chart, lines_chart
+from tidings.challenge.workbench.report.diagram import picture
 from tidings.challenge.workbench.report.fault_periods import FaultPeriod, find_fault_periods
 from tidings.challenge.workbench.report.messages import message_rates, pack
 from tidings.challenge.workbench.report.offsets import offsets_section
-from tidings.challenge.workbench.report.picture import picture
 from tidings.challenge.workbench.report.record import RunRecord
 from tidings.challenge.workbench.report.series import Bins, cut, latencies, rates, worst_lags
 from tidings.challenge.workbench.report.story import STORIES_MAX, Story, StoryBuilder, meaning

@@ -5,8 +5,8 @@ import socket
 from typing import NamedTuple
 
 from tidings.cli.settings.kafka.properties import Properties, Property
-from tidings.cli.settings.listeners import EVERYWHERE
-from tidings.cli.settings.resolution import Given
+from tidings.cli.settings.listeners import WILDCARD_HOST
+from tidings.cli.settings.resolution import ResolvedValue
 from tidings.protocol.security.protocols import SecurityProtocol
 
 _ENDPOINT = re.compile(r"([\w-]+)://(.*):([0-9]{1,5})")
@@ -22,7 +22,7 @@ class Endpoint(NamedTuple):
 class Listeners(NamedTuple):
     """The client listeners, excluding KRaft controller listeners."""
 
-    settings: dict[str, Given]
+    settings: dict[str, ResolvedValue]
     protocols: dict[str, SecurityProtocol]
     """Keyed by listener name. Empty if the properties configure no listeners."""
     controllers: list[str]
@@ -54,7 +54,7 @@ def translate_listeners(properties: Properties) -> Listeners:
         )
     protocols = _protocols(properties, source, list(bound))
     listen = [
-        f"{_prefix(name, protocols[name])}{host or EVERYWHERE}:{port}"
+        f"{_prefix(name, protocols[name])}{host or WILDCARD_HOST}:{port}"
         for name, (host, port) in bound.items()
     ]
     advertise = []

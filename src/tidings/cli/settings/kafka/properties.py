@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import click
 
-from tidings.cli.settings.resolution import Given, key_of, read_text
+from tidings.cli.settings.resolution import ResolvedValue, key_of, read_text
 from tidings.errors import InvalidRequest
 from tidings.inputs.properties import read_properties
 
@@ -18,9 +18,9 @@ class Property(NamedTuple):
     source: str
     """Such as `KAFKA_LISTENERS` or `listeners in server.properties`."""
 
-    def as_setting(self, value: str | None = None) -> Given:
+    def as_setting(self, value: str | None = None) -> ResolvedValue:
         """Convert the property to a setting value, optionally substituting `value`."""
-        return Given(self.source, self.value if value is None else value)
+        return ResolvedValue(self.source, self.value if value is None else value)
 
     def items(self) -> list[str]:
         """Return the items of a comma-separated list."""

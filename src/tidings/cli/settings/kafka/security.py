@@ -12,7 +12,7 @@ import click
 from tidings.cli.settings.kafka.environment import JAAS_FILE
 from tidings.cli.settings.kafka.listeners import Listeners
 from tidings.cli.settings.kafka.properties import Properties, Property
-from tidings.cli.settings.resolution import OF_LISTENERS, Given, key_of, read_text
+from tidings.cli.settings.resolution import LISTENER_PREFIX, ResolvedValue, key_of, read_text
 from tidings.cli.settings.security import PER_LISTENER
 from tidings.errors import InvalidRequest
 from tidings.protocol.security.jaas import LoginModule, read_login_modules
@@ -57,7 +57,9 @@ _HONORED_VALUES = {
 """Values that match the built-in behavior of Tidings, keyed by property name suffix."""
 
 
-def translate_tls_and_sasl(properties: Properties, listeners: Listeners) -> dict[str, Given]:
+def translate_tls_and_sasl(
+    properties: Properties, listeners: Listeners
+) -> dict[str, ResolvedValue]:
     """Consume the broker-wide and per-listener properties that have a setting of the same name."""
     settings = {}
     scopes = {"": list(listeners.protocols.values())}
@@ -76,7 +78,7 @@ def translate_tls_and_sasl(properties: Properties, listeners: Listeners) -> dict
 
 
 def _scope(listener: str) -> str:
-    return f"{OF_LISTENERS}{key_of(listener)}_"
+    return f"{LISTENER_PREFIX}{key_of(listener)}_"
 
 
 def _applies(key: str, protocols: list[SecurityProtocol]) -> bool:
@@ -86,7 +88,7 @@ def _applies(key: str, protocols: list[SecurityProtocol]) -> bool:
     return any(protocol.has_login for protocol in protocols)
 
 
-def translate_acls(properties: Properties) -> dict[str, Given]:
+def translate_acls(properties: Properties) -> dict[str, ResolvedValue]:
     """Consume the authorizer properties. As in Kafka, they have no effect without an authorizer.
 
     Raises:

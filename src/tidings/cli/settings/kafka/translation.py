@@ -10,7 +10,7 @@ from tidings.cli.settings.kafka.security import (
     translate_tls_and_sasl,
     translate_users,
 )
-from tidings.cli.settings.resolution import Given
+from tidings.cli.settings.resolution import ResolvedValue
 from tidings.cli.settings.serve import FIELDS
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, TOPIC_CONFIG_OF, Unit
 from tidings.topics.config_type import InvalidConfig
@@ -29,7 +29,7 @@ _COARSER_UNITS = {
 class Translation:
     """The result of translating a set of properties."""
 
-    settings: dict[str, Given]
+    settings: dict[str, ResolvedValue]
     """Keyed by Tidings setting key."""
     users: dict[str, str]
     """Passwords by user name."""
@@ -78,7 +78,7 @@ def _convert_units(properties: Properties) -> None:
                 properties.add(name, str(milliseconds), value.source)
 
 
-def _broker_configs(properties: Properties) -> dict[str, Given]:
+def _broker_configs(properties: Properties) -> dict[str, ResolvedValue]:
     keys = {field: key for key, field in FIELDS.items()}
     settings = {}
     for name, config in BROKER_CONFIGS.items():
@@ -88,7 +88,7 @@ def _broker_configs(properties: Properties) -> dict[str, Given]:
     return settings
 
 
-def _topic_defaults(properties: Properties) -> dict[str, Given]:
+def _topic_defaults(properties: Properties) -> dict[str, ResolvedValue]:
     pairs, sources = [], []
     for name, topic_config in TOPIC_CONFIG_OF.items():
         if value := properties.take(name):
@@ -97,7 +97,7 @@ def _topic_defaults(properties: Properties) -> dict[str, Given]:
             except InvalidConfig as error:
                 raise value.error(f"{error}.") from error
             sources.append(value.source)
-    return {"topic_defaults": Given(", ".join(sources), ";".join(pairs))} if pairs else {}
+    return {"topic_defaults": ResolvedValue(", ".join(sources), ";".join(pairs))} if pairs else {}
 
 
 def _cluster_hint(properties: Properties) -> Property | None:

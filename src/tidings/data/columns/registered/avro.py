@@ -1,4 +1,4 @@
-"""Reads many Avro values of one schema at once, with the types that `declared` gives them."""
+"""Reads many Avro values of one schema at once, with their declared column types."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -17,7 +17,7 @@ from tidings.data.columns.registered.cursors import (
 )
 from tidings.data.schemas.avro import AvroSchema
 from tidings.data.schemas.avro_types import AvroType
-from tidings.data.schemas.parsed import ParsedSchema
+from tidings.data.schemas.parsed_schema import ParsedSchema
 from tidings.inputs.type_hints import DEPTH_MAX
 
 _TIMES: dict[str, tuple[int, pa.DataType, int, int]] = {

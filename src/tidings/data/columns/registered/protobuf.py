@@ -1,4 +1,4 @@
-"""Reads many Protobuf messages of one type at once, with the types that `declared` gives them.
+"""Reads many Protobuf messages of one type at once, with their declared column types.
 
 Libraries write fields in field number order. A message with a different order, or with unknown
 fields, raises `Irregular`.
@@ -20,7 +20,7 @@ from tidings.data.columns.registered.cursors import (
     spread,
     unfolded,
 )
-from tidings.data.schemas.parsed import ParsedSchema
+from tidings.data.schemas.parsed_schema import ParsedSchema
 from tidings.data.schemas.protobuf import ProtobufSchema
 from tidings.data.schemas.varints import read_indexes
 from tidings.inputs.type_hints import DEPTH_MAX

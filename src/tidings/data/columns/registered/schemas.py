@@ -12,7 +12,7 @@ from tidings import extras
 from tidings.data.columns.inference import Profile
 from tidings.data.columns.json_records import parse_json
 from tidings.data.columns.registered.cursors import Read
-from tidings.data.columns.registered.declared import Declaration
+from tidings.data.columns.registered.declared_types import Declaration
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.decoding import Decoder
 from tidings.data.schemas.topic_records import SchemaVersion

@@ -42,7 +42,7 @@ class Refused(Exception):
     """The peer violates the protocol or belongs to another cluster; the message has the reason."""
 
 
-class Knocked(Exception):
+class Probed(Exception):
     """The client closed the connection without sending anything, as health checks do."""
 
 
@@ -129,10 +129,10 @@ async def accept(
     except IncompleteReadError as error:
         if error.partial:
             raise
-        raise Knocked from None
+        raise Probed from None
     except ConnectionResetError:
         # This is how a load balancer's health check ends.
-        raise Knocked from None
+        raise Probed from None
     hello = _check_hello(theirs, identity)
     if not dials(hello.node_id, identity.node_id):
         raise Refused(f"{identity.node_id} does not expect a connection from {hello.node_id}")

@@ -22,7 +22,7 @@ from tidings.kafka.cluster.peers.encryption import Encryption, encrypt
 from tidings.kafka.cluster.peers.handshake import (
     Identity,
     Keys,
-    Knocked,
+    Probed,
     Refused,
     Role,
     accept,
@@ -254,7 +254,7 @@ class TcpPeers:
                     own, identity = self._presented()
                     name, keys = await accept(reader, writer, identity, self._rng)
                     await self._encrypt(writer, Role.ACCEPTOR, own, keys)
-            except Knocked:
+            except Probed:
                 return
             except _BROKEN as error:
                 self._complain(writer, error)

@@ -14,12 +14,12 @@ from tidings.client.topic_source import ClusterSource
 from tidings.data.sql.messages import Done, Progress, QueryRequest
 from tidings.data.sql.query_process import Queries
 from tidings.errors import InvalidRequest
-from tidings.services.access import Access
+from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.responses import FAILURES, Json, failure
 from tidings.web.guard import OWN_PAGE_HEADER
 
 
-def routes(access: Access, queries: Queries) -> list[Route]:
+def routes(access: ConnectionPool, queries: Queries) -> list[Route]:
     """Return the routes of this module. The caller must close `queries` on shutdown."""
 
     async def topics(_request: Request) -> Response:

@@ -4,8 +4,8 @@ Converting records in a thread would delay the broker's clients. `process` is th
 `client` is the broker side, and `messages` defines their protocol. The child has no persistent
 state, so it can be replaced at any time.
 
-- `appending` adds records, which `rows` extracts from stored batches and `tidings.data.columns`
-  converts. `rebuilding` rewrites all rows with new types, and `upkeep` merges and drops files.
+- `append` adds records, which `rows` extracts from stored batches and `tidings.data.columns`
+  converts. `rebuild` rewrites all rows with new types, and `upkeep` merges and drops files.
 - `types` maps column types to Iceberg schemas, and `data_files` writes Parquet.
 - `snapshots` commits files to `manifests` and `metadata`, which `table_io` holds in memory.
 """

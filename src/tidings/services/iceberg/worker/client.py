@@ -12,7 +12,7 @@ from tidings.data.schemas.topic_records import TOPIC as SCHEMAS
 from tidings.engine.log import Log
 from tidings.errors import Unavailable
 from tidings.ports import Clock
-from tidings.services.iceberg.committed import Committed
+from tidings.services.iceberg.committed_records import Committed
 from tidings.services.iceberg.format import (
     Addition,
     Change,

@@ -19,8 +19,8 @@ from tidings.errors import Unavailable
 from tidings.services.iceberg.addresses import Addresses
 from tidings.services.iceberg.format import StoredBatch
 from tidings.services.iceberg.worker import messages
-from tidings.services.iceberg.worker.appending import Addition
-from tidings.services.iceberg.worker.rebuilding import Rebuild
+from tidings.services.iceberg.worker.append import Addition
+from tidings.services.iceberg.worker.rebuild import Rebuild
 from tidings.services.iceberg.worker.rows import rows_of
 from tidings.services.iceberg.worker.table_io import Store
 from tidings.services.iceberg.worker.upkeep import Merger, files_of, without_old

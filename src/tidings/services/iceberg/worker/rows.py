@@ -14,7 +14,7 @@ OFFSET_END = 2**63 - 1
 logger = logging.getLogger(__name__)
 
 
-class _Taking(Iterator[Stored]):
+class _Extraction(Iterator[Stored]):
     """Yields the batches that have records, and counts all batches."""
 
     def __init__(self, batches: Sequence[StoredBatch]) -> None:
@@ -38,7 +38,7 @@ def rows_of(batches: Sequence[StoredBatch]) -> Iterator[tuple[int, pa.RecordBatc
     """
     done = 0
     while done < len(batches):
-        taking, yielded = _Taking(batches[done:]), 0
+        taking, yielded = _Extraction(batches[done:]), 0
         spans = _spans(batches[done:])
         try:
             for rows in record_batches(taking, spans):

@@ -8,7 +8,7 @@ from random import Random, SystemRandom
 
 import msgspec
 import pytest
-from strangers import channel_to, connected_to, read_to_the_end, relay
+from rogue_peers import channel_to, connected_to, read_to_the_end, relay
 from tcp_nodes import CLUSTER, SECRET, Node, introduce, run_real, running, until
 
 from tidings.errors import InvalidRequest

@@ -3,8 +3,8 @@
 from typing import NamedTuple
 
 from tidings import extras
+from tidings.client.authorized_operations import may_read
 from tidings.client.cluster import Cluster
-from tidings.client.rights import may_read
 from tidings.client.schemas import RegisteredSchemas
 from tidings.data.schemas.topic_records import TOPIC, SchemaVersion
 from tidings.errors import InvalidRequest

@@ -15,10 +15,10 @@ from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import Headers, RecordFields, encode_batch
 from tidings.services.iceberg.addresses import BROKER_ONLY, Addresses, name_in
 from tidings.services.iceberg.format import Names, StoredBatch, TopicInfo
-from tidings.services.iceberg.worker.appending import Addition
+from tidings.services.iceberg.worker.append import Addition
 from tidings.services.iceberg.worker.data_files import read_rows
 from tidings.services.iceberg.worker.metadata import Metadata
-from tidings.services.iceberg.worker.rebuilding import Rebuild
+from tidings.services.iceberg.worker.rebuild import Rebuild
 from tidings.services.iceberg.worker.snapshots import data_files
 from tidings.services.iceberg.worker.table_io import Store
 from tidings.services.iceberg.worker.upkeep import Merger, files_of, without_old

@@ -12,7 +12,7 @@ import pytest
 from tidings.challenge.checker.history import Event
 from tidings.challenge.checker.kafka import check
 from tidings.challenge.workbench.summary import reasons
-from tidings.cli.copied_options import name_nodes
+from tidings.cli.maelstrom_options import name_nodes
 
 MEMORY_LOG = Path(__file__).parent / "nodes" / "memory_log.py"
 CLI = (sys.executable, "-m", "tidings")

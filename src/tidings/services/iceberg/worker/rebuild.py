@@ -14,9 +14,9 @@ from pyiceberg.manifest import DataFile
 from pyiceberg.schema import Schema
 
 from tidings.data.columns.batches import HEADERS
+from tidings.data.columns.coercion import to_json
 from tidings.data.columns.column import Column, Decoded, Target, schema_headers
 from tidings.data.columns.converter import RAW_COLUMNS, Converter
-from tidings.data.columns.fitting import to_json
 from tidings.data.columns.json_records import parse_json
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.columns.types import (
@@ -34,7 +34,7 @@ from tidings.data.columns.types import (
 )
 from tidings.services.iceberg.addresses import name_in
 from tidings.services.iceberg.format import Change, Names, TopicInfo
-from tidings.services.iceberg.worker.appending import FileWriter
+from tidings.services.iceberg.worker.append import FileWriter
 from tidings.services.iceberg.worker.data_files import read_rows
 from tidings.services.iceberg.worker.metadata import Metadata
 from tidings.services.iceberg.worker.snapshots import Snapshot, change_of, data_files

@@ -21,10 +21,10 @@ from tidings.engine.log import Log
 from tidings.errors import Corrupt, TidingsError
 from tidings.ports import Appended, AppendOutcome, BlobsLost, append_after
 from tidings.simulator.clients.recording import within
-from tidings.simulator.faults.weather import Weather
+from tidings.simulator.faults.fault_model import FaultModel
 from tidings.simulator.judges.backup_judge import BackupJudge
 from tidings.simulator.nodes.faulty_stores import FaultyOrderStore
-from tidings.simulator.nodes.life import Life
+from tidings.simulator.nodes.incarnation import Incarnation
 from tidings.simulator.nodes.storage import MemoryStorage
 from tidings.simulator.plan import Plan, draw_nodes
 from tidings.simulator.simulation import Outcome
@@ -129,7 +129,7 @@ class _Node:
         self.node_ids = [f"n{number}" for number in range(world.plan.node_count)]
         self.life_count = 0
         self.log: Log | None = None
-        self.life: Life | None = None
+        self.life: Incarnation | None = None
         # The entries that this life has folded, as in `_Slots.marks`.
         self.folded: dict[Slot, bytes] = {}
         self._world = world
@@ -161,7 +161,7 @@ class _Node:
         world = self._world
         while True:
             self.life_count += 1
-            life = Life(
+            life = Incarnation(
                 self.node_id,
                 self.life_count,
                 weather=world.weather,
@@ -196,7 +196,7 @@ class _World:
     def __init__(self, plan: Plan, trace: Trace) -> None:
         self.plan = plan
         self.trace = trace
-        self.weather = Weather(plan, trace)
+        self.weather = FaultModel(plan, trace)
         self.storage = MemoryStorage(plan)
         self.slots = _Slots(self.storage)
         self.page_format = PageFormat(plan.page_slots, 2**31, 2**31, has_segments=plan.trims)

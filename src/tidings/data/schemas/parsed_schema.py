@@ -72,7 +72,7 @@ class ParsedSchema(Protocol):
         """
 
 
-class FarTime:
+class OutOfRangeTime:
     """A date or time outside Python's range, such as one after the year 9999."""
 
     __slots__ = ("count",)

@@ -6,7 +6,7 @@ import unicodedata
 
 import pytest
 
-from tidings.inputs.visible import visible, visible_json
+from tidings.inputs.escaping import visible, visible_json
 
 
 @pytest.mark.parametrize(

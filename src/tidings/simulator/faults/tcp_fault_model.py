@@ -3,7 +3,7 @@
 from random import Random
 from typing import Final
 
-from tidings.simulator.faults.weather import Weather
+from tidings.simulator.faults.fault_model import FaultModel
 from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
 
@@ -14,7 +14,7 @@ SPLIT_SHARE: Final = 0.1
 """The fraction of writes that arrive in two pieces."""
 
 
-class TcpWeather(Weather):
+class TcpFaultModel(FaultModel):
     """Draws the delays, splits and resets of TCP segments."""
 
     def __init__(self, plan: Plan, trace: Trace) -> None:

@@ -12,9 +12,9 @@ from tidings.core.pages import IN_SEGMENTS, PageFormat
 from tidings.engine.log import Log
 from tidings.kafka.broker import Broker
 from tidings.kafka.settings import BrokerSettings
-from tidings.simulator.faults.weather import Weather
+from tidings.simulator.faults.fault_model import FaultModel
 from tidings.simulator.nodes.faulty_stores import FaultyOrderStore
-from tidings.simulator.nodes.life import Life
+from tidings.simulator.nodes.incarnation import Incarnation
 from tidings.simulator.nodes.storage import MemoryStorage
 from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
@@ -23,7 +23,7 @@ from tidings.simulator.world import Links, SimNode, World
 T = TypeVar("T")
 
 
-class NoAnswer(Exception):
+class NoResponse(Exception):
     """The broker was killed before it answered, or is down."""
 
 
@@ -38,7 +38,7 @@ class _NoPeers:
         raise AssertionError(f"a lone broker sent {message!r} to {node_id}")
 
 
-class LoneBroker(SimNode):
+class SingleBroker(SimNode):
     """The broker, across restarts."""
 
     broker: Broker
@@ -52,19 +52,19 @@ class LoneBroker(SimNode):
         return None if self.life is None else self.broker.log
 
 
-class LoneWorld(World[LoneBroker]):
+class SingleBrokerWorld(World[SingleBroker]):
     """One broker, and its stores."""
 
     def __init__(
         self, plan: Plan, tasks: asyncio.TaskGroup, trace: Trace, settings: BrokerSettings
     ) -> None:
-        super().__init__(plan, tasks, trace, Weather(plan, trace), [LoneBroker("n0")])
+        super().__init__(plan, tasks, trace, FaultModel(plan, trace), [SingleBroker("n0")])
         self.network = Links()
         self.storage: MemoryStorage = MemoryStorage(plan)
         self._settings = settings
 
     @property
-    def node(self) -> LoneBroker:
+    def node(self) -> SingleBroker:
         """The broker, across restarts."""
         return self.nodes[0]
 
@@ -73,7 +73,7 @@ class LoneWorld(World[LoneBroker]):
         """See `World`."""
         return IN_SEGMENTS
 
-    def _begin(self, node: LoneBroker) -> Life:
+    def _begin(self, node: SingleBroker) -> Incarnation:
         life = self._new_life(node)
         log = Log(
             FaultyOrderStore(self.storage.order, life, self.trace),
@@ -89,12 +89,12 @@ class LoneWorld(World[LoneBroker]):
         life.task = self._tasks.create_task(self._live(node))
         return life
 
-    async def _live(self, node: LoneBroker) -> None:
+    async def _live(self, node: SingleBroker) -> None:
         async with asyncio.TaskGroup() as node.tasks:
             node.tasks.create_task(node.broker.log.run())
             node.tasks.create_task(node.broker.run())
 
-    def _end_life(self, node: LoneBroker, life: Life) -> None:
+    def _end_life(self, node: SingleBroker, life: Incarnation) -> None:
         super()._end_life(node, life)
         node.tasks = None
 
@@ -105,7 +105,7 @@ class LoneWorld(World[LoneBroker]):
             NoAnswer: The outcome is unknown.
         """
         if self.node.tasks is None:
-            raise NoAnswer
+            raise NoResponse
 
         async def execute(broker: Broker) -> T:
             await broker.log.wait_until_recovered()
@@ -116,5 +116,5 @@ class LoneWorld(World[LoneBroker]):
         task.add_done_callback(lambda _: ended.set())
         await ended.wait()
         if task.cancelled():
-            raise NoAnswer
+            raise NoResponse
         return task.result()

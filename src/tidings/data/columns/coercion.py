@@ -24,7 +24,7 @@ from tidings.data.columns.json_records import (
     parse_json,
 )
 from tidings.data.columns.types import EXACT_MAX, LONG_MAX, List, Map, Scalar, Struct, Type
-from tidings.data.schemas.parsed import RoundedTime
+from tidings.data.schemas.parsed_schema import RoundedTime
 
 Fit = Callable[[Any], Any]
 """Converts a non-null value to the form that `pyarrow.array` expects."""
@@ -32,7 +32,7 @@ Fit = Callable[[Any], Any]
 _NANOSECONDS = re.compile(r"[.,][0-9]{6}0*[1-9]")
 
 
-class Misfit(Exception):
+class TypeMismatch(Exception):
     """A value cannot be represented exactly in the target type."""
 
     def __init__(self, substitute: object = None) -> None:
@@ -68,7 +68,7 @@ class Fitter:
     def _scalar(self, convert: Fit, path: str, value: object) -> object:
         try:
             return convert(value)
-        except Misfit as misfit:
+        except TypeMismatch as misfit:
             self.misfits.append(path)
             return misfit.substitute
 
@@ -109,13 +109,13 @@ class Fitter:
 
 def _exactly(kind: type | None, value: object) -> object:
     if type(value) is not kind:
-        raise Misfit
+        raise TypeMismatch
     return value
 
 
 def _empty(value: object) -> str:
     if type(value) is not dict or any(item is not None for item in value.values()):
-        raise Misfit
+        raise TypeMismatch
     return "{}"
 
 
@@ -124,7 +124,7 @@ def _long(value: object) -> int:
         return value
     if isinstance(value, float | Decimal) and -EXACT_MAX <= value <= EXACT_MAX and not value % 1:
         return int(value)
-    raise Misfit
+    raise TypeMismatch
 
 
 def _double(value: object) -> float:
@@ -133,27 +133,27 @@ def _double(value: object) -> float:
     if type(value) is int and -EXACT_MAX <= value <= EXACT_MAX:
         return float(value)
     if type(value) is not int and not isinstance(value, Decimal):
-        raise Misfit
+        raise TypeMismatch
     exact = Decimal(value)
     number = float(exact)
     if not math.isfinite(number):
-        raise Misfit
+        raise TypeMismatch
     is_printed_double = type(value) is LongNumber and len(exact.as_tuple().digits) <= DOUBLE_DIGITS
     if is_printed_double or exact == Decimal(number if type(value) is int else repr(number)):
         return number
-    raise Misfit(number)
+    raise TypeMismatch(number)
 
 
 def _decimal(unit: Decimal, context: Context, value: object) -> Decimal:
     if isinstance(value, bool) or not isinstance(value, int | float | str | Decimal):
-        raise Misfit
+        raise TypeMismatch
     try:
         number = Decimal(repr(value) if isinstance(value, float) else value)
         number = number.quantize(unit, context=context)
     except (ArithmeticError, ValueError):
-        raise Misfit from None
+        raise TypeMismatch from None
     if not number.is_finite():
-        raise Misfit
+        raise TypeMismatch
     return number
 
 
@@ -161,18 +161,18 @@ def _date(value: object) -> object:
     try:
         return date.fromisoformat(value) if isinstance(value, str) else _exactly(date, value)
     except ValueError:
-        raise Misfit from None
+        raise TypeMismatch from None
 
 
 def _timestamp(value: object, *, has_zone: bool) -> datetime:
     try:
         moment = datetime.fromisoformat(value) if isinstance(value, str) else value
     except ValueError:
-        raise Misfit from None
+        raise TypeMismatch from None
     if not isinstance(moment, datetime) or (moment.tzinfo is not None) != has_zone:
-        raise Misfit
+        raise TypeMismatch
     if isinstance(moment, RoundedTime) or (isinstance(value, str) and _NANOSECONDS.search(value)):
-        raise Misfit(moment)
+        raise TypeMismatch(moment)
     return moment
 
 
@@ -181,7 +181,7 @@ def _string(value: object) -> str:
         return value
     text = _text(value)
     if not isinstance(value, str | UUID):
-        raise Misfit(text)
+        raise TypeMismatch(text)
     return text
 
 
@@ -192,7 +192,7 @@ def _json(value: object) -> str:
             parse_json(text)
         except ValueError:
             return text
-        raise Misfit(text)
+        raise TypeMismatch(text)
     return text
 
 
@@ -200,7 +200,7 @@ def _text(value: object) -> str:
     """Return a string unchanged, a decimal or a time without quotes, and anything else in JSON."""
     if isinstance(value, str):
         if not is_unicode(value):
-            raise Misfit(value.encode("utf-16", "surrogatepass").decode("utf-16", "replace"))
+            raise TypeMismatch(value.encode("utf-16", "surrogatepass").decode("utf-16", "replace"))
         return value
     if type(value) is Decimal:
         return format(value, "f")
@@ -208,10 +208,10 @@ def _text(value: object) -> str:
     try:
         text = to_json(value, inexact)
     except RecursionError:
-        raise Misfit from None
+        raise TypeMismatch from None
     text = text.removeprefix('"').removesuffix('"')
     if inexact:
-        raise Misfit(text)
+        raise TypeMismatch(text)
     return text
 
 

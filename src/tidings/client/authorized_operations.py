@@ -3,7 +3,7 @@
 from tidings.client.cluster import Cluster
 from tidings.protocol.security.acls import Operation
 
-_NOT_SAID = -(2**31)
+_NOT_REPORTED = -(2**31)
 """The sentinel from brokers that do not report authorized operations."""
 
 
@@ -39,8 +39,8 @@ async def may_read(cluster: Cluster, topic: str) -> bool:
     (described,) = found.topics
     if described.error_code:
         return False
-    return _has(getattr(described, "topic_authorized_operations", _NOT_SAID), Operation.READ)
+    return _has(getattr(described, "topic_authorized_operations", _NOT_REPORTED), Operation.READ)
 
 
 def _has(operations: int, wanted: Operation) -> bool:
-    return operations == _NOT_SAID or bool(operations >> wanted & 1)
+    return operations == _NOT_REPORTED or bool(operations >> wanted & 1)

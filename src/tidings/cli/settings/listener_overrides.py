@@ -16,8 +16,8 @@ from typing import Any
 import click
 
 from tidings.cli.settings.resolution import (
-    OF_LISTENERS,
-    Given,
+    LISTENER_PREFIX,
+    ResolvedValue,
     Setting,
     check_kind,
     defaults_of,
@@ -53,7 +53,7 @@ class Serving(click.Command):
                 value = next(left, None)
             if value is None:
                 raise click.UsageError(f"--{name} needs a value.", ctx)
-            overrides[key_of(name)] = Given(f"--{name}", value)
+            overrides[key_of(name)] = ResolvedValue(f"--{name}", value)
         ctx.meta[_TOLD] = overrides
         return super().parse_args(ctx, others)
 
@@ -67,7 +67,7 @@ def own_settings(
         UsageError: A value is invalid, or refers to an unknown setting or listener.
     """
     known = {
-        f"{OF_LISTENERS}{key_of(name)}_{setting.key}": (name, setting)
+        f"{LISTENER_PREFIX}{key_of(name)}_{setting.key}": (name, setting)
         for name in names
         for setting in settings
     }
@@ -86,15 +86,15 @@ def own_settings(
     return overrides
 
 
-def _told(context: click.Context) -> dict[str, Given]:
+def _told(context: click.Context) -> dict[str, ResolvedValue]:
     """Merge the per-listener values from all sources in order of precedence."""
     values = {
-        key: given for key, given in defaults_of(context).items() if key.startswith(OF_LISTENERS)
+        key: given for key, given in defaults_of(context).items() if key.startswith(LISTENER_PREFIX)
     }
-    start = variable_of(OF_LISTENERS)
+    start = variable_of(LISTENER_PREFIX)
     for variable, text in sorted(os.environ.items()):
         if variable.startswith(start) and (value := without_quotes(text)):
-            key = OF_LISTENERS + variable.removeprefix(start).lower()
-            values[key] = Given(f"{variable} in the environment", value)
-    options: dict[str, Given] = context.meta[_TOLD]
+            key = LISTENER_PREFIX + variable.removeprefix(start).lower()
+            values[key] = ResolvedValue(f"{variable} in the environment", value)
+    options: dict[str, ResolvedValue] = context.meta[_TOLD]
     return values | options

@@ -35,7 +35,7 @@ BLOB_TIMEOUT_S = 15.0
 OPENING_TIMEOUT_S = 60.0
 """The timeout for migrations, including those of another starting broker."""
 
-POOLER_LOOKS = 10
+POOLER_PROBES = 10
 """How many times to check whether a proxy switches the server process of a connection."""
 
 
@@ -127,7 +127,7 @@ async def _is_pooled(first: Connection, servers: Servers) -> bool:
     second = (await servers.connect(OPENING_TIMEOUT_S)).connection
     try:
         process = await _process_of(first)
-        for _ in range(POOLER_LOOKS):
+        for _ in range(POOLER_PROBES):
             await second.execute("BEGIN")
             taken = await second.fetchval(_PROCESS)
             # Commit before querying on `first`, because the pool may have no other process.

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 NAME = "Iceberg catalog"
 
-LOOK_S = 1.0
+CHECK_INTERVAL_S = 1.0
 """The interval at which a broker without tables checks for its first table."""
 
 DOCUMENTS = "table"
@@ -86,7 +86,7 @@ async def _first_table(broker: Broker) -> None:
     while True:
         if _has_tables(broker):
             return
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(CHECK_INTERVAL_S)
 
 
 def _has_tables(broker: Broker) -> bool:

@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tidings.client import topic_search
-from tidings.client.consumer import Consumed, Marked
-from tidings.client.topic_search import Browsing
+from tidings.client.consumer import ConsumedRecord, Marked
+from tidings.client.topic_search import TopicSearch
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 
@@ -26,7 +26,7 @@ class Everything:
     def may_keep(self, records: bytes | memoryview) -> bool:
         return not self._only_even or b"even" in bytes(records)
 
-    def keep(self, record: Consumed) -> int | None:
+    def keep(self, record: ConsumedRecord) -> int | None:
         time = record.fields.timestamp_ms
         return None if self._only_even and time % 2 else time
 
@@ -76,7 +76,7 @@ def search(topic: Topic, *, newest_first: bool, count: int, only_even: bool = Fa
         spans = topic.spans()
         while spans:
             filter_ = Everything(only_even=only_even)
-            one = Browsing(None, "t", {}, spans, filter_, newest_first=newest_first)  # type: ignore[arg-type]
+            one = TopicSearch(None, "t", {}, spans, filter_, newest_first=newest_first)  # type: ignore[arg-type]
             left = count
             while left and not one.is_over:
                 some = await one.step(left)

@@ -15,7 +15,7 @@ from tidings.stores.maelstrom_kv import KeyValue
 from tidings.types import Json
 
 
-class GrowingLists:
+class AppendOnlyLists:
     """Reads and extends such lists. Every method can raise Indeterminate or Unavailable."""
 
     def __init__(self, network: Network, rng: random.Random) -> None:

@@ -8,7 +8,7 @@ import asyncio
 import time
 from collections.abc import Iterator
 
-from asking import (
+from admin_requests import (
     LATEST,
     Target,
     await_coordinators,

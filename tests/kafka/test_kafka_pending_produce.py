@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
-from batches_made import MadeRecord, batch_of
+from batch_builders import MadeRecord, batch_of
 from broker_in_memory import broker_on, request_frame
-from connection_scene import settle
+from connection_harness import settle
 from memory_transport import MemoryTransport
 from records_log import RecordsLog, data_of
 

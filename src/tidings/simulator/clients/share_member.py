@@ -15,7 +15,7 @@ from kio.schema.errors import ErrorCode
 from tidings.core.sharing import Acquired
 from tidings.protocol.wire.schema import Entity
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld
-from tidings.simulator.clients.kafka_caller import KafkaCaller, NoAnswer
+from tidings.simulator.clients.kafka_caller import KafkaCaller, NoResponse
 from tidings.simulator.judges.queue_judge import QueueJudge
 
 GROUP: Final = "queue"
@@ -49,7 +49,7 @@ ACK_RETRY_SHARE: Final = 0.7
 _GROUP_RESOURCE = 32
 
 
-class QueueMember:
+class ShareMember:
     """A share consumer that is replaced by a new member whenever it dies."""
 
     def __init__(self, world: ClusterWorld, judge: QueueJudge, host: str) -> None:
@@ -93,7 +93,7 @@ class QueueMember:
                     is_crowd = plan.sharers_crowd and not self._world.is_healed
                     near = sorted(self._assigned)[:1] if is_crowd else self._assigned
                     await self._work(self._rng.choice(near))
-            except NoAnswer:
+            except NoResponse:
                 self._sessions.clear()
                 self._fetched.clear()
 
@@ -136,7 +136,7 @@ class QueueMember:
             response = await self._fetch(
                 leader, epoch, partition, offsets_to_ack, ACCEPT if accepts else RELEASE
             )
-        except NoAnswer:
+        except NoResponse:
             self._judge.lost_response(self._fetched[leader])
             # The request may acquire the member's records again, at any later time.
             self._until_s |= dict.fromkeys(self._fetched[leader], math.inf)
@@ -216,7 +216,7 @@ class QueueMember:
             for item in topic.partitions:
                 if item.partition_index == partition and item.leader_id in hosts:
                     return str(hosts[item.leader_id])
-        raise NoAnswer("there is no leader", was_sent=False)
+        raise NoResponse("there is no leader", was_sent=False)
 
 
 async def configure_queue(world: ClusterWorld) -> None:
@@ -239,7 +239,7 @@ async def configure_queue(world: ClusterWorld) -> None:
                 resources=[resource],
                 validate_only=False,
             )
-        except NoAnswer:
+        except NoResponse:
             await asyncio.sleep(PAUSE_S)
             continue
         if ErrorCode(response.responses[0].error_code) is ErrorCode.none:
@@ -259,7 +259,7 @@ async def await_empty_queue(world: ClusterWorld, ends: Mapping[str, int]) -> Non
                 "describe_share_group_offsets",
                 groups=[{"group_id": GROUP, "topics": None}],
             )
-        except NoAnswer:
+        except NoResponse:
             continue
         starts = {
             str(result.partition_index): result.start_offset

@@ -9,10 +9,10 @@ import math
 from collections.abc import Callable
 
 from tidings.challenge.node.node import Node
-from tidings.simulator.faults.weather import Gate, Weather
+from tidings.simulator.faults.fault_model import FaultModel, Gate
 from tidings.simulator.trace import Trace
 
-Crash = Callable[["Life", str], None]
+Crash = Callable[["Incarnation", str], None]
 """Kills a life. The string is the name of the fault."""
 
 Answer = Callable[[], None]
@@ -22,11 +22,11 @@ Execute = Callable[[], Answer]
 """Executes a call immediately."""
 
 
-class Life:
+class Incarnation:
     """A node's process."""
 
     def __init__(
-        self, node_id: str, number: int, *, weather: Weather, trace: Trace, crash: Crash
+        self, node_id: str, number: int, *, weather: FaultModel, trace: Trace, crash: Crash
     ) -> None:
         self.node_id = node_id
         self.number = number
@@ -52,7 +52,7 @@ class Life:
         self._crash = crash
 
     def read_pause_s(self) -> float:
-        """See `Weather`."""
+        """See `FaultModel`."""
         return self._weather.read_pause_s()
 
     def pause(self) -> None:

@@ -13,7 +13,7 @@ from tidings.core.entry import (
 from tidings.core.results import Placed
 from tidings.types import Offset
 
-from .building import A, create, fold, state_of_newest_level
+from .builders import A, create, fold, state_of_newest_level
 
 CLAIM = InTransaction("t", 0, 0)
 ADD = AddToTransaction(InTransaction("t", 0, 0, joins=True), [A])

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tidings.inputs.private import make_private, warn_of_readable
+from tidings.inputs.file_permissions import make_private, warn_of_readable
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="its permissions are others")
 

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from tidings.simulator.faults.restored import RESTORED
+from tidings.simulator.faults.rollback import RESTORED
 from tidings.simulator.runs import draw_plan, simulate
 
 SEEDS = 30

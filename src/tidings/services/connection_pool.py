@@ -14,7 +14,7 @@ Reach = Callable[[Visitor], Awaitable[Cluster]]
 """Connects to the cluster with a visitor's permissions."""
 
 
-class Access:
+class ConnectionPool:
     """Opens and pools connections to the cluster on behalf of visitors."""
 
     def __init__(self, reach: Reach) -> None:

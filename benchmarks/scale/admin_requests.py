@@ -30,7 +30,7 @@ _NOT_YET = (
 
 FETCH_BYTES_MAX = 1024 * 1024
 
-client_connection.PATIENCE_S = PATIENCE_S
+client_connection.TIMEOUT_S = PATIENCE_S
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 logger = logging.getLogger(__name__)
 
-_OF_OTHERS = stat.S_IRWXO
+_OTHERS_MASK = stat.S_IRWXO
 
 
 def make_private(folder: Path) -> None:
@@ -16,7 +16,7 @@ def make_private(folder: Path) -> None:
 
     The folder holds all records and password-derived keys. Earlier releases left it world-readable.
     """
-    if os.name == "nt" or not folder.stat().st_mode & _OF_OTHERS:
+    if os.name == "nt" or not folder.stat().st_mode & _OTHERS_MASK:
         return
     try:
         folder.chmod(stat.S_IRWXU)

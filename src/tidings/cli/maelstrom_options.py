@@ -21,7 +21,7 @@ _FLAGS: Final = (
     "--leave-db-running",
     "--logging-json",
 )
-_WITH_A_VALUE: Final = (
+_VALUE_OPTIONS: Final = (
     "--consistency-models",
     "--password",
     "--ssh-private-key",
@@ -40,7 +40,7 @@ def without_effect(command: _Command) -> _Command:
     """Make `command` accept and ignore the options that do not affect the kafka workload."""
     for name in _FLAGS:
         command = click.option(name, is_flag=True, expose_value=False, hidden=True)(command)
-    for name in _WITH_A_VALUE:
+    for name in _VALUE_OPTIONS:
         command = click.option(name, expose_value=False, hidden=True)(command)
     return command
 

@@ -32,7 +32,7 @@ class Fate(msgspec.Struct, frozen=True, gc=False):
     """Whether the store responds with a definite error instead of executing the call."""
 
 
-class Weather:
+class FaultModel:
     """Draws random delays and faults until `heal` is called, and counts the faults."""
 
     def __init__(self, plan: Plan, trace: Trace) -> None:
