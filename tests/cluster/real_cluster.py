@@ -170,7 +170,7 @@ def all_know(brokers: Sequence[Server], count: int) -> bool:
 
 
 def create_topic(cluster: RealCluster, topic: str) -> None:
-    admin = admin_of(cluster.joining)
+    admin = admin_of(cluster.bootstrap)
 
     def create() -> None:
         try:
@@ -185,7 +185,7 @@ def create_topic(cluster: RealCluster, topic: str) -> None:
 
 def leaders_of(cluster: RealCluster, topic: str) -> dict[int, str]:
     """Return who leads each partition, by address."""
-    metadata = metadata_from(cluster.joining, topic)
+    metadata = metadata_from(cluster.bootstrap, topic)
     addresses = {each.id: f"{each.host}:{each.port}" for each in metadata.brokers.values()}
     partitions = metadata.topics[topic].partitions
     return {partition: addresses[found.leader] for partition, found in partitions.items()}
@@ -206,7 +206,7 @@ class Load:
         self._producer = Producer(
             quiet(
                 {
-                    "bootstrap.servers": self.cluster.joining,
+                    "bootstrap.servers": self.cluster.bootstrap,
                     "enable.idempotence": self.is_idempotent,
                 }
             )
@@ -323,7 +323,7 @@ class Member:
         self._consumer = Consumer(
             quiet(
                 {
-                    "bootstrap.servers": self.cluster.joining,
+                    "bootstrap.servers": self.cluster.bootstrap,
                     "group.id": self.group,
                     "auto.offset.reset": "earliest",
                     "session.timeout.ms": SESSION_MS,
@@ -358,14 +358,14 @@ class Member:
 
 def coordinator_of(cluster: RealCluster, group: str) -> str:
     """Return the address of a group's coordinator."""
-    admin = admin_of(cluster.joining)
+    admin = admin_of(cluster.bootstrap)
     described = patiently(lambda: admin.describe_consumer_groups([group])[group].result(PATIENCE_S))
     return f"{described.coordinator.host}:{described.coordinator.port}"
 
 
 def committed(cluster: RealCluster, group: str, topic: str) -> dict[int, int]:
     """Return the offsets that a group has committed, by partition; nothing where it has not."""
-    consumer = Consumer(quiet({"bootstrap.servers": cluster.joining, "group.id": group}))
+    consumer = Consumer(quiet({"bootstrap.servers": cluster.bootstrap, "group.id": group}))
     try:
         wanted = [TopicPartition(topic, partition) for partition in range(PARTITIONS)]
         found = patiently(lambda: consumer.committed(wanted, timeout=PATIENCE_S))

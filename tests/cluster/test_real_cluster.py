@@ -139,7 +139,7 @@ def test_cluster_goes_on_without_a_broker_that_was_killed(cluster: RealCluster, 
         load.await_more()
         until(lambda: all_know(cluster.brokers, BROKERS))
     assert load.failures == []
-    assert numbers(read_all(cluster.joining, topic)) == numbers(load.acknowledged)
+    assert numbers(read_all(cluster.bootstrap, topic)) == numbers(load.acknowledged)
 
 
 @on_postgres
@@ -153,7 +153,7 @@ def test_cluster_is_restarted_broker_by_broker_without_a_failed_produce(
             broker.start()
     assert load.failures == []
     until(lambda: all_know(cluster.brokers, BROKERS))
-    assert {*read_all(cluster.joining, topic)} == {*load.acknowledged}
+    assert {*read_all(cluster.bootstrap, topic)} == {*load.acknowledged}
 
 
 @pytest.mark.parametrize(
@@ -258,7 +258,7 @@ def test_cluster_without_a_store_refuses_for_now_reads_what_it_has_and_recovers(
         refusal = refusal_of(cluster, topic)
         assert refusal is not None
         assert refusal.code() in RETRIABLE, refusal
-        known = read_known(cluster.joining, topic, len(load.acknowledged))
+        known = read_known(cluster.bootstrap, topic, len(load.acknowledged))
         assert {*known} >= {*load.acknowledged}
         until(lambda: f"the {store.removesuffix('s')} store " in cluster.trouble(0))
         assert cluster.is_healthy(0)
@@ -273,7 +273,7 @@ def refusal_of(cluster: RealCluster, topic: str) -> KafkaError | None:
     producer = Producer(
         quiet(
             {
-                "bootstrap.servers": cluster.joining,
+                "bootstrap.servers": cluster.bootstrap,
                 "retries": 0,
                 "request.timeout.ms": 5_000,
                 "message.timeout.ms": 20_000,
