@@ -12,7 +12,7 @@ import socket
 import struct
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
@@ -23,7 +23,7 @@ from measures import Figures
 
 from clients import Failed
 from tidings.clock import SystemClock
-from tidings.protocol.batches.record_batch import Compression
+from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.protocol.wire.decoding import Cursor, reader_of
 from tidings.protocol.wire.encoding import encode
@@ -47,8 +47,11 @@ class Request(NamedTuple):
     values: Mapping[str, Any]
 
 
-Workload = Callable[[int, UUID], Sequence[Request]]
-"""Returns the group of requests with this number, given the id of the topic."""
+Groups = Generator[Sequence[Request], Sequence[Entity], None]
+"""Yields groups of requests to send at once, and receives the responses to each group."""
+
+Workload = Callable[[UUID], Groups]
+"""Takes the id of the topic."""
 
 
 def produces(connections: int, partitions: int) -> Workload:
@@ -65,7 +68,10 @@ def produces(connections: int, partitions: int) -> Workload:
             connection, "produce", 9, {"acks": -1, "timeout": 600_000, "topic_data": topics}
         )
 
-    return lambda number, _: [request(connection, number) for connection in range(connections)]
+    return lambda _: (
+        [request(connection, number) for connection in range(connections)]
+        for number in itertools.count()
+    )
 
 
 def commits(count: int) -> Workload:
@@ -76,7 +82,54 @@ def commits(count: int) -> Workload:
         topics = [{"name": TOPIC, "partitions": partitions}]
         return Request(0, "offset_commit", 8, {"group_id": "counted", "topics": topics})
 
-    return lambda number, _: [request(number * count + offset) for offset in range(count)]
+    return lambda _: (
+        [request(first + offset) for offset in range(count)] for first in itertools.count(0, count)
+    )
+
+
+def classic_heartbeats(_topic_id: UUID) -> Groups:
+    """The heartbeats of a classic group's only member."""
+    timeouts = {"session_timeout": 600_000, "rebalance_timeout": 600_000}
+    protocols = {"protocol_type": "counted", "protocols": [{"name": "any", "metadata": b""}]}
+    member = {"group_id": "classic", "group_instance_id": "counted"}
+    (joined,) = yield [Request(0, "join_group", 9, {**member, **timeouts, **protocols})]
+    member |= {"member_id": joined.member_id, "generation_id": joined.generation_id}
+    yield [Request(0, "sync_group", 5, member)]
+    while True:
+        yield [Request(0, "heartbeat", 4, member)]
+
+
+def consumer_heartbeats(_topic_id: UUID) -> Groups:
+    """The heartbeats of a consumer group's only member (KIP-848)."""
+    member = {"group_id": "consumer", "member_id": "counted"}
+    join = {"rebalance_timeout": 600_000, "subscribed_topic_names": [TOPIC], "topic_partitions": []}
+    (joined,) = yield [Request(0, "consumer_group_heartbeat", 1, {**member, **join})]
+    unchanged = {"subscribed_topic_names": None, "topic_partitions": None}
+    values = {**member, **unchanged, "member_epoch": joined.member_epoch}
+    while True:
+        yield [Request(0, "consumer_group_heartbeat", 1, values)]
+
+
+def transactions(_topic_id: UUID) -> Groups:
+    """Transactions of one record: AddPartitionsToTxn, Produce and EndTxn, one after the other."""
+    name = {"transactional_id": "counted"}
+    (producer,) = yield [Request(0, "init_producer_id", 4, {**name, "transaction_timeout": 600_000})]
+    identity = {
+        **name,
+        "producer_id": producer.producer_id,
+        "producer_epoch": producer.producer_epoch,
+    }
+    addition = {**identity, "topics": [{"name": TOPIC, "partitions": [0]}]}
+    addition = {f"v3_and_below_{field}": value for field, value in addition.items()}
+    for sequence in itertools.count():
+        yield [Request(0, "add_partitions_to_txn", 3, addition)]
+        record = RecordFields(SystemClock().now_ms(), None, bytes(100), ())
+        stamp = producer.producer_id, producer.producer_epoch, sequence
+        records = encode_batch([record], Compression.NONE, stamp, flags=TRANSACTIONAL)
+        topics = [{"name": TOPIC, "partition_data": [{"index": 0, "records": records}]}]
+        produce = {**name, "acks": -1, "timeout": 600_000, "topic_data": topics}
+        yield [Request(0, "produce", 9, produce)]
+        yield [Request(0, "end_txn", 3, {**identity, "committed": True})]
 
 
 def fetches(count: int) -> Workload:
@@ -102,7 +155,7 @@ def fetches(count: int) -> Workload:
             Request(count, "produce", 9, produce),
         ]
 
-    return requests
+    return lambda topic_id: (requests(number, topic_id) for number in itertools.count())
 
 
 WORKLOADS: dict[str, tuple[Workload, int]] = {
@@ -113,6 +166,10 @@ WORKLOADS: dict[str, tuple[Workload, int]] = {
     "49 identical Fetches and one Produce": (fetches(CONNECTIONS - 1), 6),
     "one OffsetCommit": (commits(1), 20),
     "OffsetCommit, 16 at once": (commits(16), 4),
+    "OffsetCommit, 200 at once": (commits(200), 2),
+    "Heartbeat": (classic_heartbeats, 30),
+    "ConsumerGroupHeartbeat": (consumer_heartbeats, 30),
+    "the three requests of a transaction": (transactions, 30),
 }
 """Each with the number of groups that are counted. As many come before, to warm up."""
 
@@ -131,13 +188,14 @@ def measure(folder: Path) -> Figures:
         _control(process_id, "--instr=on")
         for name, (workload, groups) in WORKLOADS.items():
             count = 0
+            sender = workload(created.topics[0].topic_id)
+            requests = next(sender)
             for number in range(2 * groups):
                 if number == groups:
                     _control(process_id, "--zero")
                     count = 0
-                requests = workload(number, created.topics[0].topic_id)
-                _exchange(process_id, streams, requests)
                 count += len(requests)
+                requests = sender.send(_exchange(process_id, streams, requests))
             figures[f"{name}, thousand instructions"] = _dump(process_id, folder) / count / 1000
     return figures
 
