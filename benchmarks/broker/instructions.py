@@ -94,7 +94,7 @@ def classic_heartbeats(_topic_id: UUID) -> Groups:
     member = {"group_id": "classic", "group_instance_id": "counted"}
     (joined,) = yield [Request(0, "join_group", 9, {**member, **timeouts, **protocols})]
     member |= {"member_id": joined.member_id, "generation_id": joined.generation_id}
-    yield [Request(0, "sync_group", 5, member)]
+    yield [Request(0, "sync_group", 4, member)]
     while True:
         yield [Request(0, "heartbeat", 4, member)]
 

@@ -6,7 +6,7 @@ typical Produce requests go to `tidings.kafka.server.produce_rounds`, and typica
 `fetch_few`. Both give the same responses, but faster.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -55,6 +55,11 @@ None means that the client expects no response.
 Handler = Callable[[Broker, Context, Entity], Awaitable[Answer]]
 """Takes a request with the fields of its version."""
 
+BurstHandler = Callable[[Broker, Context, Sequence[Entity]], Awaitable[Sequence[Answer]]]
+"""Takes consecutive requests of one connection and version, and returns the response to each.
+
+Requests may share a response object, which is then encoded once.
+"""
 
 Respond = Callable[[Encoded | None], Buffers]
 """Builds a complete response from a body by adding size and header."""
@@ -83,6 +88,9 @@ class Api:
 
     begin: Begin | None = None
     """An equivalent of the handler that needs no task."""
+
+    burst_handler: BurstHandler | None = None
+    """An equivalent of the handler for several requests that are queued on one connection."""
 
     advertised_from: int | None = None
     """The lowest version in the ApiVersions response, if it is below `lowest`.
@@ -139,7 +147,7 @@ APIS = (
     Api(FETCH_KEY, "fetch", 4, 18, fetch.fetch, only_reads=True),
     Api(2, "list_offsets", 0, 11, list_offsets.list_offsets, only_reads=True),
     Api(3, "metadata", 0, 13, metadata.metadata),
-    Api(8, "offset_commit", 1, 10, offsets.offset_commit, is_pipelined=True),
+    Api(8, "offset_commit", 1, 10, offsets.offset_commit, burst_handler=offsets.offset_commits),
     Api(9, "offset_fetch", 1, 10, offsets.offset_fetch),
     Api(10, "find_coordinator", 0, 6, find_coordinator.find_coordinator),
     Api(11, "join_group", 0, 9, classic_groups.join_group),

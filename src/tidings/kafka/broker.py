@@ -262,11 +262,10 @@ class Broker:
 class Turn:
     """Keeps a connection's requests in order when one takes several steps to take effect."""
 
-    __slots__ = ("_next", "_taken_count")
+    __slots__ = ("_next",)
 
     def __init__(self) -> None:
         self._next: Callable[[], object] | None = None
-        self._taken_count = 0
 
     @property
     def is_taken(self) -> bool:
@@ -276,7 +275,6 @@ class Turn:
     def take(self, then: Callable[[], object]) -> None:
         """Hold back later requests. `then` is called when they may start."""
         self._next = then
-        self._taken_count += 1
 
     def end(self) -> None:
         """Let the next request begin, if it was held back."""
@@ -284,22 +282,6 @@ class Turn:
         self.give_up()
         if then is not None:
             then()
-
-    def for_attempts(self) -> Callable[[], bool]:
-        """Return a function that the holder calls right before each attempt to take effect.
-
-        The first call ends the turn. A later one returns False if the next request has begun: the
-        attempt must not be made then, because it could undo that request.
-        """
-        own_count = self._taken_count
-
-        def may_attempt() -> bool:
-            is_last = self._taken_count == own_count
-            if is_last:
-                self.end()
-            return is_last
-
-        return may_attempt
 
     def give_up(self) -> None:
         """Release the turn without calling the callback."""

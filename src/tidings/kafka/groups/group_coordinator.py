@@ -240,15 +240,11 @@ class GroupCoordinator:
         details: Details,
         *,
         transaction: InTransaction | None = None,
-        may_attempt: Callable[[], bool] | None = None,
     ) -> GroupError:
         """Commit offsets, which may move backwards, if the generation is current.
 
         Transactional offsets take effect when the transaction commits. Others take effect
         atomically if they fit one journal entry (about 10,000 do), and otherwise in parts.
-
-        If they fit one entry, `may_attempt` is called right before each attempt is queued in the
-        log. If it returns False, nothing is committed and the error is retriable.
 
         Raises:
             UnknownProducer, ProducerFenced, NoTransaction: The transaction is not open.
@@ -269,7 +265,6 @@ class GroupCoordinator:
                 {name: details[name] for name in names if name in details},
                 topic_ids=topic_ids,
                 transaction=transaction,
-                may_attempt=may_attempt if len(names) == len(offsets) else None,
             )
             if refusal is not GroupError.NONE:
                 return refusal
@@ -291,7 +286,6 @@ class GroupCoordinator:
         *,
         topic_ids: Mapping[str, bytes],
         transaction: InTransaction | None,
-        may_attempt: Callable[[], bool] | None,
     ) -> GroupError:
         """Commit offsets that fit one entry."""
         while True:
@@ -300,8 +294,6 @@ class GroupCoordinator:
             )
             if refusal is not GroupError.NONE:
                 return refusal
-            if may_attempt is not None and not may_attempt():
-                return GroupError.COORDINATOR_NOT_AVAILABLE
             version = self._groups.version(group_id)
             try:
                 await self._log.commit_offsets(

@@ -22,7 +22,7 @@ OffsetFetch
 """
 
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
 from typing import Any, NamedTuple
@@ -32,6 +32,7 @@ from kio.schema.errors import ErrorCode
 from tidings.core.membership.messages import GroupError
 from tidings.errors import TidingsError, Unavailable
 from tidings.kafka.broker import Broker, Context
+from tidings.kafka.groups.entry_parts import NAMES_PER_PART
 from tidings.kafka.groups.group_errors import code_of_failure, code_of_refusal
 from tidings.kafka.groups.group_log import Committed
 from tidings.kafka.handlers.classic_groups import claim_of
@@ -80,18 +81,68 @@ def _name_of(broker: Broker, topic: Entity) -> str | None:
 
 
 async def offset_commit(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Commit offsets. The connection's next commit begins as soon as this one is queued."""
-    refusal = None if context.allows(READ_GROUP, request.group_id) else READ_GROUP.refusal
-    refused, offsets, details = await offsets_to_commit(broker, context, request, refusal)
-    code = ErrorCode.none
-    member_id = field(request, "member_id", "")
-    if context.api_version < 9 and broker.coordinator.has_member_epoch(request.group_id, member_id):
-        code = ErrorCode.unsupported_version
-    elif offsets:
-        code = await _commit(broker, context, request, offsets, details)
-        if context.api_version < 9:
-            code = _BEFORE_EPOCHS.get(code, code)
-    return {"topics": (commit_result(broker, topic, refused, code) for topic in request.topics)}
+    """Commit offsets."""
+    (response,) = await _commit_for_member(broker, context, [request])
+    return response
+
+
+async def offset_commits(
+    broker: Broker, context: Context, requests: Sequence[Entity]
+) -> list[dict[str, Any]]:
+    """Handle a burst of commits, with the same effect as one after the other.
+
+    A commit is skipped if a later one differs only in its offsets, and gets that one's response.
+    """
+    shapes = [_shape_of(request) for request in requests]
+    latest: dict[Hashable, Entity] = {}
+    for shape, request in zip(shapes, requests, strict=True):
+        # Reinsert it, because the order of the last occurrences counts.
+        latest.pop(shape, None)
+        latest[shape] = request
+    responses: list[dict[str, Any]] = []
+    for _, of_member in groupby(latest.values(), _member_of):
+        responses += await _commit_for_member(broker, context, list(of_member))
+    by_shape = dict(zip(latest, responses, strict=True))
+    return [by_shape[shape] for shape in shapes]
+
+
+def _member_of(request: Entity) -> Hashable:
+    return (
+        request.group_id,
+        request.member_id,
+        getattr(request, "group_instance_id", None),
+        request.generation_id_or_member_epoch,
+    )
+
+
+def _shape_of(request: Entity) -> Hashable:
+    """Return everything about a commit that its response depends on."""
+    shape = [_member_of(request)]
+    for topic in request.topics:
+        shape.append(getattr(topic, "name", None) or getattr(topic, "topic_id", None))
+        for partition in topic.partitions:
+            shape.append((partition.partition_index, partition.committed_metadata))  # noqa: PERF401
+    return tuple(shape)
+
+
+async def _commit_for_member(
+    broker: Broker, context: Context, requests: Sequence[Entity]
+) -> list[dict[str, Any]]:
+    """Handle commits that name the same group, member and generation."""
+    first = requests[0]
+    refusal = None if context.allows(READ_GROUP, first.group_id) else READ_GROUP.refusal
+    commits = [await offsets_to_commit(broker, context, request, refusal) for request in requests]
+    has_epochs = context.api_version >= 9
+    if not has_epochs and broker.coordinator.has_member_epoch(first.group_id, first.member_id):
+        codes = [ErrorCode.unsupported_version] * len(commits)
+    else:
+        codes = await _commit_in_order(broker, first, commits)
+        if not has_epochs:
+            codes = [_BEFORE_EPOCHS.get(code, code) for code in codes]
+    return [
+        {"topics": commit_results(broker, request, commit.refused, code)}
+        for request, commit, code in zip(requests, commits, codes, strict=True)
+    ]
 
 
 class OffsetsToCommit(NamedTuple):
@@ -145,29 +196,46 @@ def _check_commit(broker: Broker, name: TopicPartition, partition: Entity) -> Er
     return ErrorCode.none
 
 
-async def _commit(
-    broker: Broker,
-    context: Context,
-    request: Entity,
-    offsets: Mapping[TopicPartition, Offset],
-    details: Mapping[TopicPartition, tuple[int, str]],
-) -> ErrorCode:
+async def _commit_in_order(
+    broker: Broker, request: Entity, commits: Sequence[OffsetsToCommit]
+) -> list[ErrorCode]:
+    """Commit for the member that `request` names, in one operation if possible."""
+    if len(commits) > 1 and sum(len(commit.offsets) for commit in commits) <= NAMES_PER_PART:
+        merged = OffsetsToCommit({}, {}, {})
+        for commit in commits:
+            merged.offsets.update(commit.offsets)
+            merged.details.update(commit.details)
+        code = await _commit(broker, request, merged)
+        # Other errors leave no effect, and may concern only some of the partitions.
+        if code in (ErrorCode.none, ErrorCode.coordinator_not_available):
+            return [code] * len(commits)
+    return [await _commit(broker, request, commit) for commit in commits]
+
+
+async def _commit(broker: Broker, request: Entity, commit: OffsetsToCommit) -> ErrorCode:
+    if not commit.offsets:
+        return ErrorCode.none
     try:
         refusal = await broker.coordinator.commit(
             request.group_id,
             claim_of(request),
             request.generation_id_or_member_epoch,
-            offsets,
-            details,
-            may_attempt=context.turn.for_attempts(),
+            commit.offsets,
+            commit.details,
         )
     except TidingsError as error:
         return code_of_failure(error)
     return code_of_refusal(refusal)
 
 
-def commit_result(broker: Broker, topic: Entity, refused: Codes, code: ErrorCode) -> dict[str, Any]:
-    """Return the response for one topic. Partitions that were not refused get `code`."""
+def commit_results(
+    broker: Broker, request: Entity, refused: Codes, code: ErrorCode
+) -> Iterator[dict[str, Any]]:
+    """Yield the response for each topic. Partitions that were not refused get `code`."""
+    return (_topic_result(broker, topic, refused, code) for topic in request.topics)
+
+
+def _topic_result(broker: Broker, topic: Entity, refused: Codes, code: ErrorCode) -> dict[str, Any]:
     topic_name = _name_of(broker, topic)
     return {
         "name": topic_name,

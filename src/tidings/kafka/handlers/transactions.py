@@ -40,7 +40,7 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.groups.group_errors import code_of_failure, code_of_refusal
 from tidings.kafka.handlers.classic_groups import claim_of
-from tidings.kafka.handlers.offsets import OffsetsToCommit, commit_result, offsets_to_commit
+from tidings.kafka.handlers.offsets import OffsetsToCommit, commit_results, offsets_to_commit
 from tidings.kafka.security.rights import (
     ALTER_CLUSTER,
     CLUSTER_ACTION,
@@ -244,12 +244,11 @@ async def txn_offset_commit(broker: Broker, context: Context, request: Entity) -
     code = ErrorCode.none
     if requested.offsets:
         code = await _commit_offsets(broker, context, request, requested)
-    results = (commit_result(broker, topic, requested.refused, code) for topic in request.topics)
-    return {"topics": results}
+    return {"topics": commit_results(broker, request, requested.refused, code)}
 
 
 async def _commit_offsets(
-    broker: Broker, context: Context, request: Entity, found: OffsetsToCommit
+    broker: Broker, context: Context, request: Entity, commit: OffsetsToCommit
 ) -> ErrorCode:
     joins = context.api_version >= _JOINS_FROM
     transaction = InTransaction(
@@ -263,8 +262,8 @@ async def _commit_offsets(
             request.group_id,
             claim_of(request),
             field(request, "generation_id", -1),
-            found.offsets,
-            found.details,
+            commit.offsets,
+            commit.details,
             transaction=named,
         )
     except NoTransaction:

@@ -12,7 +12,6 @@ from tidings.kafka.server.request_handler import (
     RequestHandler,
 )
 from tidings.protocol.wire.codec import Buffers
-from tidings.protocol.wire.framing import SIZE_BYTES
 from tidings.web.prometheus import Family, Histogram, Sample
 
 DURATIONS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
@@ -34,9 +33,9 @@ class _Counts:
         self.request_bytes = 0
         self.response_bytes = 0
 
-    def answered(self, duration_s: float, buffers: Buffers) -> None:
-        """Count a response."""
-        self.durations.observe(duration_s)
+    def answered(self, duration_s: float, buffers: Buffers, count: int = 1) -> None:
+        """Count the responses in `buffers`."""
+        self.durations.observe(duration_s, count)
         self.response_bytes += sum(map(len, buffers))
 
 
@@ -99,7 +98,7 @@ class RequestMetrics:
         except Exception:
             counts.failures += 1
             raise
-        counts.answered(self._now_s() - begun_s, buffers)
+        counts.answered(self._now_s() - begun_s, buffers, 1 + len(pending.followers))
         return buffers
 
     def _begin(self, broker: Broker, peer: Peer, pending: Pending) -> Begun | None:
@@ -116,7 +115,7 @@ class RequestMetrics:
     def _asked(self, pending: Pending) -> "_Counts":
         """Count a request; return the counters for its outcome."""
         counts = self._counts_of(pending.api.module)
-        counts.request_bytes += SIZE_BYTES + len(pending.frame)
+        counts.request_bytes += pending.size_bytes
         return counts
 
     def _counts_of(self, module: str) -> "_Counts":

@@ -1,7 +1,8 @@
 """Decodes a request, calls its handler, and encodes the response."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections import deque
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple, Protocol
 
@@ -35,6 +36,7 @@ from tidings.protocol.wire.codec import (
     response_head,
 )
 from tidings.protocol.wire.decoding import TooManyItems, drop_items
+from tidings.protocol.wire.framing import SIZE_BYTES
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.append_rules import TooSlowForLoop
 
@@ -46,6 +48,10 @@ ITEMS_DROPPED_AT_ONCE_MAX = 10_000
 
 ITEMS_ON_LOOP_MAX = 1000
 """Produce requests with more array items are decoded on another thread."""
+
+BURST_REQUESTS_MAX = 500
+BURST_BYTES_MAX = 64 * 1024
+"""The limits of a burst, which is decoded without yielding to the event loop."""
 
 
 class Peer(NamedTuple):
@@ -66,6 +72,16 @@ class Pending(msgspec.Struct, frozen=True, gc=False):
     api: Api
     prefix: Prefix
     frame: bytes | memoryview
+    followers: Sequence[bytes | memoryview] = ()
+    """The frames of later requests that are handled together with this one; see `take_burst`."""
+
+    @property
+    def size_bytes(self) -> int:
+        """The size of all frames, including their length prefixes."""
+        size_bytes = SIZE_BYTES + len(self.frame)
+        if self.followers:
+            size_bytes += SIZE_BYTES * len(self.followers) + sum(map(len, self.followers))
+        return size_bytes
 
 
 class Begun(Protocol):
@@ -99,7 +115,11 @@ class RequestHandler(NamedTuple):
     begin: Callable[[Broker, Peer, Pending], Begun | None]
     """Begins a request; returns None if it needs a task."""
     allows_rounds: Callable[[Broker, Peer], bool] = lambda _broker, _peer: False
-    """Whether a client's usual Produce requests may now skip both and use `produce_rounds`."""
+    """Whether a client's requests may now be handled in bulk.
+
+    Its usual Produce requests then skip both functions and use `produce_rounds`, and `answer` may
+    get a burst.
+    """
 
 
 def accept(frame: bytes | memoryview, settings: BrokerSettings) -> Pending:
@@ -121,6 +141,23 @@ def accept(frame: bytes | memoryview, settings: BrokerSettings) -> Pending:
     return Pending(api, prefix, frame)
 
 
+def take_burst(pending: Pending, queue: deque[bytes | memoryview], bytes_max: int) -> Pending:
+    """Extend a request to a *burst*: dequeue the frames of the same API and version that follow it.
+
+    A client that does not wait for responses queues up requests while one is in progress. The API's
+    `burst_handler` lets them share one write to the journal. `bytes_max` is the request size limit.
+    """
+    key_and_version = pending.frame[:4]
+    room_bytes = min(BURST_BYTES_MAX, bytes_max) - len(pending.frame)
+    followers: list[bytes | memoryview] = []
+    while queue and len(followers) < BURST_REQUESTS_MAX - 1 and queue[0][:4] == key_and_version:
+        room_bytes -= len(queue[0])
+        if room_bytes < 0:
+            break
+        followers.append(queue.popleft())
+    return Pending(pending.api, pending.prefix, pending.frame, followers)
+
+
 async def answer(broker: Broker, peer: Peer, pending: Pending, answer_bytes_max: int) -> Buffers:
     """Handle a request, and return the complete response, or nothing if none is expected.
 
@@ -132,7 +169,14 @@ async def answer(broker: Broker, peer: Peer, pending: Pending, answer_bytes_max:
         return _unsupported_version(prefix)
     request = await _decoded(broker, pending)
     context = context_of(broker, peer, prefix, request.client_id, answer_bytes_max)
-    work = Timed(_body(broker, context, api, request.body), broker.holds.now_s)
+    # The complete responses to the followers.
+    later: list[bytes | memoryview] = []
+    work = Timed(
+        _burst_body(broker, context, pending, request.body, later)
+        if pending.followers
+        else _body(broker, context, api, request.body),
+        broker.holds.now_s,
+    )
     with Held(broker.large_answers.memory) as held:
         held.add(request.item_count * ITEM_BYTES)
         try:
@@ -141,7 +185,10 @@ async def answer(broker: Broker, peer: Peer, pending: Pending, answer_bytes_max:
             broker.holds.note(api.module, work.longest_s)
             if request.item_count > ITEMS_DROPPED_AT_ONCE_MAX:
                 await drop_items(request.body)
-    respond = partial(response, api, prefix)
+
+    def respond(body: Encoded | None) -> Buffers:
+        return (*response(api, prefix, body), *later)
+
     if not has_quotas(broker, peer):
         return respond(body)
     return Charging(broker, context, api, len(frame), respond, work.busy_s)(body)
@@ -156,7 +203,37 @@ async def _decoded(broker: Broker, pending: Pending) -> Request:
 
 async def _body(broker: Broker, context: Context, api: Api, request: Entity) -> Encoded | None:
     """Return the encoded body of the response."""
-    body = await api.handler(broker, context, request)
+    return await _encoded(broker, context, api, await api.handler(broker, context, request))
+
+
+async def _burst_body(
+    broker: Broker,
+    context: Context,
+    pending: Pending,
+    request: Entity,
+    later: list[bytes | memoryview],
+) -> Encoded | None:
+    """Return the encoded body of the first response, and add the other responses to `later`."""
+    api, version = pending.api, context.api_version
+    assert api.burst_handler is not None, f"{api.module} has no bursts"
+    requests = [request]
+    try:
+        for frame in pending.followers:
+            requests.append(decode(api.module, version, frame).body)  # noqa: PERF401
+    finally:
+        # The requests before a malformed one still take effect.
+        answers = await api.burst_handler(broker, context, requests)
+    bodies: dict[int, Encoded | None] = {}
+    for key, values in {id(values): values for values in answers}.items():
+        bodies[key] = await _encoded(broker, context, api, values)
+    parts: list[bytes | memoryview] = []
+    for frame, values in zip(pending.followers, answers[1:], strict=True):
+        parts += response(api, read_prefix(frame), bodies[id(values)])
+    later.append(b"".join(parts))
+    return bodies[id(answers[0])]
+
+
+async def _encoded(broker: Broker, context: Context, api: Api, body: Answer) -> Encoded | None:
     if body is None or isinstance(body, Encoded):
         return body
     async with ResponseSize(broker.large_answers) as size:
