@@ -113,7 +113,9 @@ def consumer_heartbeats(_topic_id: UUID) -> Groups:
 def transactions(_topic_id: UUID) -> Groups:
     """Transactions of one record: AddPartitionsToTxn, Produce and EndTxn, one after the other."""
     name = {"transactional_id": "counted"}
-    (producer,) = yield [Request(0, "init_producer_id", 4, {**name, "transaction_timeout": 600_000})]
+    (producer,) = yield [
+        Request(0, "init_producer_id", 4, {**name, "transaction_timeout": 600_000})
+    ]
     identity = {
         **name,
         "producer_id": producer.producer_id,

@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+import msgspec
+
 from tidings.core.membership.classic_group import GroupLimits
 from tidings.engine.log import Log
 from tidings.errors import Unavailable
@@ -148,7 +150,9 @@ class Broker:
         self.fetch_sessions = FetchSessions(self.log, self.rng)
         self.quotas = Quotas(self.log, lambda: asyncio.get_running_loop().time())
         self.configs = ClusterConfigs(
-            self.order, settings, lambda found: self.log.set_topic_defaults(found.topic_defaults)
+            self.order,
+            settings,
+            lambda configs: self.log.set_topic_defaults(configs.topic_defaults),
         )
         self.log.set_topic_defaults(self.configs.topic_defaults)
         self.group_configs = GroupConfigs(self.log, settings)
@@ -288,8 +292,7 @@ class Turn:
         self._next = None
 
 
-@dataclass(frozen=True, slots=True)
-class Context:
+class Context(msgspec.Struct, frozen=True):
     """The header and connection state of a request."""
 
     api_version: int
@@ -300,9 +303,9 @@ class Context:
     """The listener that the client used."""
     answer_bytes_max: int
     """The recommended maximum size of a response with records, given the free memory."""
-    turn: Turn = field(default_factory=Turn)
+    turn: Turn = msgspec.field(default_factory=Turn)
     """The connection's turn, which a pipelined handler ends once the request's order is fixed."""
-    refusals: Refusals = field(default_factory=Refusals)
+    refusals: Refusals = msgspec.field(default_factory=Refusals)
     """The broker's counter of authorization failures."""
     is_only_asked: bool = False
     """Whether the client queries only this broker. Listings then include other coordinators' items.
@@ -310,9 +313,10 @@ class Context:
 
     def allows(self, right: Right, name: str = CLUSTER_NAME) -> bool:
         """Whether the client has a permission on the named resource. A denial is logged."""
-        principal, authorizer = self.client.principal, self.authorizer
+        authorizer = self.authorizer
         if not authorizer.is_on:
             return True
+        principal = self.client.principal
         decide = authorizer.allows if self.refusals.may_be_named(principal) else authorizer.shows
         if decide(self.client, right, name):
             return True

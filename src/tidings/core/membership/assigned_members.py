@@ -17,6 +17,8 @@ from tidings.core.membership.roster import Roster
 N = TypeVar("N", bound=Hashable)
 """A partition or a task."""
 
+_NOT_STORED = frozenset(["deadline_ms", "rebalance_deadline_ms", "stored"])
+
 
 @dataclass(slots=True, kw_only=True)
 class AssignedMember(Generic[N]):
@@ -41,7 +43,7 @@ class AssignedMember(Generic[N]):
     deadline_ms: int = 0
     # The deadline to revoke or rejoin; None if neither is pending.
     rebalance_deadline_ms: int | None = None
-    # The cached stored form; setting any field clears it.
+    # The cached stored form; setting a stored field clears it.
     stored: Any = field(default=None, init=False, repr=False, compare=False)
 
     def __setattr__(self, name: str, value: object) -> None:
@@ -50,7 +52,7 @@ class AssignedMember(Generic[N]):
         Each save stores the whole group, but few members change between saves.
         """
         object.__setattr__(self, name, value)
-        if name != "stored":
+        if name not in _NOT_STORED:
             object.__setattr__(self, "stored", None)
 
     @property

@@ -156,6 +156,11 @@ class Group:
         )
 
     @property
+    def is_closed(self) -> bool:
+        """Whether the state is DEAD."""
+        return self._state is GroupState.DEAD
+
+    @property
     def is_idle(self) -> bool:
         """Whether the group can be dropped from memory and restored from its document."""
         is_over = self._state in (GroupState.EMPTY, GroupState.DEAD)

@@ -4,7 +4,7 @@
 handles subscriptions and target assignments.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from tidings.core.membership.assignors import (
     ASSIGNORS,
@@ -106,16 +106,18 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
         member = self._find_or_admit(request)
         if isinstance(member, GroupError):
             return ConsumerAnswer(error=member, member_id=request.member_id)
-        before = sorted(self._readable(member))
+        before = self._readable(member)
         self._update(member, request)
         self._begin_session(member, now_ms)
         self._move(member, request.owned, now_ms)
-        after = sorted(self._readable(member))
-        has_changed = request.epoch != member.epoch or before != after
+        after = self._readable(member)
+        # An assignment is replaced, never mutated.
+        has_moved = before is not after and before.keys() != after.keys()
+        has_changed = has_moved or request.epoch != member.epoch
         return ConsumerAnswer(
             member_id=member.member_id,
             epoch=member.epoch,
-            assignment=tuple(after) if has_changed or request.is_full else None,
+            assignment=tuple(sorted(after)) if has_changed or request.is_full else None,
             is_waiting=member.is_waiting or self._epoch > self._target_epoch,
         )
 
@@ -123,7 +125,7 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
     def _size_max(self) -> int | None:
         return self._limits.consumer_size_max
 
-    def _readable(self, member: ConsumerMember) -> Iterable[TopicIdPartition]:
+    def _readable(self, member: ConsumerMember) -> Mapping[TopicIdPartition, object]:
         """Return the partitions that a member may read now."""
         return member.assigned
 

@@ -101,6 +101,11 @@ class HeartbeatGroup(ABC, Generic[A, N]):
         return GroupState.RECONCILING
 
     @property
+    def is_closed(self) -> bool:
+        """Whether the state is DEAD. Unlike `state`, this does not scan the members."""
+        return self._is_closed
+
+    @property
     def members(self) -> AssignedMembers[A, N]:
         """The members. Do not modify them."""
         return self._members
@@ -185,8 +190,9 @@ class HeartbeatGroup(ABC, Generic[A, N]):
             member.rack_id = request.rack_id
         if request.rebalance_timeout_ms is not None:
             member.rebalance_timeout_ms = request.rebalance_timeout_ms
-        member.session_timeout_ms = request.session_timeout_ms
-        member.client_id, member.client_host = request.client_id, request.client_host
+        sender = request.session_timeout_ms, request.client_id, request.client_host
+        if sender != (member.session_timeout_ms, member.client_id, member.client_host):
+            member.session_timeout_ms, member.client_id, member.client_host = sender
 
     def _remove(self, member: A) -> None:
         self._members.remove(member)

@@ -135,7 +135,8 @@ JOINS, LEAVES, LEAVES_FOR_NOW = 0, -1, -2
 """Special member epochs: join, leave, and leave temporarily (static members only)."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+# Not frozen, because that would triple the time to create one.
+@dataclass(slots=True, kw_only=True)
 class Heartbeat:
     """A heartbeat, which can also join or leave. Fields that are None are unchanged."""
 
@@ -156,7 +157,7 @@ class Heartbeat:
         return Claim(self.member_id, self.instance_id)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)
 class ConsumerHeartbeat(Heartbeat):
     """The heartbeat of a member that subscribes to topics (KIP-848)."""
 
@@ -177,7 +178,7 @@ class ConsumerHeartbeat(Heartbeat):
         return self.rebalance_timeout_ms is not None and has_topics and self.owned is not None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)
 class ConsumerAnswer:
     """A heartbeat response with the member's epoch and assignment."""
 
@@ -192,7 +193,7 @@ class ConsumerAnswer:
     """Whether the member is waiting for partitions that other members still own."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)
 class StreamsHeartbeat(Heartbeat):
     """The heartbeat of a member that runs tasks of a Kafka Streams application (KIP-1071)."""
 

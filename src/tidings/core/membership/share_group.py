@@ -4,7 +4,7 @@ It differs from a consumer group in that members get their targets at once, beca
 have several members. `tidings.core.sharing` decides which records each member gets.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from tidings.core.membership.assignors import Assignment, Subscriber, TopicIdPartition, simple
 from tidings.core.membership.classic_group import GroupState
@@ -35,7 +35,7 @@ class ShareGroup(NoClassicMembers, ConsumerGroup):
     def _size_max(self) -> int | None:
         return self._limits.share_size_max
 
-    def _readable(self, member: ConsumerMember) -> Iterable[TopicIdPartition]:
+    def _readable(self, member: ConsumerMember) -> Mapping[TopicIdPartition, object]:
         return member.target
 
     def _reconcile(

@@ -17,6 +17,7 @@ import contextlib
 import random
 import uuid
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple, TypeAlias, TypeVar
 
 from tidings.core.entry import InTransaction
@@ -150,9 +151,8 @@ class GroupCoordinator:
         live = self._groups.find(group_id)
         if live is None:
             return GroupError.UNKNOWN_MEMBER_ID
-        refusal = live.group.heartbeat(claim, generation, loop_now_ms())
-        live.set_timer()
-        return refusal
+        # This can only postpone a deadline, so the group's timer stays as it is.
+        return live.group.heartbeat(claim, generation, loop_now_ms())
 
     async def consumer_heartbeat(self, group_id: str, request: ConsumerHeartbeat) -> ConsumerAnswer:
         """Handle a ConsumerGroupHeartbeat: add, reconcile or remove a member."""
@@ -224,10 +224,11 @@ class GroupCoordinator:
         kind: type[H],
         event: Event,
     ) -> H:
-        is_here = await self._is_coordinator_of(group_id)
-        if is_here and request.epoch != JOINS and self._groups.find(group_id) is None:
+        if not await self._is_coordinator_of(group_id):
+            return kind(error=GroupError.NOT_COORDINATOR)
+        if request.epoch != JOINS and self._groups.find(group_id) is None:
             return kind(error=GroupError.UNKNOWN_MEMBER_ID)
-        return await self._ask(group_id, kind, _unless_closed(kind, event))
+        return await self._groups.ask(group_id, kind, _unless_closed(kind, event))
 
     # Offsets ------------------------------------------------------------------------------------
 
@@ -321,12 +322,14 @@ class GroupCoordinator:
         is_in_transaction: bool,
     ) -> GroupError:
         """Check a commit once the version of the group's document is known."""
-
-        async def check() -> GroupError:
-            return await self.check_commit(
-                group_id, claim, generation, offsets, is_in_transaction=is_in_transaction
-            )
-
+        check = partial(
+            self.check_commit,
+            group_id,
+            claim,
+            generation,
+            offsets,
+            is_in_transaction=is_in_transaction,
+        )
         refusal = await check()
         if refusal is GroupError.NONE and offsets:
             self._groups.take_up(group_id)
@@ -523,7 +526,7 @@ def _unless_closed(kind: type[H], event: Event) -> Event:
     """Wrap an event so that it fails with a retriable error while its group is being deleted."""
 
     def happens(live: LiveGroup, ticket: Ticket, now_ms: int) -> list[Effect]:
-        if live.group.state is GroupState.DEAD:
+        if live.group.is_closed:
             refusal = kind(error=GroupError.COORDINATOR_NOT_AVAILABLE)
             return [Answer(ticket, refusal)]
         return event(live, ticket, now_ms)

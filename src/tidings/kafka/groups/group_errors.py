@@ -1,5 +1,7 @@
 """Kafka's error codes for the outcomes of group requests."""
 
+from functools import cache
+
 from kio.schema.errors import ErrorCode
 
 from tidings.core.membership.messages import GroupError
@@ -7,6 +9,7 @@ from tidings.errors import Indeterminate, TidingsError, Unavailable
 from tidings.kafka.errors import code_of
 
 
+@cache
 def code_of_refusal(refusal: GroupError) -> ErrorCode:
     """Return the code for a group's error, which may be NONE."""
     return ErrorCode[refusal.name.lower()]

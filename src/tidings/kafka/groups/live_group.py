@@ -48,7 +48,7 @@ class LiveGroup:
         # Pending effects. A save delays all later ones.
         self._effects: deque[Effect] = deque()
         # Whether the next loop iteration is scheduled to continue with them.
-        self._goes_on = False
+        self._is_resuming = False
         self.is_saving = False
         # Set while no save is in progress, and permanently once the group has left memory.
         self.is_settled = asyncio.Event()
@@ -56,7 +56,7 @@ class LiveGroup:
         # Whether the group may depend on a document that was never stored.
         self.is_given_up = False
         # The scheduled deadline check, which runs once per loop iteration.
-        self._look: asyncio.Handle | None = None
+        self._deadline_check: asyncio.Handle | None = None
         # The timer for the next deadline.
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms = 0
@@ -77,11 +77,16 @@ class LiveGroup:
 
         An early timer is harmless, so it is kept when a deadline is postponed.
         """
-        if self._look is None:
-            self._look = asyncio.get_running_loop().call_soon(self._set_timer)
+        if self._deadline_check is not None:
+            return
+        if isinstance(self.group, Group):
+            # A classic group scans its members for the deadline, so that is done once per turn.
+            self._deadline_check = asyncio.get_running_loop().call_soon(self._set_timer)
+        else:
+            self._set_timer()
 
     def _set_timer(self) -> None:
-        self._look = None
+        self._deadline_check = None
         deadline_ms = self.group.next_deadline_ms
         if self._timer is not None:
             if deadline_ms is not None and self._timer_ms <= deadline_ms:
@@ -103,7 +108,7 @@ class LiveGroup:
 
     def drop(self) -> None:
         """Remove the group from memory. It can be restored from its document."""
-        for handle in (self._look, self._timer):
+        for handle in (self._deadline_check, self._timer):
             if handle is not None:
                 handle.cancel()
         self.is_settled.set()
@@ -122,23 +127,23 @@ class LiveGroup:
         self._timer = None
         self.do(self.group.advance(loop_now_ms()))
 
-    def _go_on(self) -> None:
-        self._goes_on = False
+    def _resume(self) -> None:
+        self._is_resuming = False
         self._continue()
 
     def _continue(self) -> None:
         """Execute effects up to the next save (H1), or until `RESPONSES_PER_TURN` is reached."""
-        answered = 0
+        response_count = 0
         while self._effects and not self.is_saving:
-            if answered == RESPONSES_PER_TURN:
-                if not self._goes_on:
-                    self._goes_on = True
-                    asyncio.get_running_loop().call_soon(self._go_on)
+            if response_count == RESPONSES_PER_TURN:
+                if not self._is_resuming:
+                    self._is_resuming = True
+                    asyncio.get_running_loop().call_soon(self._resume)
                 return
             effect = self._effects.popleft()
             if isinstance(effect, Answer):
                 self._keeper.respond(effect.ticket, effect.body)
-                answered += 1
+                response_count += 1
                 continue
             # The newest document includes the changes of the others, so saving it is enough.
             saves = [effect, *(queued for queued in self._effects if isinstance(queued, Save))]

@@ -138,9 +138,12 @@ class LiveGroups:
             Unavailable: The order store did not respond.
         """
         await self._turnstile.enter()
-        await self._has_begun.wait()
+        if not self._has_begun.is_set():
+            await self._has_begun.wait()
+        if not self._has_rivals:
+            return True
         is_known = group_id in self._live or (trusts_own_save and self._saved_last(group_id))
-        if self._has_rivals and self.is_own(group_id) and not is_known:
+        if not is_known and self.is_own(group_id):
             await self._log.barrier()
         return self.is_own(group_id)
 
@@ -197,7 +200,7 @@ class LiveGroups:
         """Return a group, from memory or from the journal."""
         live = self._live.get(group_id)
         stored = self._log.state.groups.get(group_id)
-        version = self._stored_version(group_id)
+        version = stored.version if stored else 0
         if live is not None and not live.is_saving and version > live.version:
             # Another coordinator has saved it, so the group in memory is outdated.
             self._give_up(live)

@@ -15,32 +15,28 @@ class Turnstile:
     """Admits requests in FIFO order. The queue is bounded by the number of connections."""
 
     def __init__(self) -> None:
+        # The admissions that remain. When they run out, the next iteration refills them.
         self._left = REQUESTS_PER_TURN
         self._waiting: deque[asyncio.Future[None]] = deque()
-        # Whether the next loop iteration is scheduled to admit more requests.
-        self._turns = False
 
     async def enter(self) -> None:
         """Wait until the request is admitted."""
-        loop = asyncio.get_running_loop()
-        if not self._turns:
-            self._turns = True
-            loop.call_soon(self._turn)
         if self._left:
-            self._left -= 1
+            self._admit()
             return
-        turn = loop.create_future()
+        turn = asyncio.get_running_loop().create_future()
         self._waiting.append(turn)
         await turn
 
-    def _turn(self) -> None:
-        self._turns = False
+    def _admit(self) -> None:
+        self._left -= 1
+        if not self._left:
+            asyncio.get_running_loop().call_soon(self._refill)
+
+    def _refill(self) -> None:
         self._left = REQUESTS_PER_TURN
         while self._left and self._waiting:
             turn = self._waiting.popleft()
             if not turn.done():
                 turn.set_result(None)
-                self._left -= 1
-        if self._waiting:
-            self._turns = True
-            asyncio.get_running_loop().call_soon(self._turn)
+                self._admit()

@@ -15,6 +15,7 @@ import uuid
 from collections.abc import Mapping
 from datetime import timedelta
 from functools import partial
+from itertools import compress
 from typing import Any
 
 from kio.schema.errors import ErrorCode
@@ -58,9 +59,9 @@ async def consumer_group_heartbeat(
     refusal = _refusal(context, request)
     if refusal is not None:
         return error_fields(refusal)
-    wrong = _invalid_field(context, request)
-    if wrong is not None:
-        return {"error_code": ErrorCode.invalid_request, "error_message": wrong}
+    violation = _invalid_field(context, request)
+    if violation is not None:
+        return {"error_code": ErrorCode.invalid_request, "error_message": violation}
     settings = broker.group_configs.of(request.group_id)
     member_id = request.member_id or broker.coordinator.new_member_id("")
     rebalance_timeout_ms = request.rebalance_timeout // _MILLISECOND
@@ -108,7 +109,7 @@ def _invalid_field(context: Context, request: Entity) -> str | None:
     pattern = field(request, "subscribed_topic_regex", None)
     has_no_topics = request.subscribed_topic_names is None and pattern is None
     joins = request.member_epoch == JOINS
-    wrong = {
+    violations = {
         "GroupId is empty": not request.group_id,
         "MemberId is empty": not request.member_id and (context.api_version >= 1 or not joins),
         "MemberEpoch is below -2": request.member_epoch < LEAVES_FOR_NOW,
@@ -126,7 +127,7 @@ def _invalid_field(context: Context, request: Entity) -> str | None:
             joins and (request.topic_partitions is None or bool(request.topic_partitions))
         ),
     }
-    return next((text for text, is_wrong in wrong.items() if is_wrong), None)
+    return next(compress(violations, violations.values()), None)
 
 
 REASONS = {

@@ -3,7 +3,8 @@
 Requests start in arrival order. Requests of a pipelined API run concurrently, so that one journal
 entry can hold many Produce requests from a client. If such a request is validated in several steps,
 the next one waits until the first one's order is fixed. A request of any other API starts only
-after all earlier responses are sent. No request starts while the client is not reading responses.
+after all earlier responses are sent. OffsetCommit requests that have queued up by then start
+together, as a burst. No request starts while the client is not reading responses.
 
 The broker executes every fully received request, even if the client disconnects immediately: a
 producer with `acks=0` may send, flush and exit. After a disconnect, only read-only requests are
@@ -38,6 +39,7 @@ from tidings.kafka.server.request_handler import (
     Pending,
     RequestHandler,
     accept,
+    take_burst,
 )
 from tidings.kafka.server.socket_shutdown import hang_up, unread
 from tidings.kafka.server.throttling import Throttled
@@ -432,6 +434,14 @@ class Connection(asyncio.Protocol):
         self._send_what_is_ready()
 
     async def _work(self, slot: PendingResponse, pending: Pending) -> None:
+        # Decided here, so that no wrapper of the handler can change its mind before it is called.
+        if (
+            self._waiting
+            and slot.api.burst_handler is not None
+            and self._request_handler.allows_rounds(self._broker, self._peer)
+        ):
+            pending = take_burst(pending, self._waiting, self._settings.other_request_bytes_max)
+            slot.size_bytes = pending.size_bytes
         try:
             slot.buffers = await self._request_handler.answer(
                 self._broker, self._peer, pending, self._connections.answer_bytes_max

@@ -18,7 +18,7 @@ from tidings.kafka.known_brokers import Listener
 from tidings.kafka.server.throttling import Charging
 from tidings.kafka.server.unsupported import unsupported_request
 from tidings.kafka.settings import BrokerSettings
-from tidings.kafka.state.large_responses import ITEM_BYTES, Held, ResponseSize
+from tidings.kafka.state.large_responses import ITEM_BYTES, ResponseSize
 from tidings.kafka.state.loop_holds import Timed
 from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.codec import (
@@ -27,7 +27,6 @@ from tidings.protocol.wire.codec import (
     Buffers,
     Encoded,
     Prefix,
-    Request,
     decode,
     encode_response,
     encode_response_paced,
@@ -37,6 +36,7 @@ from tidings.protocol.wire.codec import (
 )
 from tidings.protocol.wire.decoding import TooManyItems, drop_items
 from tidings.protocol.wire.framing import SIZE_BYTES
+from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.append_rules import TooSlowForLoop
 
@@ -52,6 +52,9 @@ ITEMS_ON_LOOP_MAX = 1000
 BURST_REQUESTS_MAX = 500
 BURST_BYTES_MAX = 64 * 1024
 """The limits of a burst, which is decoded without yielding to the event loop."""
+
+_SCALARS = frozenset([int, bool, str, ErrorCode, type(None)])
+"""A response with only such values is small, and is encoded in one step."""
 
 
 class Peer(NamedTuple):
@@ -167,53 +170,42 @@ async def answer(broker: Broker, peer: Peer, pending: Pending, answer_bytes_max:
     api, prefix, frame = pending.api, pending.prefix, pending.frame
     if not api.serves(prefix.api_version):
         return _unsupported_version(prefix)
-    request = await _decoded(broker, pending)
+    if len(frame) <= DECODED_ON_LOOP_BYTES_MAX:
+        request = decode(api.module, prefix.api_version, frame)
+    else:
+        request = await broker.workers.run(partial(decode, api.module, prefix.api_version, frame))
     context = context_of(broker, peer, prefix, request.client_id, answer_bytes_max)
-    # The complete responses to the followers.
-    later: list[bytes | memoryview] = []
-    work = Timed(
-        _burst_body(broker, context, pending, request.body, later)
-        if pending.followers
-        else _body(broker, context, api, request.body),
-        broker.holds.now_s,
-    )
-    with Held(broker.large_answers.memory) as held:
-        held.add(request.item_count * ITEM_BYTES)
+    handle = _handle_burst if pending.followers else _handle
+    work = Timed(handle(broker, context, pending, request.body), broker.holds.now_s)
+    memory, held_bytes = broker.large_answers.memory, request.item_count * ITEM_BYTES
+    memory.hold(held_bytes)
+    try:
+        body, later = await work
+    finally:
+        broker.holds.note(api.module, work.longest_s)
         try:
-            body = await work
-        finally:
-            broker.holds.note(api.module, work.longest_s)
             if request.item_count > ITEMS_DROPPED_AT_ONCE_MAX:
                 await drop_items(request.body)
-
-    def respond(body: Encoded | None) -> Buffers:
-        return (*response(api, prefix, body), *later)
-
+        finally:
+            memory.release(held_bytes)
     if not has_quotas(broker, peer):
-        return respond(body)
+        return response(api, prefix, body, later)
+    respond = partial(response, api, prefix, later=later)
     return Charging(broker, context, api, len(frame), respond, work.busy_s)(body)
 
 
-async def _decoded(broker: Broker, pending: Pending) -> Request:
-    api, prefix, frame = pending.api, pending.prefix, pending.frame
-    if len(frame) <= DECODED_ON_LOOP_BYTES_MAX:
-        return decode(api.module, prefix.api_version, frame)
-    return await broker.workers.run(partial(decode, api.module, prefix.api_version, frame))
+async def _handle(
+    broker: Broker, context: Context, pending: Pending, request: Entity
+) -> tuple[Encoded | None, Buffers]:
+    """Return the encoded body of the response, and no later responses."""
+    api = pending.api
+    return await _encoded(broker, context, api, await api.handler(broker, context, request)), ()
 
 
-async def _body(broker: Broker, context: Context, api: Api, request: Entity) -> Encoded | None:
-    """Return the encoded body of the response."""
-    return await _encoded(broker, context, api, await api.handler(broker, context, request))
-
-
-async def _burst_body(
-    broker: Broker,
-    context: Context,
-    pending: Pending,
-    request: Entity,
-    later: list[bytes | memoryview],
-) -> Encoded | None:
-    """Return the encoded body of the first response, and add the other responses to `later`."""
+async def _handle_burst(
+    broker: Broker, context: Context, pending: Pending, request: Entity
+) -> tuple[Encoded | None, Buffers]:
+    """Return the encoded body of the first response, and the complete later responses."""
     api, version = pending.api, context.api_version
     assert api.burst_handler is not None, f"{api.module} has no bursts"
     requests = [request]
@@ -224,18 +216,19 @@ async def _burst_body(
         # The requests before a malformed one still take effect.
         answers = await api.burst_handler(broker, context, requests)
     bodies: dict[int, Encoded | None] = {}
-    for key, values in {id(values): values for values in answers}.items():
-        bodies[key] = await _encoded(broker, context, api, values)
-    parts: list[bytes | memoryview] = []
+    async for values in Pace().over({id(values): values for values in answers}.values()):
+        bodies[id(values)] = await _encoded(broker, context, api, values)
+    later: list[bytes | memoryview] = []
     for frame, values in zip(pending.followers, answers[1:], strict=True):
-        parts += response(api, read_prefix(frame), bodies[id(values)])
-    later.append(b"".join(parts))
-    return bodies[id(answers[0])]
+        later += response(api, read_prefix(frame), bodies[id(values)])
+    return bodies[id(answers[0])], (b"".join(later),)
 
 
 async def _encoded(broker: Broker, context: Context, api: Api, body: Answer) -> Encoded | None:
     if body is None or isinstance(body, Encoded):
         return body
+    if _SCALARS.issuperset(map(type, body.values())):
+        return Encoded([encode_response(api.module, context.api_version, body)])
     async with ResponseSize(broker.large_answers) as size:
         data = await encode_response_paced(api.module, context.api_version, body, size.grow)
     return Encoded([data])
@@ -295,8 +288,8 @@ def context_of(
     )
 
 
-def response(api: Api, prefix: Prefix, body: Answer) -> Buffers:
-    """Return the whole response with this body."""
+def response(api: Api, prefix: Prefix, body: Answer, later: Buffers = ()) -> Buffers:
+    """Return the whole response with this body, followed by the `later` responses of a burst."""
     if body is None:
         return ()
     if isinstance(body, Encoded):
@@ -309,7 +302,7 @@ def response(api: Api, prefix: Prefix, body: Answer) -> Buffers:
         correlation_id=prefix.correlation_id,
         body_bytes=sum(map(len, parts)),
     )
-    return (head, *parts)
+    return (head, *parts, *later)
 
 
 REQUEST_HANDLER = RequestHandler(answer, begin, allows_rounds=lambda _broker, _peer: True)

@@ -7,12 +7,20 @@ first use.
 
 import struct
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple, TypeVar
+from functools import cache
+from typing import Any, TypeVar
 
 import msgspec
 
 from tidings.errors import InvalidRequest
-from tidings.protocol.wire.decoding import ITEMS_MAX, Cursor, TooManyItems, field_reader, reader_of
+from tidings.protocol.wire.decoding import (
+    ITEMS_MAX,
+    Cursor,
+    Reader,
+    TooManyItems,
+    field_reader,
+    reader_of,
+)
 from tidings.protocol.wire.encoding import encode
 from tidings.protocol.wire.paced_encoding import Grow, Steps, encode_paced
 from tidings.protocol.wire.schema import (
@@ -34,6 +42,7 @@ _T = TypeVar("_T")
 
 _PREFIX = struct.Struct(">hhi")
 _SHORT = struct.Struct(">h")
+_CLIENT_ID_START = _PREFIX.size + _SHORT.size
 _RESPONSE_HEAD = struct.Struct(">ii")
 _DELAY = struct.Struct(">i")
 _DELAY_FIELD = "throttle_time"
@@ -43,7 +52,7 @@ Buffers = Sequence[bytes | memoryview]
 """The buffers to send, in order."""
 
 
-class Encoded(NamedTuple):
+class Encoded(msgspec.Struct, frozen=True):
     """The body of a response as buffers that are sent one after the other, without copying."""
 
     buffers: Buffers
@@ -57,7 +66,7 @@ class Prefix(msgspec.Struct, frozen=True, gc=False):
     correlation_id: int
 
 
-class Request(NamedTuple):
+class Request(msgspec.Struct, frozen=True, gc=False):
     """A request as passed to a handler."""
 
     client_id: str | None
@@ -80,8 +89,8 @@ def read_prefix(frame: bytes | memoryview) -> Prefix:
 def read_client_id(frame: bytes | memoryview) -> str:
     """Return the client id of a request of any API and version; empty if it is null or invalid."""
     try:
-        return _read_client_id(Cursor(frame, _PREFIX.size)) or ""
-    except (InvalidRequest, ValueError):
+        return _read_client_id(frame)[0] or ""
+    except (InvalidRequest, ValueError, struct.error):
         return ""
 
 
@@ -96,20 +105,25 @@ def decode(
         TooManyItems: Its arrays have more than `items_max` items.
         InvalidRequest: The request is malformed.
     """
-    entity = request_class(module, version)
+    read_body, flexible = _request_reader(module, version)
     # Slices of bytes are cheaper than slices of views.
     data = bytes(frame) if len(frame) <= _COPIED_BYTES_MAX else frame
-    cursor = Cursor(data, _PREFIX.size, items_max)
     try:
-        client_id = _read_client_id(cursor)
-        if entity.__flexible__:
+        client_id, position = _read_client_id(data)
+        cursor = Cursor(data, position, items_max)
+        if flexible:
             cursor.skip_tagged()
-        body = reader_of(entity)(cursor)
+        body = read_body(cursor)
         return Request(client_id, body, items_max - cursor.items_left)
     except TooManyItems:
         raise
     except (InvalidRequest, ValueError, OverflowError, struct.error) as error:
         raise InvalidRequest(f"malformed {module} v{version} request: {error}") from error
+
+
+@cache
+def _request_reader(module: str, version: int) -> tuple[Reader, bool]:
+    return reader_of(request_class(module, version)), is_flexible(module, version)
 
 
 def encode_response(module: str, version: int, body: Mapping[str, Any]) -> bytes:
@@ -154,6 +168,7 @@ def response_head(api_key: int, *, flexible: bool, correlation_id: int, body_byt
     return _RESPONSE_HEAD.pack(4 + len(tags) + body_bytes, correlation_id) + tags
 
 
+@cache
 def is_flexible(module: str, version: int) -> bool:
     """Whether this version of an API has compact and tagged fields."""
     flexible: bool = request_class(module, version).__flexible__
@@ -166,10 +181,15 @@ def field(entity: Entity, name: str, default: _T) -> _T:
     return value
 
 
-def _read_client_id(cursor: Cursor) -> str | None:
-    """Read the client id.
+def _read_client_id(frame: bytes | memoryview) -> tuple[str | None, int]:
+    """Return the client id and the position after it.
 
     It is a non-compact string in every header version, so that any broker can read it.
     """
-    (size,) = _SHORT.unpack(cursor.take(_SHORT.size))
-    return None if size == -1 else str(cursor.take(size), "utf-8")
+    (size,) = _SHORT.unpack_from(frame, _PREFIX.size)
+    if size == -1:
+        return None, _CLIENT_ID_START
+    end = _CLIENT_ID_START + size
+    if not _CLIENT_ID_START <= end <= len(frame):
+        raise InvalidRequest(f"a client id of {size} bytes does not fit in the request")
+    return str(frame[_CLIENT_ID_START:end], "utf-8"), end

@@ -32,6 +32,9 @@ DROP_ITERATIONS_MAX = 100
 FEW_ITEMS = 10
 """Arrays up to this length are freed item by item, because each item may be large."""
 
+CACHED_IDS_MAX = 1024
+"""The number of decoded topic ids to keep, because creating a `UUID` is slow."""
+
 _UVARINT_BYTES_MAX = 5
 _UUID_BYTES = 16
 _MILLISECOND = timedelta(milliseconds=1)
@@ -97,13 +100,6 @@ class Cursor:
                 return value
         raise InvalidRequest("a varint is truncated or too long")
 
-    def skip_no_tagged(self) -> bool:
-        """Skip the tagged fields if there are none; return whether that was the case."""
-        if self.position >= len(self.data) or self.data[self.position]:
-            return False
-        self.position += 1
-        return True
-
     def skip_tagged(self) -> None:
         """Skip a section of tagged fields."""
         for _ in range(self.uvarint()):
@@ -133,10 +129,15 @@ def reader_of(entity: Entity) -> Reader:
         return _numbers_entity_reader(entity_class, numbers, tagged, flexible=flexible)
 
     def read_entity(cursor: Cursor) -> Entity:
-        values = [read(cursor) for read in plain]
-        if not flexible or cursor.skip_no_tagged():
-            return entity_class(*values)
-        return entity_class(*values, **_read_tagged(cursor, tagged))
+        values = []
+        for read in plain:
+            values.append(read(cursor))  # noqa: PERF401 -- a comprehension is a call in Python 3.11
+        if flexible:
+            position = cursor.position
+            if position >= len(cursor.data) or cursor.data[position]:
+                return entity_class(*values, **_read_tagged(cursor, tagged))
+            cursor.position = position + 1
+        return entity_class(*values)
 
     return read_entity
 
@@ -247,7 +248,8 @@ def field_reader(field: Field, *, flexible: bool) -> Reader:
 def _value_reader(field: Field, *, flexible: bool, nullable: bool) -> Reader:
     match field.kind:
         case "string":
-            return _string_reader(_size_reader(">h", flexible=flexible), nullable=nullable)
+            read = _string_reader(_size_reader(">h", flexible=flexible), nullable=nullable)
+            return _short_string_reader(read, nullable=nullable) if flexible else read
         case "bytes" | "records":
             return _bytes_reader(_size_reader(">i", flexible=flexible), nullable=nullable)
         case "uuid":
@@ -299,6 +301,26 @@ def _string_reader(read_size: Callable[[Cursor], int], *, nullable: bool) -> Rea
     return read_string
 
 
+def _short_string_reader(read_any: Reader, *, nullable: bool) -> Reader:
+    """Return a reader of compact strings that needs no further call if the size has one byte."""
+
+    def read_short_string(cursor: Cursor) -> str | None:
+        data, position = cursor.data, cursor.position
+        if position < len(data):
+            # The size plus 1, or 0 for null.
+            prefix = data[position]
+            if 0 < prefix < 0x80 and position + prefix <= len(data):
+                cursor.position = position + prefix
+                return str(data[position + 1 : position + prefix], "utf-8")
+            if nullable and not prefix:
+                cursor.position = position + 1
+                return None
+        text: str | None = read_any(cursor)
+        return text
+
+    return read_short_string
+
+
 def _bytes_reader(read_size: Callable[[Cursor], int], *, nullable: bool) -> Reader:
     def read_bytes(cursor: Cursor) -> bytes | None:
         size = read_size(cursor)
@@ -311,10 +333,9 @@ def _bytes_reader(read_size: Callable[[Cursor], int], *, nullable: bool) -> Read
 
 def _count_reader(*, flexible: bool, nullable: bool) -> Callable[[Cursor], int | None]:
     """Return a function that reads the length of an array, or None for a null array."""
-    read_size = _size_reader(">i", flexible=flexible)
 
     def read_count(cursor: Cursor) -> int | None:
-        count = read_size(cursor)
+        count = cursor.uvarint() - 1 if flexible else _read_int32(cursor)
         if count == -1 and nullable:
             return None
         # Every item has at least one byte.
@@ -331,6 +352,8 @@ def _count_reader(*, flexible: bool, nullable: bool) -> Callable[[Cursor], int |
 def _array_reader(read_count: Callable[[Cursor], int | None], read_item: Reader) -> Reader:
     def read_array(cursor: Cursor) -> Sequence[Any] | None:
         count = read_count(cursor)
+        if count == 1:
+            return (read_item(cursor),)
         return None if count is None else tuple([read_item(cursor) for _ in range(count)])
 
     return read_array
@@ -373,7 +396,12 @@ def duration(time_ms: int) -> timedelta:
 
 
 def _read_uuid(cursor: Cursor) -> uuid.UUID | None:
-    value = uuid.UUID(bytes=bytes(cursor.take(_UUID_BYTES)))
+    return _uuid_of(bytes(cursor.take(_UUID_BYTES)))
+
+
+@lru_cache(maxsize=CACHED_IDS_MAX)
+def _uuid_of(data: bytes) -> uuid.UUID | None:
+    value = uuid.UUID(bytes=data)
     return value if value.int else None
 
 
@@ -382,4 +410,5 @@ def _read_time(cursor: Cursor) -> datetime | None:
     return None if time_ms == -1 else _EPOCH + time_ms * _MILLISECOND
 
 
+_read_int32 = _number_reader(">i")
 _read_int64 = _number_reader(">q")

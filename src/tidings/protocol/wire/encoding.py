@@ -61,8 +61,10 @@ def writer_of(entity: Entity) -> Writer:
     def write_entity(out: bytearray, values: Mapping[str, Any]) -> None:
         for name, write, default in plain:
             write(out, values.get(name, default))
-        if flexible:
+        if tagged:
             write_tagged(out, values, tagged)
+        elif flexible:
+            out.append(0)
 
     return write_entity
 
@@ -211,7 +213,10 @@ def _write_time(out: bytearray, value_ms: int | None) -> None:
 
 def _compact_size(out: bytearray, size: int) -> None:
     """Write the size of a compact value: the size plus 1, or 0 for null (KIP-482)."""
-    write_uvarint(out, size + 1)
+    if size < 0x7F:
+        out.append(size + 1)
+    else:
+        write_uvarint(out, size + 1)
 
 
 def write_uvarint(out: bytearray, value: int) -> None:

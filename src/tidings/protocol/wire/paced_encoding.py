@@ -7,7 +7,7 @@ an already encoded structure, and an array may be `EncodedItems`.
 """
 
 import asyncio
-from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
 from functools import cache
 from typing import Any, NamedTuple
 
@@ -108,8 +108,10 @@ def _writer_of(entity: Entity) -> PacedWriter:
                 write(out, value)
             else:
                 await write_paced(out, value, pace)
-        if flexible:
+        if tagged:
             write_tagged(out, values, tagged)
+        elif flexible:
+            out.append(0)
 
     return write_entity
 
@@ -171,9 +173,14 @@ def _array_writer(field: Field, *, flexible: bool) -> PacedWriter:
                 await write_item(out, item, pace)
             return
         content, count = bytearray(), 0
-        async for item in items if isinstance(items, AsyncIterable) else _as_async(items):
-            await write_item(content, item, pace)
-            count += 1
+        if hasattr(items, "__aiter__"):
+            async for item in items:
+                await write_item(content, item, pace)
+                count += 1
+        else:
+            for item in items:
+                await write_item(content, item, pace)
+                count += 1
         write_count(out, count)
         if len(content) <= COPIED_BYTES:
             out += content
@@ -184,8 +191,3 @@ def _array_writer(field: Field, *, flexible: bool) -> PacedWriter:
             await asyncio.sleep(0)
 
     return write_array
-
-
-async def _as_async(items: Iterable[Any]) -> AsyncIterator[Any]:
-    for item in items:
-        yield item
