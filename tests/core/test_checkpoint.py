@@ -3,26 +3,38 @@
 import pytest
 
 from tidings.core.checkpoint import (
-    ENCODED_AT_ONCE,
+    STEP_BYTES,
     checkpoint_of,
     decode_checkpoint,
     encode_checkpoint,
     restore_checkpoint,
     take_checkpoint,
 )
-from tidings.core.entry import Append, CommitOffsets, Inline, MarkPagesDurable, ProducerStamp
-from tidings.core.groups import Group
-from tidings.core.pages import PAGE_SLOTS, covers
+from tidings.core.entry import (
+    Append,
+    CommitOffsets,
+    DeleteGroup,
+    Entry,
+    Inline,
+    MarkPagesDurable,
+    ProducerStamp,
+    RegisterProducer,
+    SaveDocuments,
+    SaveGroup,
+)
+from tidings.core.levels import NEWEST_LEVEL
+from tidings.core.pages import PAGE_SLOTS, PageFormat, covers
 from tidings.core.results import Done, Placed
 from tidings.core.state import State
 from tidings.errors import Corrupt
-from tidings.types import Offset
+from tidings.types import Offset, TopicPartition
 
 from .builders import (
     A,
     B,
     apply,
     batch,
+    create,
     fold,
     fold_until,
     state_with_topics,
@@ -125,15 +137,44 @@ def test_stored_checkpoint_does_not_follow_the_state() -> None:
 def test_checkpoint_in_steps_is_that_of_the_state_when_it_was_taken(count: int) -> None:
     state = state_with_topics("a")
     for number in range(count):
-        state.groups[f"g{number}"] = Group(version=1)
+        state._groups.save(SaveGroup(f"g{number}", 1, b""))
     fold_until(state, PAGE_SLOTS)
     expected = stored(state)
     checkpoint = checkpoint_of(state)
     next(checkpoint.steps, None)
-    fold(state, CommitOffsets("g0", [(A, Offset(0))]), CommitOffsets("new", [(A, Offset(0))]))
-    assert sum(1 for _ in checkpoint.steps) >= count // ENCODED_AT_ONCE - 1
+    last = f"g{count - 1}"
+    fold(state, CommitOffsets(last, [(A, Offset(0))]), CommitOffsets("new", [(A, Offset(0))]))
     assert bytes(checkpoint) == expected
     assert stored_groups(expected) == count
+
+
+ROWS = 20_000
+WIDE = [(TopicPartition("wide", n), Offset(n)) for n in range(10_000)]
+
+LARGE_TABLES = {
+    "transactional ids": lambda: [RegisterProducer(f"t{n}", 1000) for n in range(ROWS)],
+    "groups": lambda: [SaveGroup(f"g{n}", 1, b"members") for n in range(ROWS)],
+    "large groups": lambda: [SaveGroup(f"g{n}", 1, bytes(10_000)) for n in range(100)],
+    "offsets of one group": lambda: [
+        create("wide", len(WIDE)),
+        CommitOffsets("g", WIDE, details=[(0, "metadata" * 5)] * len(WIDE)),
+    ],
+    "shared documents": lambda: [SaveDocuments({f"user/{n}": b"x"}) for n in range(ROWS)],
+    "topics": lambda: [create(f"t{n}") for n in range(ROWS)],
+}
+
+
+@pytest.mark.parametrize("table", LARGE_TABLES)
+def test_checkpoint_of_a_large_table_is_written_in_small_steps(table: str) -> None:
+    state = State(PageFormat(1, 1, 1, has_segments=False))
+    state.apply(state.next_slot, Entry("n0/1", 0, [], NEWEST_LEVEL))
+    fold(state, *LARGE_TABLES[table]())
+    expected = stored(state)
+    checkpoint = checkpoint_of(state)
+    fold(state, RegisterProducer("t1", 5), DeleteGroup("g1"), SaveDocuments({"user/1": None}))
+    fold(state, CommitOffsets("g", [(TopicPartition("wide", 0), Offset(9))]), create("later"))
+    assert sum(1 for _ in checkpoint.steps) >= len(expected) // STEP_BYTES > 3
+    assert bytes(checkpoint) == expected
 
 
 def stored_groups(data: bytes) -> int:

@@ -18,6 +18,7 @@ outcomes. `append_fast_path` does the same for most batches in compiled code, `_
 - `extents` are the compacted part of a partition.
 - `salvage` decodes entries that contain values of the wrong type.
 - `checkpoint` stores the whole state, and `documents` frames and checks everything that is stored.
+  `table` lets a checkpoint capture large dictionaries without copying them.
 - `levels` defines the format levels that let adjacent versions fold the same journal, and
   `needed_levels` finds the level that an operation requires. `space` classifies operations by disk
   usage.

@@ -7,16 +7,19 @@ pages. A node that starts from it reads the rest from pages, as it does after pr
         in a page.
 """
 
-from collections.abc import Iterable, Iterator
-from itertools import islice
-from typing import Any, SupportsBytes
+import io
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain, islice
+from typing import Any, SupportsBytes, TypeVar
 
 import msgspec
-from msgspec.structs import astuple, replace
+from msgspec.structs import asdict, astuple, replace
 
 from tidings.core import documents
 from tidings.core.blob_numbers import BlobNumbers
 from tidings.core.collection import Collection
+from tidings.core.entry import COMMITTED_BYTES
 from tidings.core.extents import Extent
 from tidings.core.groups import Group, Groups
 from tidings.core.isolation import AbortedTransaction, Isolation
@@ -26,9 +29,13 @@ from tidings.core.partition import Partition
 from tidings.core.producers import Producer, Producers
 from tidings.core.shared_documents import SharedDocument, SharedDocuments
 from tidings.core.state import State
+from tidings.core.table import Snapshot
 from tidings.core.topics import Topic, Topics
 from tidings.core.transactions import TransactionalProducer
 from tidings.types import Offset, Slot, TopicPartition
+
+K = TypeVar("K")
+V = TypeVar("V")
 
 
 class PartitionState(msgspec.Struct, frozen=True, array_like=True):
@@ -92,19 +99,25 @@ class Checkpoint(msgspec.Struct, frozen=True, array_like=True):
 def take_checkpoint(state: State) -> Checkpoint:
     """Return a checkpoint of `state`. It shares mutable data with the state until it is encoded."""
     partitions = [_without_index(name, partition) for name, partition in state.partitions.items()]
-    return replace(_without_partitions(state), partitions=partitions)
+    return replace(
+        _without_tables(state),
+        topics=state.topics,
+        partitions=partitions,
+        groups=state.groups,
+        transactional_ids=dict(state.transactions.by_id),
+        shared=state.shared.by_name,
+    )
 
 
-def _without_partitions(state: State) -> Checkpoint:
+def _without_tables(state: State) -> Checkpoint:
+    """Return the parts of a checkpoint that are always small."""
     assert state.is_at_page_boundary, f"C1: {state.next_slot} is not a page boundary"
-    # They are encoded later, after the fold has continued.
-    state.freeze_groups()
     return Checkpoint(
         state.page_format,
         state.next_slot,
-        state.topics,
+        {},
         [],
-        state.groups,
+        {},
         state.next_producer_id,
         state.origins,
         state.open_page,
@@ -115,8 +128,6 @@ def _without_partitions(state: State) -> Checkpoint:
         state.blob_numbers,
         state.level,
         state.deleted_group_version,
-        state.transactions.by_id,
-        state.shared.by_name,
     )
 
 
@@ -175,7 +186,10 @@ def restore_checkpoint(checkpoint: Checkpoint) -> State:
 
 
 ENCODED_AT_ONCE = 200
-"""The number of partitions, groups or ids encoded per step, which takes about a millisecond."""
+"""The number of partitions or rows that are encoded at once, in about a millisecond."""
+
+STEP_BYTES = 64 * 1024
+"""A step of `CheckpointInSteps` ends once it has written this much."""
 
 _encoder = msgspec.msgpack.Encoder()
 
@@ -201,44 +215,33 @@ class CheckpointInSteps:
     `bytes` runs the remaining steps and returns the same result as `encode_checkpoint`.
     """
 
-    def __init__(self, level: int, fields: Iterable[object]) -> None:
-        """Capture the fields of a checkpoint; `Raw` fields are already encoded.
-
-        The caller may modify the mappings afterwards, but must not mutate their values.
-        """
-        self._level = level
-        parts = [
-            dict(field) if isinstance(field, dict) else _encoder.encode(field) for field in fields
-        ]
-        self.steps = self._encode([_header_of_array(len(parts)), *parts])
+    def __init__(self, level: int, pieces: Iterable[bytes]) -> None:
+        """Frame an encoded `Checkpoint`. Its consecutive `pieces` may be created lazily."""
+        self._document = b""
+        self.steps = self._write(level, pieces)
         """An iterator that does the encoding; other tasks can run between its steps."""
-        self._done: list[bytes] = []
-        self._checksum = level - 1
 
-    def _encode(self, parts: Iterable[bytes | dict[Any, Any]]) -> Iterator[None]:
-        for part in parts:
-            if isinstance(part, bytes):
-                self._add(part)
-                continue
-            self._add(_header_of_map(len(part)))
-            items = iter(part.items())
-            while chunk := dict(islice(items, ENCODED_AT_ONCE)):
-                self._add(_encoder.encode(chunk)[len(_header_of_map(len(chunk))) :])
-                if len(chunk) == ENCODED_AT_ONCE:
-                    yield
-
-    def _add(self, encoded: bytes) -> None:
-        self._checksum = documents.checksum(encoded, self._checksum)
-        self._done.append(encoded)
+    def _write(self, level: int, pieces: Iterable[bytes]) -> Iterator[None]:
+        blocks: deque[bytes] = deque()
+        checksum = level - 1
+        for block in _blocks(pieces):
+            checksum = documents.checksum(block, checksum)
+            blocks.append(block)
+            if len(block) >= STEP_BYTES:
+                yield
+        blocks.appendleft(documents.header(documents.Kind.CHECKPOINT, level, checksum))
+        # A `join` in steps. A `BytesIO` copies neither the buffer that it gets nor its result.
+        out = io.BytesIO(bytes(sum(map(len, blocks))))
+        while blocks:
+            if out.write(blocks.popleft()) >= STEP_BYTES:
+                yield
+        self._document = out.getvalue()
 
     def __bytes__(self) -> bytes:
         """Return the document."""
         for _ in self.steps:
             pass
-        if len(self._done) > 1:
-            header = documents.header(documents.Kind.CHECKPOINT, self._level, self._checksum)
-            self._done = [b"".join((header, *self._done))]
-        return self._done[0]
+        return self._document
 
     def __len__(self) -> int:
         """Return the size of the document."""
@@ -254,9 +257,64 @@ def checkpoint_of(state: State) -> CheckpointInSteps:
         partition.encoded or _encode_partition(name, partition)
         for name, partition in state.partitions.items()
     ]
-    array = msgspec.Raw(b"".join((_header_of_array(len(partitions)), *partitions)))
-    checkpoint = replace(_without_partitions(state), partitions=array)
-    return CheckpointInSteps(state.level, astuple(checkpoint))
+    tables: dict[str, Iterable[bytes]] = {
+        "topics": _map_pieces(len(state.topics), _chunks(dict(state.topics))),
+        "partitions": chain([_header_of_array(len(partitions))], partitions),
+        "groups": _group_pieces(len(state.groups), state.snapshot_groups()),
+        "transactional_ids": _map_pieces(
+            len(state.transactions.by_id), state.transactions.snapshot()
+        ),
+        "shared": _map_pieces(len(state.shared.by_name), state.shared.snapshot()),
+    }
+    fields = [
+        tables.get(name) or [_encoder.encode(value)]
+        for name, value in asdict(_without_tables(state)).items()
+    ]
+    return CheckpointInSteps(state.level, chain([_header_of_array(len(fields))], *fields))
+
+
+def _blocks(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """Join pieces into blocks, of which all but the last have at least `STEP_BYTES`."""
+    block = bytearray()
+    for piece in pieces:
+        block += piece
+        if len(block) >= STEP_BYTES:
+            yield bytes(block)
+            block.clear()
+    yield bytes(block)
+
+
+def _chunks(rows: Mapping[K, V]) -> Iterator[dict[K, V]]:
+    items = iter(rows.items())
+    while chunk := dict(islice(items, ENCODED_AT_ONCE)):
+        yield chunk
+
+
+def _map_pieces(count: int, chunks: Iterable[Mapping[Any, Any]]) -> Iterator[bytes]:
+    """Encode a map with `count` entries, which are in `chunks`."""
+    yield _header_of_map(count)
+    yield from map(_encode_entries, chunks)
+
+
+def _encode_entries(chunk: Mapping[Any, Any]) -> bytes:
+    return _encoder.encode(chunk)[len(_header_of_map(len(chunk))) :]
+
+
+def _group_pieces(count: int, snapshot: Snapshot[Group]) -> Iterator[bytes]:
+    """Like `_map_pieces`, but split up chunks and groups that are large."""
+    yield _header_of_map(count)
+    for chunk in snapshot:
+        size_bytes = sum(
+            COMMITTED_BYTES * len(group.committed) + len(group.document) for group in chunk.values()
+        )
+        if size_bytes <= STEP_BYTES:
+            yield _encode_entries(chunk)
+            continue
+        for name, group in chunk.items():
+            committed, *others = astuple(group)
+            yield _encoder.encode(name) + _header_of_array(1 + len(others))
+            yield from _map_pieces(len(committed), _chunks(committed))
+            yield from map(_encoder.encode, others)
 
 
 def _encode_partition(name: TopicPartition, partition: Partition) -> bytes:
@@ -265,8 +323,10 @@ def _encode_partition(name: TopicPartition, partition: Partition) -> bytes:
 
 
 def _header_of_array(count: int) -> bytes:
-    # A zero takes one byte, so everything before the zeros is the array header.
-    return _encoder.encode([0] * count)[:-count] if count else _encoder.encode([])
+    """Return the MessagePack header of an array with `count` items."""
+    if count < 16:
+        return (0x90 | count).to_bytes()
+    return b"\xdc" + count.to_bytes(2) if count < 2**16 else b"\xdd" + count.to_bytes(4)
 
 
 def _header_of_map(count: int) -> bytes:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from tidings.core.entry import ANY_VERSION, CommitOffsets, DeleteGroup, DeleteOffsets, SaveGroup
 from tidings.core.results import Done, GroupSaved, Reason, Refused
+from tidings.core.table import Snapshot, Table
 from tidings.types import Offset, TopicPartition
 
 NO_LEADER_EPOCH = -1
@@ -51,15 +52,17 @@ class Groups:
     """All groups."""
 
     def __init__(self, by_name: dict[str, Group] | None = None, deleted_version: int = 0) -> None:
-        self.by_name = by_name or {}
+        self._table = Table(by_name)
+        self.by_name = self._table.rows
         # The highest document version of any deleted group. Always 0 below level 2.
         self.deleted_version = deleted_version
-        # The groups that were copied since `freeze`, so that their offsets can change in place.
+        # The groups that were copied since the last snapshot, whose offsets can change in place.
         self._thawed: dict[str, None] = {}
 
-    def freeze(self) -> None:
-        """Freeze all current groups, so that the next change to one is made to a copy."""
+    def snapshot(self) -> Snapshot[Group]:
+        """Return all groups in chunks. The next change to each group is made to a copy."""
         self._thawed.clear()
+        return self._table.snapshot()
 
     def _thaw(self, name: str) -> Group:
         """Return a group whose offsets may be changed in place; store it again with `_put`.
@@ -70,7 +73,7 @@ class Groups:
         if group is None:
             return Group()
         if name not in self._thawed:
-            pending = {number: dict(kept) for number, kept in group.pending.items()}
+            pending = {producer_id: dict(offsets) for producer_id, offsets in group.pending.items()}
             group = replace(group, committed=dict(group.committed), pending=pending)
         return group
 
@@ -91,10 +94,10 @@ class Groups:
             if before is not None and offset < before.offset and not operation.may_move_back:
                 continue
             after = committed[partition] = Committed(offset, leader_epoch, metadata, now_ms)
-            for kept in group.pending.values():
-                if partition in kept:
-                    kept[partition] = None
-            changed |= before is None or _what(before) != _what(after)
+            for offsets in group.pending.values():
+                if partition in offsets:
+                    offsets[partition] = None
+            changed |= before is None or _without_time(before) != _without_time(after)
         self._put(operation.group, group)
         return Done(changed)
 
@@ -109,11 +112,11 @@ class Groups:
         pending = group.pending.setdefault(producer_id, {})
         details = operation.details or [NO_DETAIL] * len(operation.offsets)
         for (partition, offset), detail in zip(operation.offsets, details, strict=True):
-            kept_ms = now_ms
+            pending_ms = now_ms
             if is_ordered:
-                others = _kept_times(group.pending, partition)
-                kept_ms = max(now_ms, 1 + max(others, default=0))
-            pending[partition] = Committed(offset, *detail, kept_ms)
+                others = _pending_times(group.pending, partition)
+                pending_ms = max(now_ms, 1 + max(others, default=0))
+            pending[partition] = Committed(offset, *detail, pending_ms)
         self._put(operation.group, group)
 
     def end(self, name: str, producer_id: int, *, is_commit: bool, is_ordered: bool) -> None:
@@ -139,7 +142,9 @@ class Groups:
         group = self.by_name.get(operation.group) or Group()
         # F6: a new group's first version follows those of all deleted groups.
         version = (group.version or self.deleted_version) + 1
-        self.by_name[operation.group] = replace(group, version=version, document=operation.document)
+        self._table.put(
+            operation.group, replace(group, version=version, document=operation.document)
+        )
         return GroupSaved(version)
 
     def delete_offsets(self, operation: DeleteOffsets) -> Done | Refused:
@@ -150,8 +155,8 @@ class Groups:
         count = len(group.committed)
         for partition in operation.partitions:
             group.committed.pop(partition, None)
-            for kept in group.pending.values():
-                kept.pop(partition, None)
+            for offsets in group.pending.values():
+                offsets.pop(partition, None)
         self._put(operation.group, group)
         return Done(len(group.committed) < count)
 
@@ -168,8 +173,8 @@ class Groups:
     def forget_topic(self, topic: str) -> None:
         """Delete all committed offsets of a topic."""
         for name, group in list(self.by_name.items()):
-            named: list[Iterable[TopicPartition]] = [group.committed, *group.pending.values()]
-            if any(partition.topic == topic for offsets in named for partition in offsets):
+            tables: list[Iterable[TopicPartition]] = [group.committed, *group.pending.values()]
+            if any(partition.topic == topic for offsets in tables for partition in offsets):
                 self._put(name, _without_topic(group, topic))
 
     def is_outdated(self, operation: CommitOffsets | DeleteOffsets | DeleteGroup) -> bool:
@@ -183,28 +188,28 @@ class Groups:
     def _put(self, name: str, group: Group) -> None:
         """Replace a group with an unshared object, or delete it if it is empty."""
         if group.is_empty:
-            self.by_name.pop(name, None)
+            self._table.remove(name)
             self._thawed.pop(name, None)
         else:
-            self.by_name[name] = group
+            self._table.put(name, group)
             self._thawed[name] = None
 
 
 _Pending = dict[int, dict[TopicPartition, Committed | None]]
 
 
-def _kept_times(pending: _Pending, partition: TopicPartition) -> list[int]:
+def _pending_times(pending: _Pending, partition: TopicPartition) -> list[int]:
     """Return the commit times of a partition's pending offsets."""
-    commits = [kept.get(partition) for kept in pending.values()]
+    commits = [offsets.get(partition) for offsets in pending.values()]
     return [commit.committed_ms for commit in commits if commit is not None]
 
 
 def _overrule(pending: _Pending, partition: TopicPartition, committed_ms: int) -> None:
     """Drop pending offsets of a partition that are older than a committed one."""
-    for kept in pending.values():
-        commit = kept.get(partition)
+    for offsets in pending.values():
+        commit = offsets.get(partition)
         if commit is not None and commit.committed_ms < committed_ms:
-            kept[partition] = None
+            offsets[partition] = None
 
 
 def _without_topic(group: Group, topic: str) -> Group:
@@ -212,11 +217,11 @@ def _without_topic(group: Group, topic: str) -> Group:
         group,
         committed={name: commit for name, commit in group.committed.items() if name.topic != topic},
         pending={
-            number: {name: commit for name, commit in kept.items() if name.topic != topic}
-            for number, kept in group.pending.items()
+            producer_id: {name: commit for name, commit in offsets.items() if name.topic != topic}
+            for producer_id, offsets in group.pending.items()
         },
     )
 
 
-def _what(committed: Committed) -> tuple[int, int, str]:
+def _without_time(committed: Committed) -> tuple[int, int, str]:
     return committed.offset, committed.leader_epoch, committed.metadata

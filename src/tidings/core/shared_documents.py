@@ -13,6 +13,7 @@ import msgspec
 
 from tidings.core.entry import SaveDocuments
 from tidings.core.results import DocumentsSaved, Reason, Refused
+from tidings.core.table import Snapshot, Table
 from tidings.types import Slot
 
 ABSENT = 0
@@ -42,7 +43,8 @@ class SharedDocuments:
         self, by_name: dict[str, SharedDocument] | None = None, next_slot: Slot = FIRST_SLOT
     ) -> None:
         """Initialize with the documents that exist just before `next_slot`."""
-        self.by_name = by_name or {}
+        self._table = Table(by_name)
+        self.by_name = self._table.rows
         # Not their highest version: a document that was removed may have had a higher one.
         self.version = version = next_slot * SAVES_MAX
         """Changes whenever any document does, so that derived values can be cached until then."""
@@ -56,6 +58,10 @@ class SharedDocuments:
     @property
     def _size_bytes(self) -> int:
         return self._sizes.total()
+
+    def snapshot(self) -> Snapshot[SharedDocument]:
+        """Return all documents in chunks, which may be read across an `await`."""
+        return self._table.snapshot()
 
     def size_of(self, kind: str) -> int:
         """Return the total size of the documents of a kind, including their names."""
@@ -88,9 +94,9 @@ class SharedDocuments:
             kind = _kind(name)
             self._sizes[kind] += _size(name, document) - _size(name, before[name])
             if document is None:
-                self.by_name.pop(name, None)
+                self._table.remove(name)
             else:
-                self.by_name[name] = document
+                self._table.put(name, document)
             self._versions[kind] = version
         self.version = version
         return DocumentsSaved(version)

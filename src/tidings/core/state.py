@@ -101,6 +101,7 @@ from tidings.core.results import (
 )
 from tidings.core.segments import move_to_segment
 from tidings.core.shared_documents import SharedDocuments
+from tidings.core.table import Snapshot
 from tidings.core.topics import Topic, Topics
 from tidings.core.transactions import ANY_GROUP, TransactionalProducer, Transactions
 from tidings.types import Offset, Slot, TopicPartition
@@ -871,9 +872,9 @@ class State:
         """All groups, by name."""
         return self._groups.by_name
 
-    def freeze_groups(self) -> None:
-        """See `Groups.freeze`."""
-        self._groups.freeze()
+    def snapshot_groups(self) -> Snapshot[Group]:
+        """See `Groups.snapshot`."""
+        return self._groups.snapshot()
 
     @property
     def deleted_group_version(self) -> int:

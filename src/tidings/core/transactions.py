@@ -26,6 +26,7 @@ from tidings.core.entry import (
     RegisterProducer,
 )
 from tidings.core.results import ProducerRegistered, Reason, Refused
+from tidings.core.table import Snapshot, Table
 from tidings.types import TopicPartition
 
 EPOCH_MAX = 2**15 - 2
@@ -97,7 +98,8 @@ class Transactions:
         *,
         new_producer_id: Callable[[], int],
     ) -> None:
-        self.by_id = by_id or {}
+        self._table = Table(by_id)
+        self.by_id: Mapping[str, TransactionalProducer] = self._table.rows
         self._new_producer_id = new_producer_id
         # The ids with an open transaction. Grows by `enter`, shrinks by `end`.
         self._open = dict.fromkeys(
@@ -108,6 +110,10 @@ class Transactions:
     def open(self) -> Iterable[tuple[str, TransactionalProducer]]:
         """All open transactions."""
         return [(name, self.by_id[name]) for name in self._open]
+
+    def snapshot(self) -> Snapshot[TransactionalProducer]:
+        """Return all ids in chunks, which may be read across an `await`."""
+        return self._table.snapshot()
 
     def register(self, operation: RegisterProducer, now_ms: int) -> ProducerRegistered | Refused:
         """Give a transactional id's next epoch to a client, fencing all previous holders.
@@ -127,13 +133,14 @@ class Transactions:
             known = self._next_epoch(known)
         elif claimed != known.former:
             return Refused(Reason.PRODUCER_FENCED)
-        self.by_id[operation.transactional_id] = replace(
+        known = replace(
             known,
             timeout_ms=operation.timeout_ms,
             changed_ms=max(known.changed_ms, now_ms),
             status=Status.NONE,
             was_overdue=False,
         )
+        self._table.put(operation.transactional_id, known)
         return ProducerRegistered(*known.identity)
 
     def enter(
@@ -154,7 +161,7 @@ class Transactions:
             if not claim.joins:
                 return Refused(Reason.NO_TRANSACTION)
             began_ms = max(known.changed_ms, now_ms)
-            known = self.by_id[claim.transactional_id] = replace(
+            known = replace(
                 known,
                 status=Status.OPEN,
                 number=known.number + 1,
@@ -164,6 +171,7 @@ class Transactions:
                 groups={},
                 was_overdue=False,
             )
+            self._table.put(claim.transactional_id, known)
             self._open[claim.transactional_id] = None
         return known
 
@@ -175,11 +183,12 @@ class Transactions:
     ) -> None:
         """Add partitions and groups to an open transaction."""
         known = self.by_id[transactional_id]
-        self.by_id[transactional_id] = replace(
+        known = replace(
             known,
             partitions={**known.partitions, **dict.fromkeys(partitions)},
             groups={**known.groups, **dict.fromkeys(groups)},
         )
+        self._table.put(transactional_id, known)
 
     def check_end(self, operation: EndTransaction) -> TransactionalProducer | Refused | None:
         """Return the transaction to end, or None if the request is a retry (T6)."""
@@ -217,7 +226,7 @@ class Transactions:
         )
         if operation.raises_epoch:
             known = self._next_epoch(known)
-        self.by_id[operation.transactional_id] = known
+        self._table.put(operation.transactional_id, known)
         return known
 
     def forget(self, producers: Iterable[tuple[str, int, int]]) -> bool:
@@ -233,7 +242,7 @@ class Transactions:
             and known.status is not Status.OPEN
         ]
         for name in expired:
-            del self.by_id[name]
+            self._table.remove(name)
         return bool(expired)
 
     def admit_groups(self) -> None:
@@ -247,7 +256,7 @@ class Transactions:
             left = {
                 partition: None for partition in producer.partitions if partition.topic != topic
             }
-            self.by_id[name] = replace(producer, partitions=left)
+            self._table.put(name, replace(producer, partitions=left))
 
     def _next_epoch(self, known: TransactionalProducer) -> TransactionalProducer:
         if known.epoch < EPOCH_MAX:

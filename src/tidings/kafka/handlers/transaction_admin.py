@@ -26,7 +26,7 @@ from tidings.kafka.security.rights import (
     READ_TOPIC,
 )
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.pacing import slices
+from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.transactions.transaction_coordinator import STATE_NAMES
 from tidings.types import TopicPartition
@@ -60,7 +60,8 @@ async def list_transactions(broker: Broker, context: Context, request: Entity) -
                 "producer_id": producer.producer_id,
                 "transaction_state": STATE_NAMES[producer.status],
             }
-            for name, producer in list(broker.log.state.transactions.by_id.items())
+            async for chunk in Pace().over(broker.log.state.transactions.snapshot())
+            for name, producer in chunk.items()
             if (context.is_only_asked or broker.is_transaction_coordinator_of(name))
             and context.shows(DESCRIBE_TRANSACTIONAL_ID, name)
             and matches(name)
@@ -138,8 +139,8 @@ async def describe_producers(broker: Broker, context: Context, request: Entity) 
     """Describe the active producers of partitions."""
     await broker.catch_up()
     transactional: set[int] = set()
-    async for chunk in slices(list(broker.log.state.transactions.by_id.values())):
-        transactional.update(producer.producer_id for producer in chunk)
+    async for chunk in Pace().over(broker.log.state.transactions.snapshot()):
+        transactional.update(producer.producer_id for producer in chunk.values())
     return {
         "topics": (
             {

@@ -28,7 +28,7 @@ from kio.schema.errors import ErrorCode
 
 from tidings.core.entry import InTransaction
 from tidings.core.membership.messages import GroupError
-from tidings.core.transactions import NO_PRODUCER, Status
+from tidings.core.transactions import NO_PRODUCER
 from tidings.errors import (
     Indeterminate,
     NoTransaction,
@@ -350,11 +350,9 @@ async def _mark(
 
 
 async def _abort_of(broker: Broker, marker: Entity) -> ErrorCode:
-    for name, producer in broker.log.state.transactions.by_id.items():
+    for name, producer in broker.log.state.transactions.open:
         if producer.producer_id != marker.producer_id:
             continue
-        if producer.status is not Status.OPEN:
-            return ErrorCode.none
         if marker.transaction_result:
             # Only the producer knows that it has sent everything.
             return ErrorCode.invalid_request
