@@ -87,8 +87,8 @@ def start_blocking(module: str) -> tuple[subprocess.Popen[bytes], Channel]:
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
     )
-    assert process.stdin is not None, "it is a pipe"
-    assert process.stdout is not None, "it is a pipe"
+    assert process.stdin is not None, "the stream is a pipe"
+    assert process.stdout is not None, "the stream is a pipe"
     return process, Channel(process.stdout, process.stdin)
 
 
@@ -96,8 +96,8 @@ class Child:
     """A child process, seen from an event loop."""
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
-        assert process.stdin is not None, "it is a pipe"
-        assert process.stdout is not None, "it is a pipe"
+        assert process.stdin is not None, "the stream is a pipe"
+        assert process.stdout is not None, "the stream is a pipe"
         self.process = process
         self._outgoing, self._incoming = process.stdin, process.stdout
 

@@ -106,7 +106,7 @@ def cluster() -> Iterator[str]:
     (one, first), (two, second), (four, fourth) = listening(), listening(), listening()
     four.close()
     everybody = known({1: first, 2: second, 3: "", 4: fourth})
-    away = Page(503, b"the order store does not answer in 2 s\n")
+    away = Page(503, b"the order store did not respond within 2 s\n")
     pages = {
         one: ([everybody, *said(1, 1234, 1000)], Page(200, b"ok\n")),
         two: ([everybody, *said(2, 1200, 1100, failures=5)], away),
@@ -137,7 +137,7 @@ def test_cluster_shows_each_broker_and_the_newest_checkpoint(cluster: str) -> No
         "yes",
     ]
     assert second.split()[:5] == ["2", "h:2", "a", "1200", "34"]
-    assert second.endswith("5       the order store does not answer in 2 s")
+    assert second.endswith("5       the order store did not respond within 2 s")
     assert third.endswith("it was started without --metrics-port")
     assert "Connection refused" in fourth
     assert last.startswith("newest checkpoint: slot 1,100, made ")
@@ -168,4 +168,4 @@ def test_console_shows_the_same(cluster: str) -> None:
             found = console.get("brokers")
     behind = [(each["node_id"], each["behind_slots"]) for each in found["states"]]
     assert behind == [(1, 0), (2, 34), (3, None), (4, None)]
-    assert "does not answer in 2 s" in found["states"][1]["trouble"]
+    assert "did not respond within 2 s" in found["states"][1]["trouble"]

@@ -485,7 +485,7 @@ def test_output_that_cannot_be_written_is_an_error_with_a_reason(kafka: RunningB
     with Path("/dev/full").open("wb") as full:
         done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, check=False)
     assert done.returncode == 1
-    assert done.stderr == b"Error: The output cannot be written: No space left on device\n"
+    assert done.stderr == b"Error: Cannot write the output: No space left on device\n"
 
 
 def test_coordinator_that_is_loading_is_waited_for(run: Run, kafka: RunningBroker) -> None:

@@ -29,7 +29,7 @@ def test_page_on_cost_shows_what_the_command_prints() -> None:
 
 @pytest.mark.parametrize("words", [(), ("--batch-bytes", "100000"), ("--store", "postgres")])
 def test_page_on_cost_compares_what_the_command_sums_up(words: tuple[str, ...]) -> None:
-    (line,) = [line for line in told(*words).output.splitlines() if "Tidings in all" in line]
+    (line,) = [line for line in told(*words).output.splitlines() if "Tidings total" in line]
     command = " ".join(("tidings cost", *words))
     assert f"| `{command}` | {' | '.join(line.split()[-3:])} |" in PAGE.read_text()
 
@@ -47,7 +47,7 @@ def test_bill_is_the_sum_of_its_lines() -> None:
     (column,) = document("--rate", "3", "--store", "postgres").values()
     for who in ("Tidings", "Kafka"):
         lines = [value for name, value in column.items() if name.startswith(f"{who}: ")]
-        assert column[f"{who} in all, USD"] == pytest.approx(sum(lines))
+        assert column[f"{who} total, USD"] == pytest.approx(sum(lines))
 
 
 def test_idle_cluster_beats_and_asks_for_little_else() -> None:
@@ -68,8 +68,8 @@ def test_slower_store_gets_fewer_writes() -> None:
 @pytest.mark.parametrize(
     ("words", "sentence"),
     [
-        (("--price", "zone=1"), "Write NAME=USD. The names are million_puts"),
-        (("--price", "zone_gb=much"), "'much' is not a number of dollars"),
+        (("--price", "zone=1"), "Use NAME=USD, where NAME is one of million_puts"),
+        (("--price", "zone_gb=much"), "'much' is not a dollar amount"),
         (("--rate", "0"), "0 is not in the range"),
     ],
 )

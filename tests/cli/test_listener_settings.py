@@ -146,7 +146,7 @@ def test_certificates_and_keys_can_be_values_of_settings(
     assert settings.tls.key == PemText(key.strip(), "--ssl-keystore-key")
     assert "PRIVATE" not in repr(settings)
     said = command.refused("--ssl-keystore-location", issue("b"), variables=variables)
-    assert "contradict each other" in " ".join(said.split())
+    assert "conflict" in " ".join(said.split())
     assert "does not contain PEM data" in command.refused("--ssl-keystore-key", "secret")
     said = command.refused("--ssl-key-password", "x")
     assert "requires a private key" in " ".join(said.split())

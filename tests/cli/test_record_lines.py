@@ -110,7 +110,7 @@ def test_format_names_fields_as_kcat_does(run: Run) -> None:
     shown = run("consume", "orders", "--key", "b", "--format", r"%t/%p@%o %k=%s (%S) %% %T\n")
     assert "orders/1@0 b={" in shown.stdout
     assert "(29) % 1700000000000\n" in shown.stdout
-    assert "%x is not a field" in run("consume", "orders", "--format", "%x", status=2).stderr
+    assert "Unknown field %x" in run("consume", "orders", "--format", "%x", status=2).stderr
 
 
 @pytest.mark.parametrize(
@@ -135,7 +135,7 @@ def test_records_of_transactions_are_printed_once_committed(run: Run, kafka: Run
     shown = run("consume", "ledger")
     assert shown.stdout == "commit_transaction\n"
     assert run("consume", "ledger", "--last", "2").stdout == shown.stdout
-    assert "a transaction is open since offset 4" in shown.stderr
+    assert "an open transaction starts at offset 4" in shown.stderr
     everything = run("consume", "ledger", "--uncommitted").stdout
     assert everything.split() == ["abort_transaction", "commit_transaction", "open"]
     producer.abort_transaction()

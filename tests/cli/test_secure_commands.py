@@ -99,7 +99,7 @@ def test_certificates_and_tokens_identify_the_user(tmp_path: Path) -> None:
     ("options", "variables", "reason"),
     [
         (["CA", "--user", "alice"], {"TIDINGS_PASSWORD": "x"}, "SASL_AUTHENTICATION_FAILED"),
-        (["--tls"], {}, "is not to be trusted: "),
+        (["--tls"], {}, "cannot verify the certificate of "),
         (["CA"], {}, "--user"),
         ([], {}, "--tls"),
     ],
@@ -118,7 +118,7 @@ def test_refused_login_is_explained(
         (["--tls", "--command-config", __file__], "cannot be combined"),
         (["--mechanism", "PLAIN"], "requires --user"),
         (["--user", "a", "--token-file", __file__], "--user and --token-file cannot"),
-        (["--ca-file", __file__], "is not a PEM file"),
+        (["--ca-file", __file__], "is neither a PEM file"),
         (["--broker", "SASL_SSL://a:1"], "such as --tls and --user"),
     ],
 )

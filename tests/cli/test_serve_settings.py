@@ -71,16 +71,14 @@ def test_every_broker_setting_can_be_changed(command: Command) -> None:
 def test_super_users_have_to_be_able_to_log_in(command: Command) -> None:
     told = ["--super-users", "User:CN=admin,O=us; User:ops"]
     text = command.refused(*told)
-    assert "nobody can log in" in text
+    assert "no listener authenticates clients" in text
     assert command.started(*told, "--allow-everyone-if-no-acl-found").settings.super_users == (
         "User:CN=admin,O=us",
         "User:ops",
     )
     assert command.started("--super-users", "User:ANONYMOUS").settings.super_users
     assert command.started(*told, "--listen", "inside=SASL_PLAINTEXT://:9093").settings.super_users
-    assert "'admin' is not a principal. Write User:NAME" in command.refused(
-        "--super-users", "admin"
-    )
+    assert "'admin' is not a principal. Use User:NAME" in command.refused("--super-users", "admin")
 
 
 PROTOCOLS = ["--listener-security-protocol-map"]
@@ -101,7 +99,7 @@ def test_listener_without_a_name_replaces_host_and_port(command: Command, writte
     settings, _ = command.started("--listen", written)
     assert settings == BrokerSettings(host="127.0.0.2", port=7)
     assert command.started("--listen", written, "--port", "7").settings == settings
-    assert "contradict" in command.refused("--listen", written, "--port", "8")
+    assert "conflict" in command.refused("--listen", written, "--port", "8")
     over_file = command.started("--listen", written, file='host = "::1"\nport = 8').settings
     assert over_file == settings
     under_option = command.started("--port", "8", file=f'listen = "{written}"').settings
@@ -182,7 +180,7 @@ def test_first_users_are_in_a_file_or_a_variable(command: Command, tmp_path: Pat
     file.write_text("admin:x\nadmin:y")
     assert "repeats a user" in command.refused("--users-file", str(file))
     file.write_text(f"{'a' * 1001}:x")
-    assert "over 1000 characters" in command.refused("--users-file", str(file))
+    assert "longer than 1000 characters" in command.refused("--users-file", str(file))
 
 
 def test_token_settings_name_a_key_set(command: Command, tmp_path: Path) -> None:
@@ -236,21 +234,21 @@ def test_listeners_can_be_set_by_environment_and_file(command: Command) -> None:
     ("options", "told"),
     [
         (["--listen", "a=nowhere"], "'nowhere' is not an address"),
-        (["--listen", "a b=h:1"], "'a b=h:1' does not begin with a listener's name"),
-        (["--listen", "=h:1"], "'=h:1' does not begin with a listener's name"),
+        (["--listen", "a b=h:1"], "'a b=h:1' must start with a listener name"),
+        (["--listen", "=h:1"], "'=h:1' must start with a listener name"),
         (["--listen", "a=h:1,"], "'' is not an address"),
         (["--listen", "a=h:1,a=h:2"], "two addresses for one listener"),
         (["--advertise", "h:1,h:2"], "two addresses for one listener"),
         (["--advertise", "h:0"], "'h:0' is not an address"),
         (["--advertise", "outside=h:1"], "Add --listen outside=HOST:PORT"),
         (["--advertise", "SSL://h:1"], "Add --listen SSL=HOST:PORT"),
-        (["--listen", "SSL://h:1,a=h:2", "--advertise", "x:1"], "Write --advertise SSL=HOST:PORT"),
+        (["--listen", "SSL://h:1,a=h:2", "--advertise", "x:1"], "Use --advertise SSL=HOST:PORT"),
         (["--listen", "a=SSL://h:1", "--advertise", "a=SASL_SSL://h:1"], "cannot have two protoc"),
         (["--listen", "a=h:1", *PROTOCOLS, "b:SSL"], "has no protocol for the listener a"),
         (["--listen", "a=SSL://h:1", *PROTOCOLS, "a:SASL_SSL"], "cannot have two protocols"),
-        ([*PROTOCOLS, "a=SSL"], "is not a listener with its protocol"),
+        ([*PROTOCOLS, "a=SSL"], "Invalid listener protocol mapping"),
         ([*PROTOCOLS, "a:TLS"], "PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL"),
-        ([*PROTOCOLS, "SSL:PLAINTEXT"], "called SSL cannot have the protocol PLAINTEXT"),
+        ([*PROTOCOLS, "SSL:PLAINTEXT"], "named SSL cannot use the protocol PLAINTEXT"),
     ],
 )
 def test_invalid_listeners_are_refused(command: Command, options: list[str], told: str) -> None:
@@ -349,7 +347,7 @@ def test_settings_are_read_as_people_write_them(command: Command) -> None:
         (["--memory-bytes-max", "64M"], "write 64MB for powers of 1000 or 64MiB"),
         (["--memory-bytes-max", "64 potatoes"], "is not a size"),
         (["--retention-ms", "7 moons"], "The units are ms, s, m, h, d and w"),
-        (["--offsets-retention-minutes", "90s"], "finer than this setting"),
+        (["--offsets-retention-minutes", "90s"], "more precise than this setting"),
         (["--host", "my broker"], "is not a host name or IP address"),
         (["--log-level", "loud"], "'loud' is not one of"),
     ],
@@ -389,7 +387,7 @@ def test_data_may_be_in_memory(command: Command) -> None:
         ("data = 7", "7 is not a quoted string"),
         ("shutdown_timeout = nan", "shutdown_timeout in "),
         ("idle_timeout = 0", "idle_timeout in "),
-        ('advertise = "nowhere"', "Write HOST:PORT"),
+        ('advertise = "nowhere"', "Use HOST:PORT"),
         ("port = ", "is not valid TOML"),
         ("group_session_timeout_min_ms = 2_000_000", "Change one of them"),
         ("group_consumer_session_timeout_ms = 5_000", "removed between two heartbeats"),
@@ -409,7 +407,7 @@ def test_bad_option_is_refused_by_its_name(command: Command) -> None:
 def test_memory_and_a_folder_contradict(command: Command) -> None:
     said = command.refused("--data", "there", file="memory = true")
     assert "memory in " in said
-    assert "--data contradict" in " ".join(said.split())
+    assert "--data conflict" in " ".join(said.split())
     there = command.started("--data", "there", "--no-memory", file="memory = true")
     assert there.data == Path("there")
     assert command.started("--memory").data is None

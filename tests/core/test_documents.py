@@ -71,7 +71,7 @@ def test_decode_with_bytes_after_the_document_raises_corrupt(body: Body, extra: 
 
 def test_decode_with_bytes_after_the_body_raises_corrupt() -> None:
     packed = encode(Kind.PAGE, Body("a", []))[HEADER_BYTES:]
-    with pytest.raises(Corrupt, match="shape"):
+    with pytest.raises(Corrupt, match="is malformed"):
         decode(Kind.PAGE, frame(packed + b"\x00"), decoder)
 
 
@@ -130,7 +130,7 @@ def test_decode_of_a_hostile_body_returns_a_body_or_raises_corrupt(packed: bytes
     ],
 )
 def test_decode_of_a_body_of_another_shape_raises_corrupt(packed: bytes) -> None:
-    with pytest.raises(Corrupt, match="page has an unexpected shape"):
+    with pytest.raises(Corrupt, match="page is malformed"):
         decode(Kind.PAGE, frame(packed), decoder)
 
 

@@ -55,7 +55,7 @@ def test_valid_operations_are_salvaged_and_keep_their_positions(
 def test_entry_that_could_not_be_read_is_neither_accepted_nor_encoded(wrong: Operation) -> None:
     with pytest.raises(InvalidRequest, match=f"{type(wrong).__name__} cannot be stored"):
         check_operation(wrong)
-    with pytest.raises(Corrupt, match="shape"):
+    with pytest.raises(Corrupt, match="is malformed"):
         encode_entry(Entry("n0/1", 7, [submission(wrong)]))
 
 
@@ -64,5 +64,5 @@ def test_damaged_entry_is_not_salvaged() -> None:
     data[-1] ^= 1
     with pytest.raises(Corrupt, match="checksum"):
         salvage_entry(bytes(data))
-    with pytest.raises(Corrupt, match="shape"):
+    with pytest.raises(Corrupt, match="is malformed"):
         salvage_entry(documents.encode(documents.Kind.ENTRY, msgspec.Raw(b"\x01")))

@@ -41,10 +41,10 @@ def test_usual_prices_have_a_line_for_each() -> None:
 @pytest.mark.parametrize(
     ("prices", "sentence"),
     [
-        ("zone = 1", "is not a price. The names are million_puts"),
-        ("zone_gb = 'much'", "is not a number of dollars"),
-        ("zone_gb = nan", "is not a number of dollars"),
-        ("zone_gb = true", "is not a number of dollars"),
+        ("zone = 1", "Valid names: million_puts"),
+        ("zone_gb = 'much'", "is not a dollar amount"),
+        ("zone_gb = nan", "is not a dollar amount"),
+        ("zone_gb = true", "is not a dollar amount"),
         ("zone_gb 1", "is not valid TOML"),
     ],
 )

@@ -264,7 +264,7 @@ def test_read_begins_in_the_middle_of_a_batch() -> None:
         assert await values(log.read("a", start={0: 4})) == [b"4"]
         assert await values(log.read("a", start="end")) == []
         for start in (-1, 6):
-            with pytest.raises(OffsetOutOfRange, match="below 5"):
+            with pytest.raises(OffsetOutOfRange, match="end offset is 5"):
                 log.read("a", start=start)
 
     with_log(act)

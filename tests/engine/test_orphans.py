@@ -170,7 +170,7 @@ async def test_append_is_refused_while_too_many_blobs_wait(monkeypatch: pytest.M
     order, blobs = stores()
     order.fill(entry_of(ReserveBlobs(BlobRange("n9/1.0", 1, 2))))
     async with running(log := collecting_log(order, blobs)):
-        with pytest.raises(Unavailable, match="wait to be deleted"):
+        with pytest.raises(Unavailable, match="awaiting deletion"):
             await log.append(A, b"large", create_topic=True)
         assert blobs.names() == []
         await asyncio.sleep(3 * A_WHILE_S)

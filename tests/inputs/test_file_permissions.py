@@ -34,7 +34,7 @@ def test_folder_that_cannot_be_closed_is_logged(
     tmp_path.chmod(0o755)
     monkeypatch.setattr(Path, "chmod", refuse)
     make_private(tmp_path)
-    assert "can read the data" in caplog.text
+    assert "is readable by all local users" in caplog.text
 
 
 def test_only_secrets_that_others_can_read_are_logged(
@@ -62,4 +62,4 @@ def test_broker_closes_its_data_folder_and_warns_of_open_secrets(tmp_path: Path)
         assert "listens" in process.stdout.readline()
         assert mode_of(data) == 0o700
         process.terminate()
-        assert f"read the secrets in {users}" in process.communicate()[1]
+        assert f"the secrets in {users} are readable" in process.communicate()[1]

@@ -83,7 +83,7 @@ def test_addresses_are_read_from_a_list() -> None:
 
 
 def test_address_that_needs_encryption_is_refused_with_the_reason() -> None:
-    with pytest.raises(InvalidRequest, match="encryption or a login"):
+    with pytest.raises(InvalidRequest, match="specifies TLS or SASL"):
         read_address("SASL_SSL://a:9092")
 
 
@@ -103,7 +103,7 @@ def test_path_in_the_home_folder_is_expanded(
     monkeypatch.chdir(tmp_path)
     for text in ("~/log", "'~/log'", ' "~/log" ', Path("~/log")):
         assert read_path(text) == tmp_path / "log"
-    with pytest.raises(InvalidRequest, match="Write the whole path"):
+    with pytest.raises(InvalidRequest, match="Use an absolute path"):
         read_path("~nobody-is-called-so/log")
     (tmp_path / "~").mkdir()
     assert read_path("~") == Path("~"), "a folder that exists as written"

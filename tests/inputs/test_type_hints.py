@@ -25,9 +25,9 @@ def test_hints_name_fields_items_and_containers():
         ("value.total:decimal(39,2)", "precision must be from 1 to 38"),
         ("value.a:long,value.a:double", "value.a contradicts"),
         ("value.a:map,value.a.b:long", "value.a.b contradicts"),
-        ("value:long", "as a whole can only be"),
-        ("value[].a:long", "as a whole can only be"),
-        ("value" + ".a" * 40 + ":long", "nested up to 32"),
+        ("value:long", "of a whole value must be"),
+        ("value[].a:long", "of a whole value must be"),
+        ("value" + ".a" * 40 + ":long", "nested more than 32"),
     ],
 )
 def test_invalid_hint_is_refused_with_the_reason(text, reason):

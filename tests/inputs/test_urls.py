@@ -17,7 +17,7 @@ from tidings.inputs.urls import check_password, without_password
     ],
 )
 def test_password_that_is_not_escaped_is_refused_without_showing_it(url: str) -> None:
-    with pytest.raises(InvalidRequest, match="--store has a password") as refused:
+    with pytest.raises(InvalidRequest, match="the password in --store contains") as refused:
         check_password(url, "--store")
     assert "Zx" not in str(refused.value)
     assert "81" not in str(refused.value)

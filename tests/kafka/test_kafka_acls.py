@@ -195,7 +195,7 @@ def test_host_names_are_refused_in_acls():
         (acl(permission=Permission.ANY), "Permission ANY is for filters"),
         (acl(pattern_type=PatternType.MATCH), "MATCH is for filters"),
         (acl(""), "resource name is empty"),
-        (acl(principal="alice"), "write User:NAME"),
+        (acl(principal="alice"), "use User:NAME"),
         (acl("news", resource_type=ResourceType.CLUSTER), CLUSTER_NAME),
     ],
 )

@@ -214,7 +214,7 @@ def test_produce_names_the_records_for_which_a_batch_is_refused(version: int) ->
     (partition,) = response.responses[0].partition_responses
     assert [error.batch_index for error in partition.record_errors] == [1, 3]
     assert {error.batch_index_error_message for error in partition.record_errors} == {
-        "it has no key; a compacted topic takes none without"
+        "it has no key, which a compacted topic requires"
     }
 
 

@@ -175,12 +175,12 @@ def test_heartbeat_with_a_wrong_field_is_refused_with_its_name(
 @pytest.mark.parametrize(
     ("wrong", "text"),
     [
-        (topology(part("0"), part("0")), "two subtopologies 0"),
+        (topology(part("0"), part("0")), "duplicate subtopology id 0"),
         (topology(part("0", source_topics=["a b"])), "characters"),
         (topology(part("0", state_changelog_topics=[internal("c", 3)])), "the changelog c"),
         (
             topology(part("0", copartition_groups=[{"source_topics": [-1]}])),
-            "names topic -1 of 0",
+            "refers to topic index -1, but there are 0",
         ),
         (
             topology(part("0", source_topics=[f"t{at}" for at in range(TOPICS_MAX + 1)])),

@@ -108,7 +108,7 @@ def test_file_that_cannot_be_used_is_named(authority: Authority, tmp_path: Path)
     missing = tmp_path / "missing.pem"
     for settings, reason in (
         (TlsSettings(missing), "missing.pem cannot be read: No such file"),
-        (TlsSettings(keystore), "keystore.jks is not a PEM file.*openssl pkcs12"),
+        (TlsSettings(keystore), "keystore.jks is neither a PEM file.*openssl pkcs12"),
         (TlsSettings(certificate), "broker.crt has no private key"),
         (TlsSettings(key), "broker.key has no certificate"),
         (TlsSettings(certificate, other), "other.key is not the private key of the first cert"),

@@ -119,7 +119,7 @@ def test_wrong_passwords_and_unknown_users_get_the_same_error(
 
     run(scene_of(act))
     said = [each for each in caplog.messages if each.startswith("rejected ")]
-    assert said == ["rejected 127.0.0.1: wrong name or password for 'alice'"]
+    assert said == ["rejected 127.0.0.1: invalid user name or password for 'alice'"]
 
 
 def test_mechanism_that_is_not_offered_is_refused_and_another_can_be_chosen(run: Run) -> None:

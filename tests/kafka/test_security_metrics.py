@@ -69,7 +69,7 @@ def test_web_parts_need_a_login_if_all_listeners_do(
     options += ["--ssl-truststore-location", str(own)]
     result = CliRunner().invoke(main, ["serve", *options])
     assert result.exit_code == 2
-    assert "needs a listener without required certificates" in result.output
+    assert "accepts clients without certificates" in result.output
 
 
 def top(url: str, *options: str, password: str = "") -> tuple[int, str]:

@@ -163,7 +163,7 @@ def test_invalid_oauthbearer_message_is_refused(keys: Path, wrong: bytes) -> Non
 
 def test_owner_of_a_token_cannot_act_for_another(keys: Path) -> None:
     (refusal,) = take(TokenSettings(str(keys)), message(signed(), "n,a=bob,"))
-    assert refusal == "it wants to act for another user"
+    assert refusal == "its authorization id names another user"
 
 
 def test_keys_are_asked_for_again_when_a_new_one_is_used(
@@ -203,11 +203,11 @@ def test_keys_are_asked_for_again_when_a_new_one_is_used(
 
 def test_key_set_that_cannot_be_read_is_named(tmp_path: Path) -> None:
     file = tmp_path / "keys.json"
-    with pytest.raises(InvalidRequest, match=r"keys\.json cannot be read"):
+    with pytest.raises(InvalidRequest, match=r"Cannot read the key set .*keys\.json"):
         read_keys(str(file))
     for text in ("", "[]", "{}", '{"keys": []}', '{"keys": 5}', '{"keys": [{"kty": "EC"}]}'):
         file.write_text(text)
-        with pytest.raises(InvalidRequest, match="has no JSON Web Key Set"):
+        with pytest.raises(InvalidRequest, match="JSON Web Key Set"):
             read_keys(str(file))
     (refusal,) = take(TokenSettings(str(file)), message(signed()))
-    assert "has no JSON Web Key Set" in str(refusal)
+    assert "JSON Web Key Set" in str(refusal)

@@ -73,14 +73,14 @@ def test_page_for_others_of_a_broker_without_security_is_open_and_the_log_says_s
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     assert lets_in(protected(OUTSIDE, "PLAINTEXT://127.0.0.1"))
-    assert "everyone who can open the console on 10.0.0.1 has all rights" in caplog.text
+    assert "anyone who can open the console on 10.0.0.1 has full access" in caplog.text
 
 
 def test_wrong_password_for_a_page_is_logged_with_the_address(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     assert not lets_in(protected("127.0.0.1", "SASL_PLAINTEXT://127.0.0.1"), "ann", "guess")
-    assert "rejected 10.0.0.7: wrong name or password for 'ann'" in caplog.text
+    assert "rejected 10.0.0.7: invalid user name or password for 'ann'" in caplog.text
 
 
 @pytest.mark.parametrize(

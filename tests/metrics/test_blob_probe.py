@@ -162,4 +162,4 @@ def test_broker_is_not_ready_while_its_blob_store_is_in_trouble_and_says_why() -
 
     well, ill = run(main())
     assert well.status == 200
-    assert ill == Page(503, b"the blob store cannot be used: no get today\n")
+    assert ill == Page(503, b"the blob store is unavailable: no get today\n")

@@ -59,4 +59,4 @@ def test_broker_whose_order_store_hangs_is_not_ready_and_says_so() -> None:
             node.cancel()
         return found
 
-    assert run(main()) == Page(503, b"the order store does not answer in 2 s\n")
+    assert run(main()) == Page(503, b"the order store did not respond within 2 s\n")

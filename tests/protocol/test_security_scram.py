@@ -93,7 +93,7 @@ def test_client_of_another_library_gets_in_with_the_right_password_only(
             assert accepted.user == name
             client.set_server_final(accepted.message.decode())
         else:
-            with pytest.raises(LoginRefused, match="wrong name or password"):
+            with pytest.raises(LoginRefused, match="invalid user name or password"):
                 await exchange.take(final)
 
     run(main())
@@ -134,8 +134,8 @@ FIRST = b"n,,n=user,r=" + CLIENT_NONCE.encode()
         ({"header": b"eSws"}, "different GS2 headers"),
         ({"header": b"?"}, "SCRAM message is invalid"),
         ({"proof": b""}, "SCRAM message is invalid"),
-        ({"proof": b"AA=="}, "wrong name or password"),
-        ({"proof": b64encode(bytes(32))}, "wrong name or password"),
+        ({"proof": b"AA=="}, "invalid user name or password"),
+        ({"proof": b64encode(bytes(32))}, "invalid user name or password"),
         ({"proof": b64encode(bytes(3200))}, "too long"),
     ],
 )
@@ -223,7 +223,7 @@ async def test_user_who_does_not_exist_looks_like_one() -> None:
         answer = await exchange.take(FIRST)
         assert isinstance(answer, bytes)
         answers.append(answer)
-        with pytest.raises(LoginRefused, match="wrong name or password for 'user'"):
+        with pytest.raises(LoginRefused, match="invalid user name or password for 'user'"):
             await exchange.take(client_final(FIRST, answer, ""))
     assert answers[0] == answers[1]
     assert find(Scram.SHA_256, "a").salt != find(Scram.SHA_256, "b").salt
@@ -236,7 +236,7 @@ async def test_delegation_token_is_not_taken_for_a_password() -> None:
     first = FIRST + b",tokenauth=true"
     answer = await exchange.take(first)
     assert isinstance(answer, bytes)
-    with pytest.raises(LoginRefused, match="wrong name or password"):
+    with pytest.raises(LoginRefused, match="invalid user name or password"):
         await exchange.take(client_final(first, answer, "pencil"))
 
 

@@ -137,7 +137,7 @@ def test_failure_within_tasks_ends_with_what_went_wrong() -> None:
     failure = simulate(draw_plan("local-index", 1)).failure
     assert failure is not None
     assert failure.splitlines()[-1].startswith(
-        f"AssertionError: no progress: not within {READ_S:g} s: n"
+        f"AssertionError: no progress within {READ_S:g} s: n"
     )
 
 

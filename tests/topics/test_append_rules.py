@@ -230,7 +230,7 @@ def test_batch_that_is_too_large_as_its_topic_stores_it_is_refused() -> None:
     configs = {"compression_type": "uncompressed", "max_message_bytes": "500"}
     refusal = refused(data, **configs)
     assert refusal.error_code == ErrorCode.message_too_large
-    assert "as the topic stores it" in refusal.text
+    assert "after recompression" in refusal.text
 
 
 @given(GOOD_RECORDS, st.sampled_from(Compression))

@@ -94,7 +94,7 @@ def test_value_that_kafka_takes_is_stored_in_one_form(name: str, given: str, sto
 )
 def test_value_that_kafka_refuses_is_refused_by_name(name: str, given: str) -> None:
     with pytest.raises(
-        InvalidConfig, match=rf"^Invalid value .*for configuration {name}: it takes "
+        InvalidConfig, match=rf"^Invalid value .*for configuration {name}: expected "
     ):
         parse_configs({name: given})
 

@@ -82,7 +82,7 @@ class _Commands(click.Group):
             # Click handles a broken pipe itself.
             if error.errno not in _NOT_WRITTEN:
                 raise
-            raise click.ClickException(f"The output cannot be written: {error.strerror}") from error
+            raise click.ClickException(f"Cannot write the output: {error.strerror}") from error
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         del ctx
@@ -95,7 +95,7 @@ class _Commands(click.Group):
         if name not in _COMMANDS and not name.startswith("-") and not ctx.resilient_parsing:
             near = get_close_matches(name, _COMMANDS)
             hint = f" Did you mean {' or '.join(near)}?" if near else ""
-            ctx.fail(f"There is no command {name!r}.{hint}")
+            ctx.fail(f"Unknown command {name!r}.{hint}")
         return super().resolve_command(ctx, args)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
@@ -116,6 +116,6 @@ def main() -> None:
     """
     if not __debug__:
         raise click.UsageError(
-            "Python runs with -O or PYTHONOPTIMIZE, which removes checks that Tidings relies on. "
-            "Start it without."
+            "Python was started with -O or PYTHONOPTIMIZE, which disables assertions that Tidings "
+            "relies on. Remove that option."
         )

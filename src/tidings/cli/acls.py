@@ -59,12 +59,17 @@ def _resource_options(command: _Command) -> _Command:
     """Add the resource selection options to a command."""
     for option in reversed(
         (
-            click.option("--topic", multiple=True, metavar="NAME", help="A topic, or * for all."),
+            click.option(
+                "--topic",
+                multiple=True,
+                metavar="NAME",
+                help="The topic name, or * for all topics.",
+            ),
             click.option("--group", multiple=True, metavar="NAME", help="A consumer group."),
             click.option(
                 "--transactional-id", multiple=True, metavar="ID", help="A transactional id."
             ),
-            click.option("--cluster", is_flag=True, help="The cluster itself."),
+            click.option("--cluster", is_flag=True, help="Select the cluster resource."),
             click.option("--prefixed", is_flag=True, help="Treat the names as prefixes."),
         )
     ):
@@ -118,7 +123,9 @@ def list_acls(
 
 @acls.command()
 @_resource_options
-@click.option("--principal", type=_PRINCIPAL, required=True, help="The user, or * for all.")
+@click.option(
+    "--principal", type=_PRINCIPAL, required=True, help="The user name, or * for all users."
+)
 @click.option("--allow", type=_OPERATION_LIST, help="The operations to allow, such as read,write.")
 @click.option(
     "--deny",

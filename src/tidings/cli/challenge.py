@@ -79,7 +79,8 @@ def _concurrency(
     digits, per_node, rest = text.strip().lower().partition("n")
     if not digits.isdecimal() or int(digits) < 1 or rest:
         raise click.BadParameter(
-            f"{text!r} is not a number of clients. Write 10, or 2n for two per node."
+            f"{text!r} is not a valid client count. Use a number such as 10, or 2n for two per "
+            "node."
         )
     count = int(digits)
     return lambda node_count: count * node_count if per_node else count
@@ -114,7 +115,7 @@ def _availability(
     except ValueError:
         share = math.nan
     if not 0 <= share <= 1:
-        raise click.BadParameter(f"{text!r} is neither `total` nor a number between 0 and 1.")
+        raise click.BadParameter(f"Expected `total` or a number between 0 and 1, not {text!r}.")
     return share
 
 
@@ -131,7 +132,8 @@ def _executable(
 _strict_commits_option = click.option(
     "--strict-commits",
     is_flag=True,
-    help="Treat lost, rewound and phantom commits as fatal. Maelstrom does not check commits.",
+    help="Fail the run if a committed offset is lost, moves backward or was never committed. "
+    "Maelstrom does not check commits.",
 )
 
 
@@ -155,7 +157,7 @@ _strict_commits_option = click.option(
     "--compare",
     "compared",
     callback=_compared,
-    help="Comma-separated designs and executables to run in turn and compare.",
+    help="Comma-separated designs and executables. Runs each in turn and compares the results.",
 )
 @click.option(
     "--node-count",
@@ -174,7 +176,7 @@ _strict_commits_option = click.option(
     default="1n",
     show_default=True,
     callback=_concurrency,
-    help="Number of clients; 2n is two per node.",
+    help="Number of clients. 2n means two per node.",
 )
 @click.option(
     "--time-limit",
@@ -213,14 +215,14 @@ _strict_commits_option = click.option(
     default=",".join(DEFAULT_PARTITIONS),
     show_default=True,
     callback=_partitions,
-    help=f"Comma-separated kinds of partition to choose from: {', '.join(_PARTITIONS)}.",
+    help=f"Comma-separated network partition types to choose from: {', '.join(_PARTITIONS)}.",
 )
 @click.option(
     "--nemesis-interval",
     type=SECONDS_ABOVE_ZERO,
     default=10,
     show_default=True,
-    help="Mean interval between fault starts and stops, in seconds.",
+    help="Mean time between changes in the active faults, in seconds.",
 )
 @click.option(
     "--max-writes-per-key",
@@ -239,7 +241,7 @@ _strict_commits_option = click.option(
 @click.option(
     "--txn",
     is_flag=True,
-    help="Combine sends and polls into transactions. Of the designs, only journal supports this.",
+    help="Combine sends and polls into transactions. Only the journal design supports this.",
 )
 @click.option(
     "--max-txn-length",
@@ -268,7 +270,11 @@ _strict_commits_option = click.option(
     show_default=True,
     help="Idle time before the final polls, in seconds.",
 )
-@click.option("--seed", type=int, help="Repeat the workload and the faults of an earlier run.")
+@click.option(
+    "--seed",
+    type=int,
+    help="Random seed. Reuse the seed of an earlier run to repeat its workload and faults.",
+)
 @click.option(
     "--store",
     type=FilePath(file_okay=False),
@@ -391,9 +397,7 @@ def _echo_error(text: str) -> None:
 @click.command()
 @click.argument("history", type=FilePath(exists=True))
 @click.option("--report", type=FilePath(dir_okay=False), help="Also write an HTML report.")
-@click.option(
-    "--ww-deps", is_flag=True, help="Also report cycles of sends, which Kafka allows (G0)."
-)
+@click.option("--ww-deps", is_flag=True, help="Also report write cycles (G0), which Kafka allows.")
 @_strict_commits_option
 @promise_options
 def check(

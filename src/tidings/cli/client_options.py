@@ -51,7 +51,7 @@ def broker_option(command: _Command) -> _Command:
         metavar="HOST:PORT,…",
         type=BROKERS,
         callback=or_of_group,
-        help="One or more brokers of any Kafka cluster, separated by commas.",
+        help="Comma-separated bootstrap brokers of any Kafka cluster.",
     )
     return option(connection_options(command))
 

@@ -67,7 +67,9 @@ def _row(broker: BrokerState, count: int) -> list[object]:
 def _checkpoint(found: ClusterState) -> str:
     age = ""
     if found.checkpoint_at_s is not None:
-        age = f", made {max(SystemClock().now_ms() / 1000 - found.checkpoint_at_s, 0):,.0f} s ago"
+        age = (
+            f", written {max(SystemClock().now_ms() / 1000 - found.checkpoint_at_s, 0):,.0f} s ago"
+        )
     return (
         f"newest checkpoint: slot {found.checkpoint_slot:,}{age}; "
         f"{found.slots_since_checkpoint:,} slots since"

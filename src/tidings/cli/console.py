@@ -91,7 +91,7 @@ def console(
     try:
         listening = listen_or_explain(host, port, "--port")
         here = write_address(host, listening.getsockname()[1])
-        say(f"The console of {address} is at http://{here}")
+        say(f"The console for {address} is at http://{here}")
         with logs("text", "warning"):
             asyncio.run(_serve(listening, names, make, reach_brokers))
     except InvalidRequest as error:

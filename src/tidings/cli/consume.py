@@ -59,7 +59,7 @@ LAST_MAX = 1_000_000
 @click.option(
     "--group",
     help="Start at the committed offsets of this consumer group, and commit as records are read. "
-    "The command does not join the group, so the group must have no members.",
+    "The group must have no active members, because this command does not join it.",
 )
 @click.option(
     "--key", "wanted_keys", multiple=True, help="Select records with this key. Can be repeated."
@@ -78,7 +78,9 @@ LAST_MAX = 1_000_000
     type=Value("condition", lambda text: read_condition(text, SystemClock().now_ms())),
     help="Select records with an SQL condition, such as 'value.total > 100'. Can be repeated.",
 )
-@click.option("--uncommitted", is_flag=True, help="Include open and aborted transactions.")
+@click.option(
+    "--uncommitted", is_flag=True, help="Include records from open and aborted transactions."
+)
 @click.option("--format", "formatter", type=Value("text", read_format), help=FORMAT_HELP)
 @click.option("--keys", is_flag=True, help="Print the key and a tab before each value.")
 @click.option(
@@ -249,8 +251,8 @@ class _Reader:
         cursor.committed = dict(cursor.positions)
         if offsets and warns:
             warn(
-                f"--from is ignored where {group} has committed offsets for {cursor.topic}. Use "
-                "`tidings groups reset` to move them."
+                f"--from is ignored for partitions of {cursor.topic} in which {group} has "
+                "committed offsets. Use `tidings groups reset` to move them."
             )
 
     async def print_last(self, cursor: _Cursor, count: int) -> None:
@@ -355,7 +357,7 @@ def _report_open_transactions(cursor: _Cursor) -> None:
     for number, stop in cursor.stops.items():
         if stop < cursor.ends[number]:
             say(
-                f"{cursor.topic} {number}: a transaction is open since offset {stop}. Add "
+                f"{cursor.topic} {number}: an open transaction starts at offset {stop}. Add "
                 "--uncommitted to print the records after it.",
                 err=True,
             )

@@ -67,8 +67,8 @@ MEGABYTE = 1_000_000
     envvar="TIDINGS_COPY_TO",
     show_envvar=True,
     metavar="PLACE",
-    help="The destination, in the same form. It must be empty, or hold an interrupted copy of the "
-    "same source.",
+    help="The destination: a data folder or an order store URL. It must be empty, or contain an "
+    "interrupted copy of the same source.",
 )
 @click.option(
     "--to-blobs",
@@ -151,7 +151,9 @@ def _place(option: str, text: str, blobs: str | None) -> Place:
             raise InvalidRequest(f"{option} is a folder with its own blobs. Omit {option}-blobs.")
         folder = read_place(url)
         if folder is None:
-            raise InvalidRequest(f"{option} must be a folder or a URL: memory cannot be copied.")
+            raise InvalidRequest(
+                f"{option} must be a folder or a URL. In-memory data cannot be copied."
+            )
         return folder
     url = f"{scheme.lower()}://{rest}"
     if not blobs_url:

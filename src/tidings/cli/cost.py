@@ -58,7 +58,7 @@ def _single_prices(
         name, _, value = word.partition("=")
         if name not in _NAMES:
             raise click.BadParameter(
-                f"{word!r} is not a price. Write NAME=USD. The names are {', '.join(_NAMES)}."
+                f"Invalid price {word!r}. Use NAME=USD, where NAME is one of {', '.join(_NAMES)}."
             )
         prices[name] = _dollars(value)
     return prices
@@ -73,7 +73,7 @@ def _price_list(context: click.Context, parameter: click.Parameter, file: Path |
     try:
         custom = _read_prices(file)
     except OSError as error:
-        raise click.BadParameter(f"{file} cannot be read: {error.strerror}.") from error
+        raise click.BadParameter(f"Cannot read {file}: {error.strerror}.") from error
     except ValueError as error:
         raise click.BadParameter(f"{file} is not valid TOML: {error}.") from error
     return PriceList(custom.about, defaults.dollars | custom.dollars)
@@ -85,9 +85,9 @@ def _read_prices(file: Path) -> PriceList:
     for name, value in values.items():
         if name not in _NAMES:
             names = ", ".join(_NAMES)
-            raise click.BadParameter(f"{name} in {file} is not a price. The names are {names}.")
+            raise click.BadParameter(f"Unknown price {name} in {file}. Valid names: {names}.")
         if type(value) not in (int, float):
-            raise click.BadParameter(f"{name} in {file} is not a number of dollars.")
+            raise click.BadParameter(f"{name} in {file} is not a dollar amount.")
     return PriceList(about, {name: _dollars(value) for name, value in values.items()})
 
 
@@ -97,7 +97,7 @@ def _dollars(value: str | float) -> float:
     except ValueError:
         dollars = math.nan
     if not 0 <= dollars < math.inf:
-        raise click.BadParameter(f"{value!r} is not a number of dollars.")
+        raise click.BadParameter(f"{value!r} is not a dollar amount.")
     return dollars
 
 
@@ -109,7 +109,7 @@ def _dollars(value: str | float) -> float:
     multiple=True,
     default=(1.0, 10.0, 100.0),
     show_default=True,
-    help="Megabytes produced per second. Repeat the option for more columns.",
+    help="Write throughput in MB/s. Repeat the option to compare several rates.",
 )
 @click.option(
     "--batch-bytes",
@@ -123,7 +123,7 @@ def _dollars(value: str | float) -> float:
     type=click.FloatRange(min=0),
     default=0.0,
     show_default=True,
-    help="How many times each record is read from storage instead of the brokers' cache.",
+    help="Number of times each record is read from storage (cache hits do not count).",
 )
 @click.option(
     "--brokers", type=click.IntRange(min=1), default=3, show_default=True, help="Number of brokers."
@@ -157,7 +157,7 @@ def _dollars(value: str | float) -> float:
     "price_list",
     type=click.Path(path_type=Path),
     callback=_price_list,
-    help="A TOML file with prices. Default: Amazon's list prices, dated in the output.",
+    help="A TOML file with prices. Default: AWS list prices as of the date shown in the output.",
 )
 @click.option(
     "--price",
@@ -204,7 +204,7 @@ def cost(
         }
     _say(columns, as_json=as_json)
     if not as_json:
-        say_text(f"\nPrices: {price_list.about}. Others: --prices FILE.")
+        say_text(f"\nPrices: {price_list.about}. Use --prices FILE to change them.")
 
 
 def _asked(traffic: Traffic, limits: Limits) -> dict[str, float]:
@@ -222,7 +222,7 @@ def _asked(traffic: Traffic, limits: Limits) -> dict[str, float]:
 
 def _named(who: str, bill: Bill) -> dict[str, float]:
     lines = {f"{who}: {name}, USD": dollars for name, dollars in bill.items()}
-    return lines | {f"{who} in all, USD": sum(bill.values())}
+    return lines | {f"{who} total, USD": sum(bill.values())}
 
 
 def _say(columns: dict[str, dict[str, float]], *, as_json: bool) -> None:

@@ -29,7 +29,7 @@ RETRY_PAUSE_S = 0.2
     "wait_s",
     type=Duration(),
     default=0,
-    help="Keep trying for this long, such as 30s. Use it while a broker starts.",
+    help="Retry for up to this long, such as 30s. Useful while a broker is starting.",
 )
 @broker_option
 @json_option

@@ -13,8 +13,8 @@ from tidings.errors import InvalidRequest
     "--gossip/--no-gossip",
     default=True,
     show_default=True,
-    help="Let nodes of the journal design send each other new entries. Without gossip, they read "
-    "all entries from Maelstrom's key-value services.",
+    help="Enable gossip, by which nodes of the journal design send each other new entries. "
+    "Without it, they read all entries from Maelstrom's key-value services.",
 )
 def maelstrom(design: str, *, gossip: bool) -> None:
     """Run one node for Maelstrom, on stdin and stdout."""

@@ -58,18 +58,18 @@ def promise_options(command: Callable[..., Any]) -> Callable[..., Any]:
         click.option(
             "--sink",
             metavar="TOPIC",
-            help="The topic that must get an output for each source record.",
+            help="The output topic. Each source record must produce a record in it.",
         ),
         click.option(
             "--key",
             multiple=True,
-            help="The field that matches a record to its output: a JSON field, or header:NAME. "
-            "Can be repeated. Default: the record key.",
+            help="The field that links a source record to its output: a JSON field, or "
+            "header:NAME. Can be repeated. Default: the record key.",
         ),
         click.option(
             "--sink-key",
             multiple=True,
-            help="The matching field in --sink, if it has a different name.",
+            help="The corresponding field in --sink records, if its name differs.",
         ),
         click.option("--once", is_flag=True, help="Require exactly one output for each record."),
         click.option("--any-order", is_flag=True, help="Allow outputs to be reordered."),
@@ -80,7 +80,8 @@ def promise_options(command: Callable[..., Any]) -> Callable[..., Any]:
         click.option(
             "--any-offsets",
             is_flag=True,
-            help="Allow offsets to be committed before the output, as in a chain of applications.",
+            help="Allow offsets to be committed before the output is written, as happens in a "
+            "pipeline of applications.",
         ),
     ]
     for option in reversed(options):
@@ -92,7 +93,9 @@ def refuse(path: Path, owner: str, options: dict[str, bool]) -> None:
     """Raise InvalidRequest if an option was given that does not apply to this history."""
     for name, is_given in options.items():
         if is_given:
-            raise InvalidRequest(f"{name} is for histories of {owner}, which {path} is not")
+            raise InvalidRequest(
+                f"{name} is for histories of {owner}, but {path} is a different kind of history"
+            )
 
 
 def check_application(path: Path, promised: Promise | None, report: Path | None) -> int:

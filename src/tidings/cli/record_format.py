@@ -8,9 +8,9 @@ from tidings.client.consumer import ConsumedRecord
 from tidings.errors import InvalidRequest
 
 FORMAT_HELP = (
-    "Print each record with this format string, without adding a line break. %s is the value, %k "
-    "the key, %h the headers, %t the topic, %p the partition, %o the offset, and %T the timestamp. "
-    r"\n and \t are escapes, as in C."
+    "Print each record with this format string. No newline is added. %s is the value, %k the key, "
+    "%h the headers, %t the topic, %p the partition, %o the offset, and %T the timestamp. The "
+    "escapes \\n and \\t are supported."
 )
 
 Formatter = Callable[[str, ConsumedRecord, bytes, bytes], bytes]
@@ -50,7 +50,7 @@ def read_format(text: str) -> Formatter:
         if token[1] is not None and token[1] not in _FIELDS:
             known = " ".join(f"%{letter.decode()}" for letter in _FIELDS)
             unknown = token[0].decode(errors="replace")
-            raise InvalidRequest(f"{unknown} is not a field. The fields are {known}.")
+            raise InvalidRequest(f"Unknown field {unknown}. Valid fields: {known}.")
 
     def format_record(topic: str, record: ConsumedRecord, key: bytes, value: bytes) -> bytes:
         def expand(token: re.Match[bytes]) -> bytes:

@@ -58,7 +58,7 @@ def _schema_options(command: _Command) -> _Command:
             "references",
             multiple=True,
             metavar="NAME=SUBJECT@VERSION",
-            help="A schema that this one imports under NAME. Can be repeated.",
+            help="A referenced schema, imported as NAME. Can be repeated.",
         ),
     ]
     for option in reversed(options):

@@ -89,7 +89,8 @@ _OPTIONS = [
         type=Word((*SCRAMS, PLAIN)),
         expose_value=False,
         callback=_keep,
-        help="The SASL mechanism. Default: the best that the broker offers; PLAIN only over TLS.",
+        help="The SASL mechanism. Default: the strongest that the broker offers. PLAIN is chosen "
+        "only over TLS.",
     ),
     click.option(
         "--token-file",
@@ -160,8 +161,8 @@ def _security(told: dict[str, object]) -> ClientSecurity:
             raise click.UsageError(f"--command-config and {others[0]} cannot be combined.")
         return security_of_file(file)
     authorities, certificate = told.get("ca_file"), told.get("certificate")
-    assert authorities is None or isinstance(authorities, Path), "the option's type makes it one"
-    assert certificate is None or isinstance(certificate, Path), "the option's type makes it one"
+    assert authorities is None or isinstance(authorities, Path), "guaranteed by the option's type"
+    assert certificate is None or isinstance(certificate, Path), "guaranteed by the option's type"
     is_encrypted = bool(told.get("tls") or authorities or certificate)
     return ClientSecurity(
         client_context(authorities, certificate) if is_encrypted else None, _login(told)

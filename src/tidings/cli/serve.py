@@ -128,9 +128,9 @@ def _check_single_broker(context: click.Context, place: object) -> None:
     translation = kafka_translation(context)
     if translation and translation.cluster_hint and (place is None or isinstance(place, Path)):
         raise translation.cluster_hint.error(
-            "this describes a cluster, and Tidings brokers form one only through shared stores. "
-            "Give all of them the same --store (TIDINGS_SERVE_STORE), or remove this setting and "
-            "run a single broker."
+            "this setting describes a multi-broker cluster, but Tidings brokers form a cluster "
+            "only through shared stores. Give all brokers the same --store (TIDINGS_SERVE_STORE), "
+            "or remove this setting and run a single broker."
         )
 
 
@@ -174,7 +174,7 @@ def _main_listener(context: click.Context, values: dict[str, object]) -> dict[st
         if _rank(context, key) == source and values[key] != value:
             raise click.UsageError(
                 f"{origin(context, by_key['listen'])} and {origin(context, by_key[key])} "
-                "contradict each other. Remove one of them."
+                "conflict. Remove one of them."
             )
         if _rank(context, key) > source:
             overrides[key] = value
@@ -209,7 +209,7 @@ def _without_unnamed(settings: BrokerSettings) -> BrokerSettings:
     if settings.advertised_host is not None:
         if len(listeners) > 1 or listeners[0].advertised_host is not None:
             raise click.UsageError(
-                "--advertise has an address without a name, but all listeners are named. Write "
+                "--advertise has an address without a name, but all listeners are named. Use "
                 f"--advertise {listeners[0].name}=HOST:PORT."
             )
         host, port = settings.advertised_host, settings.advertised_port
@@ -258,13 +258,13 @@ def broker_settings(context: click.Context, values: dict[str, object]) -> Broker
     for session, heartbeat in SESSION_CONFIGS:
         if int(group_defaults[session]) <= int(group_defaults[heartbeat]):
             raise click.UsageError(
-                f"group_{field_of(session)} must be above group_{field_of(heartbeat)}, "
-                "or members are removed between two heartbeats. Change one of them."
+                f"group_{field_of(session)} must be greater than group_{field_of(heartbeat)}, or "
+                "members are removed between two heartbeats. Change one of them."
             )
     if settings.group_session_timeout_min_ms > settings.group_session_timeout_max_ms:
         raise click.UsageError(
-            "group_session_timeout_min_ms is above group_session_timeout_max_ms, so no session "
-            "timeout would be valid. Change one of them."
+            "group_session_timeout_min_ms is greater than group_session_timeout_max_ms, so no "
+            "session timeout would be valid. Change one of them."
         )
     return settings
 
@@ -274,7 +274,7 @@ def _data(context: click.Context, values: dict[str, object]) -> Path | None:
     data = values["data"]
     if data == MEMORY_URL:
         return None
-    assert isinstance(data, Path), "the option's type makes it one"
+    assert isinstance(data, Path), "guaranteed by the option's type"
     if not values["memory"]:
         translation = kafka_translation(context)
         if translation is None or is_given(context, "data"):
@@ -285,7 +285,7 @@ def _data(context: click.Context, values: dict[str, object]) -> Path | None:
     by_key = {setting.key: setting for setting in settings_of(context.command)}
     if context.get_parameter_source("data") is not click.core.ParameterSource.DEFAULT:
         raise click.UsageError(
-            f"{origin(context, by_key['memory'])} and {origin(context, by_key['data'])} contradict "
-            "each other. Remove one of them, or add --no-memory."
+            f"{origin(context, by_key['memory'])} and {origin(context, by_key['data'])} conflict. "
+            "Remove one of them, or add --no-memory."
         )
     return None

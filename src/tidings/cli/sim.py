@@ -18,7 +18,7 @@ def _spared(context: click.Context, parameter: click.Parameter, text: str) -> tu
     for name in names:
         if name not in ALL_FAULTS:
             raise click.BadParameter(
-                f"{name!r} is not a fault. The faults are {', '.join(ALL_FAULTS)}."
+                f"Unknown fault {name!r}. Valid faults: {', '.join(ALL_FAULTS)}."
             )
     return names
 
@@ -29,8 +29,8 @@ def _spared(context: click.Context, parameter: click.Parameter, text: str) -> tu
     type=Word([*MODULES, *KINDS]),
     default="journal",
     show_default=True,
-    help="What to simulate: Maelstrom nodes of a design, Kafka brokers on shared stores (cluster), "
-    "or a workload that focuses on one part of the log.",
+    help="The system to simulate: Maelstrom nodes with the given design, Kafka brokers on shared "
+    "stores (cluster), or a workload that targets one part of the log.",
 )
 @click.option("--seed", type=int, help="Replay one run and show its trace.")
 @click.option("--seeds", type=POSITIVE, help="Run this many seeds and summarize them.")
@@ -44,7 +44,9 @@ def _spared(context: click.Context, parameter: click.Parameter, text: str) -> tu
 @click.option("--node-count", type=POSITIVE, help="With --seed: override the number of nodes.")
 @click.option("--clients", type=POSITIVE, help="With --seed: override the number of clients.")
 @click.option(
-    "--time-limit", type=SECONDS_ABOVE_ZERO, help="With --seed: seconds until all faults end."
+    "--time-limit",
+    type=SECONDS_ABOVE_ZERO,
+    help="With --seed: how long to inject faults, in seconds.",
 )
 def sim(
     *,
@@ -76,6 +78,6 @@ def sim(
             time_limit_s=time_limit,
         )
         sys.exit(command.replay(plan, shrinks=shrink, traces=not quiet, say=say_text))
-    assert seeds is not None, "it is one or the other"
+    assert seeds is not None, "either --seed or --seeds is set"
     drawn = range(first, first + seeds)
     sys.exit(command.run_many(design, drawn, jobs=jobs, say=say_text, progress=show_progress))

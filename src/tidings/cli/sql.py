@@ -38,14 +38,15 @@ _Action = Callable[["Session"], Awaitable[None]]
     "--format",
     "form",
     type=click.Choice(FORMATS, case_sensitive=False),
-    help="Output format. Default: a table, or the extension of the --to file.",
+    help="Output format. Default: a table, or inferred from the extension of the --to file.",
 )
 @click.option("--to", "file", type=FilePath(dir_okay=False), help="Write the result to this file.")
 @click.option("--overwrite", is_flag=True, help="Replace the file if it exists.")
 @click.option(
     "--exact-csv",
     is_flag=True,
-    help="In CSV, omit the apostrophe before strings that a spreadsheet would run as formulas.",
+    help="Write CSV values unchanged. By default, strings that a spreadsheet would run as "
+    "formulas are prefixed with an apostrophe.",
 )
 @broker_option
 @json_option

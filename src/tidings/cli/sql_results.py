@@ -49,7 +49,7 @@ async def run_query(
         with _progress(session):
             table = await session.ask_soon(query, *_table_reader())
         say_table(table.names, table.rows)
-        more = ", and there are more: --format csv prints all" if table.is_cut else ""
+        more = ", and more remain: use --format csv to print all rows" if table.is_cut else ""
         rows = f"{_count(len(table.rows), 'row')}{more}. "
     else:
         write = partial(write_csv, is_exact=True) if exact_csv else WRITERS[form]
@@ -117,7 +117,7 @@ def _deliver(spool: IO[bytes], file: Path | None) -> None:
             shutil.copyfileobj(spool, writing)
         beside.replace(file)
     except OSError as error:
-        raise InvalidRequest(f"{file} cannot be written: {error}") from error
+        raise InvalidRequest(f"Cannot write {file}: {error}") from error
     finally:
         beside.unlink(missing_ok=True)
 

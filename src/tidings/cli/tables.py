@@ -26,7 +26,8 @@ def tables() -> None:
 @click.option(
     "--types",
     metavar="FIELD:TYPE,...",
-    help=f"First replace the topic config {TABLE_TYPES}, for example with value.total:double.",
+    help=f"Set the topic config {TABLE_TYPES} before rebuilding, for example to "
+    "value.total:double.",
 )
 @click.option("--no-wait", is_flag=True, help="Start the rebuild without waiting for it to finish.")
 @broker_option
@@ -58,5 +59,5 @@ def rebuild(*, topic: str, types: str | None, no_wait: bool, broker: Brokers) ->
 async def _config(cluster: Cluster, topic: str, name: str) -> str | None:
     configs = await admin.topic_configs(cluster, topic)
     if configs is None:
-        raise InvalidRequest(f"you need the right to describe the configs of {topic}")
+        raise InvalidRequest(f"not authorized to describe the configs of {topic}")
     return configs.get(name)

@@ -44,7 +44,11 @@ def configs_with_units(
     help="Set a config, such as retention.ms=7d. Can be repeated.",
 )
 @click.option(
-    "--default", "defaults", multiple=True, metavar="NAME", help="Remove a config. Can be repeated."
+    "--default",
+    "defaults",
+    multiple=True,
+    metavar="NAME",
+    help="Reset a config to its default. Can be repeated.",
 )
 @broker_option
 def alter(

@@ -93,10 +93,14 @@ async def _records(
 @topics.command()
 @topic_argument
 @click.option(
-    "--partitions", type=click.IntRange(min=1), help="The partition count. Default: the broker's."
+    "--partitions",
+    type=click.IntRange(min=1),
+    help="The partition count. Default: the broker's setting.",
 )
 @click.option(
-    "--replicas", type=click.IntRange(min=1), help="The replication factor. Default: the broker's."
+    "--replicas",
+    type=click.IntRange(min=1),
+    help="The replication factor. Default: the broker's setting.",
 )
 @click.option(
     "--config",

@@ -59,25 +59,30 @@ def _repeatable(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
     default=20,
     help="Number of runs. The first is a baseline without trouble.",
 )
-@click.option("--seed", "plan", type=Value("seed", read_plan), help="Repeat one run from a report.")
+@click.option(
+    "--seed",
+    "plan",
+    type=Value("seed", read_plan),
+    help="Replay one run, as identified in a report.",
+)
 @click.option(
     "--time-limit",
     type=SECONDS_ABOVE_ZERO,
     default=300.0,
-    help="Stop and fail a run that takes longer.",
+    help="Time limit for each run. A run that exceeds it is stopped and fails.",
 )
 @promise_options
 @click.option(
     "--input",
     "input_path",
     type=FilePath(exists=True, dir_okay=False),
-    help="Write this file's lines to --source before each run, and restart the command when it "
-    "exits with work left.",
+    help="Write this file's lines to --source before each run, and restart the command if it "
+    "exits before processing them all.",
 )
 @click.option(
     "--input-key",
     metavar="FIELD",
-    help="Use this JSON field of each input line as its record key. Order is judged per key.",
+    help="Use this JSON field of each input line as its record key. Order is checked per key.",
 )
 @click.option(
     "--key-separator",
@@ -87,7 +92,7 @@ def _repeatable(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
 @click.option(
     "--idle-timeout",
     type=SECONDS_ABOVE_ZERO,
-    help=f"Judge the promise after this long without progress. Default: {WORK_TIMEOUT_S:g}s while "
+    help=f"Check the promise after this long without progress. Default: {WORK_TIMEOUT_S:g}s while "
     f"records are unprocessed, otherwise {COMMIT_TIMEOUT_S:g}s.",
 )
 @click.option(
@@ -99,11 +104,15 @@ def _repeatable(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
 @click.option(
     "--no-restart", is_flag=True, help="Never restart the command: a crash fails the run."
 )
-@_repeatable("--exempt-client", "PATTERN", "Spare clients whose client.id matches, as in 'test-*'.")
-@_repeatable("--exempt-topic", "PATTERN", "Spare topics whose name matches.")
-@_repeatable("--exempt-group", "PATTERN", "Spare consumer groups whose id matches.")
-@_repeatable("--exclude", "KIND", "Leave out this kind of trouble, such as lost-acknowledgement.")
-@_repeatable("--only", "KIND", "Cause only this kind of trouble.")
+@_repeatable(
+    "--exempt-client",
+    "PATTERN",
+    "Exempt clients whose client.id matches this pattern, such as 'test-*'.",
+)
+@_repeatable("--exempt-topic", "PATTERN", "Exempt topics whose name matches this pattern.")
+@_repeatable("--exempt-group", "PATTERN", "Exempt consumer groups whose id matches this pattern.")
+@_repeatable("--exclude", "KIND", "Exclude this kind of trouble, such as lost-acknowledgement.")
+@_repeatable("--only", "KIND", "Inject only this kind of trouble.")
 @click.option(
     "--known-bugs",
     is_flag=True,

@@ -26,7 +26,7 @@ _NO_CLIENT = (
     "add one with --variable, or use --port for a fixed address."
 )
 _NO_TROUBLE = (
-    "No trouble could happen: no client that is not exempt wrote, read or joined a group, or all "
+    "No trouble could happen: no non-exempt client produced, consumed or joined a group, or all "
     "applicable kinds are excluded."
 )
 
@@ -112,7 +112,7 @@ class Session:
         elif not run.plan.seed:
             summary = "It fails without trouble."
         else:
-            say("Repeating the failure with fewer events, to find the ones that it needs.")
+            say("Repeating the failure with fewer events, to find a minimal set.")
             finding = self._search.shrink(run)
             run = finding.smallest
             verdicts = [run.details.verdict] if run.details.verdict else []

@@ -47,7 +47,8 @@ async def log_in(connection: RequestSender, login: ClientLogin, *, is_encrypted:
         answer = await connection.ask("sasl_handshake", mechanism=mechanism)
     if answer.error_code == ErrorCode.unsupported_sasl_mechanism:
         raise InvalidRequest(
-            f"{connection.address} does not offer {mechanism}, only {', '.join(answer.mechanisms)}"
+            f"{connection.address} does not support {mechanism}, only "
+            f"{', '.join(answer.mechanisms)}"
         )
     check(f"login at {connection.address}", answer.error_code)
 

@@ -123,7 +123,9 @@ class Connection:
                 async with asyncio.timeout(TIMEOUT_S):
                     return await self._ask(module, version, values)
             except TimeoutError:
-                raise Unavailable(f"{self.address} did not answer within {TIMEOUT_S:g} s") from None
+                raise Unavailable(
+                    f"{self.address} did not respond within {TIMEOUT_S:g} s"
+                ) from None
             except (OSError, EOFError) as error:
                 raise Unavailable(
                     f"the connection to {self.address} was lost: {error}{self._advice(module)}"
@@ -169,7 +171,8 @@ class Connection:
         if version is None:
             lowest, highest = VERSIONS[module]
             raise InvalidRequest(
-                f"{self.address} does not serve {module} in any version from {lowest} to {highest}"
+                f"{self.address} does not support {module} in any version from {lowest} to "
+                f"{highest}"
             )
         return version
 
@@ -188,7 +191,7 @@ class Connection:
     def _decode(self, module: str, version: int, data: bytes) -> Entity:
         (correlation_id,) = _SIZE.unpack_from(data)
         if correlation_id != self._correlation_id:
-            raise Unavailable(f"{self.address} sent the response to another request")
+            raise Unavailable(f"{self.address} sent a response with the wrong correlation id")
         response = response_class(module, version)
         cursor = Cursor(data)
         cursor.items_left = RESPONSE_ITEMS_MAX
@@ -199,7 +202,7 @@ class Connection:
             return reader_of(response)(cursor)
         except (InvalidRequest, ValueError, struct.error) as error:
             raise Unavailable(
-                f"{self.address} sent a {module} response that cannot be read: {error}"
+                f"{self.address} sent a malformed {module} response: {error}"
             ) from error
 
     async def __aenter__(self) -> "Connection":
@@ -232,14 +235,14 @@ class _Stream:
     async def exchange(self, frame: bytes) -> bytes:
         if self._writer.is_closing():
             # asyncio would wait for the response, and uvloop would raise RuntimeError.
-            raise ConnectionResetError("the broker closed it")
+            raise ConnectionResetError("closed by the broker")
         self._writer.write(_SIZE.pack(len(frame)) + frame)
         await self._writer.drain()
         (size,) = _SIZE.unpack(await self._reader.readexactly(_SIZE.size))
         if not _SIZE.size <= size <= RESPONSE_BYTES_MAX:
             raise Unavailable(
-                f"{self._address} does not answer in Kafka's protocol. "
-                "It may require TLS, or be another service."
+                f"{self._address} does not speak the Kafka protocol. It may require TLS, or be a "
+                "different service."
             )
         return await self._reader.readexactly(size)
 
@@ -263,11 +266,11 @@ async def connect(host: str, port: int, security: ClientSecurity = OPEN) -> Conn
             reader, writer = await asyncio.open_connection(host, port, ssl=security.tls)
     except ssl.SSLCertVerificationError as error:
         raise Unavailable(
-            f"the certificate of {address} is not to be trusted: {error.verify_message}"
+            f"cannot verify the certificate of {address}: {error.verify_message}"
         ) from error
     except ssl.SSLError as error:
         raise Unavailable(
-            f"{address} does not speak TLS with this client: {error.reason or error}"
+            f"the TLS handshake with {address} failed: {error.reason or error}"
         ) from error
     except (OSError, TimeoutError) as error:
         raise Unavailable(f"no broker can be reached at {address}: {error}") from error

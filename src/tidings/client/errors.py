@@ -3,15 +3,15 @@
 from kio.schema.errors import ErrorCode
 
 _MEANING = {
-    ErrorCode.cluster_authorization_failed: "the user lacks the right to do this",
-    ErrorCode.group_authorization_failed: "the user lacks the right to do this",
-    ErrorCode.group_id_not_found: "there is no such group",
+    ErrorCode.cluster_authorization_failed: "the user is not authorized to do this",
+    ErrorCode.group_authorization_failed: "the user is not authorized to do this",
+    ErrorCode.group_id_not_found: "the group does not exist",
     ErrorCode.non_empty_group: "the group has members; stop them first",
     ErrorCode.topic_already_exists: "the topic already exists",
-    ErrorCode.topic_authorization_failed: "the user lacks the right to do this",
+    ErrorCode.topic_authorization_failed: "the user is not authorized to do this",
     ErrorCode.unknown_member_id: "the group has members; stop them first",
     ErrorCode.unknown_topic_id: "the topic was deleted, and its name may have been reused",
-    ErrorCode.unknown_topic_or_partition: "there is no such topic or partition",
+    ErrorCode.unknown_topic_or_partition: "the topic or partition does not exist",
 }
 """Fallback explanations for error codes that come without a message."""
 

@@ -148,7 +148,7 @@ async def _details_of_new_protocol(coordinator: Coordinator, group: str) -> Grou
 
 
 def _missing(group: str) -> BrokerRefused:
-    return BrokerRefused(f"group {group}", ErrorCode.group_id_not_found, "there is no such group")
+    return BrokerRefused(f"group {group}", ErrorCode.group_id_not_found, "the group does not exist")
 
 
 def assigned(data: bytes) -> list[Place]:

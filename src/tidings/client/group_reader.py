@@ -137,7 +137,7 @@ class GroupReader:
             BrokerRefused: The client is not authorized, or a topic does not exist.
             UnknownTopicOrPartition: A partition does not exist.
         """
-        assert not self._is_member, "a consumer either subscribes or assigns"
+        assert not self._is_member, "a consumer cannot both subscribe and assign partitions"
         await self.check_exist(places)
         kept = {place: self.positions[place] for place in places if place in self.positions}
         self.positions = kept | await self._begins([p for p in places if p not in kept])

@@ -59,8 +59,8 @@ def ask_page(url: str, security: ClientSecurity = OPEN) -> HttpResponse:
         body = response.read(PAGE_BYTES_MAX)
     except (OSError, http.client.HTTPException) as error:
         raise Unavailable(
-            f"no answer from {without_password(url)}: {error}. "
-            "Start the broker with --metrics-port."
+            f"no response from {without_password(url)}: {error}. Start the broker with "
+            "--metrics-port."
         ) from error
     finally:
         connection.close()
@@ -84,8 +84,8 @@ def _headers(security: ClientSecurity) -> dict[str, str]:
 
 def _no_address(url: str) -> InvalidRequest:
     return InvalidRequest(
-        f"{without_password(url)!r} is not a metrics URL. "
-        "Write http://HOST:PORT/metrics, or HOST:PORT."
+        f"{without_password(url)!r} is not a metrics URL. Use http://HOST:PORT/metrics, or "
+        "HOST:PORT."
     )
 
 
@@ -98,7 +98,7 @@ def read_page(url: str, security: ClientSecurity = OPEN) -> Page:
     answer = ask_page(url, security)
     if not answer.is_ok:
         raise Unavailable(
-            f"no metrics at {without_password(url)}: the answer is {answer.text!r:.100}"
+            f"no metrics at {without_password(url)}: the response is {answer.text!r:.100}"
         )
     return parse(answer.text)
 

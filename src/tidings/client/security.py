@@ -104,9 +104,9 @@ def read_client_file(file: Path) -> dict[str, str]:
     try:
         properties = read_properties(decode_text(file.read_bytes()))
     except OSError as error:
-        raise InvalidRequest(f"{file} cannot be read: {error.strerror}.") from error
+        raise InvalidRequest(f"Cannot read {file}: {error.strerror}.") from error
     except UnicodeDecodeError as error:
-        raise InvalidRequest(f"{file} is not in UTF-8. Save it in that encoding.") from error
+        raise InvalidRequest(f"{file} is not valid UTF-8. Save it as UTF-8.") from error
     except InvalidRequest as error:
         raise InvalidRequest(f"In {file}: {error}") from error
     # Kafka ignores spaces around values as well.
@@ -129,8 +129,9 @@ def _context(told: Mapping[str, str]) -> ssl.SSLContext:
         kind = told.get(f"ssl.{store}.type", "PEM").upper()
         if kind not in STORE_TYPES:
             raise InvalidRequest(
-                f"ssl.{store}.type={kind} cannot be read, only {', '.join(STORE_TYPES)}. "
-                "Convert the file with keytool -importkeystore -deststoretype PKCS12."
+                f"ssl.{store}.type={kind} is not supported; the supported types are "
+                f"{', '.join(STORE_TYPES)}. Convert the file with keytool -importkeystore "
+                "-deststoretype PKCS12."
             )
     chain = ("ssl.keystore.certificate.chain", "ssl.certificate.pem")
     certificate = _source(told, *chain, "ssl.keystore.location", "ssl.certificate.location")

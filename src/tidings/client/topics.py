@@ -64,7 +64,7 @@ async def summary(cluster: Cluster, name: str) -> TopicSummary:
     """
     topic = (await summaries(cluster, [name])).get(name)
     if topic is None:
-        raise UnknownTopicOrPartition(f"there is no topic {name}")
+        raise UnknownTopicOrPartition(f"topic {name} does not exist")
     return topic
 
 

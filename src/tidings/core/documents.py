@@ -92,7 +92,7 @@ def decode_body(kind: Kind, data: bytes, decoder: msgspec.msgpack.Decoder[T]) ->
     try:
         return decoder.decode(memoryview(data)[HEADER_BYTES:])
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Corrupt(f"{kind.name.lower()} has an unexpected shape: {error}") from error
+        raise Corrupt(f"{kind.name.lower()} is malformed: {error}") from error
 
 
 def _foreign(kind: Kind, data: bytes) -> Corrupt:
@@ -100,7 +100,7 @@ def _foreign(kind: Kind, data: bytes) -> Corrupt:
     if data[:1] == MOVED:
         return Corrupt(
             "the journal ends here: `tidings copy` has moved it to other stores. Restart this "
-            "process to see where"
+            "process to see the new location"
         )
     if data[:1] != kind.letter:
         return Corrupt(f"expected a document of kind {kind.letter!r}, found {data[:1]!r}")

@@ -684,7 +684,7 @@ def decode_submission(data: msgspec.Raw) -> Submission:
     try:
         return _submission_decoder.decode(data)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Corrupt(f"submission has an unexpected shape: {error}") from error
+        raise Corrupt(f"submission is malformed: {error}") from error
 
 
 def encode_entry(entry: Entry, submissions: Sequence[msgspec.Raw] | None = None) -> bytes:

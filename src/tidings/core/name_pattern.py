@@ -186,7 +186,7 @@ class _Parser:
 
     def _next(self) -> str:
         if self._at == len(self._pattern):
-            raise self._error("the pattern ends too early")
+            raise self._error("unexpected end of pattern")
         self._at += 1
         return self._pattern[self._at - 1]
 
@@ -210,7 +210,7 @@ class _Parser:
             return atoms
         self._take("?")  # as few as possible: whether a name matches is the same
         if self._repetition() is not None:
-            raise self._error("a repetition is repeated: put a group around it")
+            raise self._error("nested repetition operator: wrap the inner one in a group")
         return [*atoms[:-1], _Repeat(atoms[-1], *counts)]
 
     def _repetition(self) -> tuple[int, int | None] | None:
@@ -239,7 +239,7 @@ class _Parser:
             case "^" | "$":
                 return [_Edge(_At.START if character == "^" else _At.END)]
             case "*" | "+" | "?":
-                raise self._error(f"there is nothing before {character} to repeat")
+                raise self._error(f"nothing to repeat before {character}")
             case "\\":
                 return self._escaped()
             case _:
@@ -272,7 +272,7 @@ class _Parser:
             raise self._error("unsupported group: RE2 has no lookahead or lookbehind")
         node = self._choice()
         if not self._take(")"):
-            raise self._error("a ) is missing")
+            raise self._error("missing closing parenthesis")
         self._ignores_case = ignored_case
         self._depth -= 1
         return [node]
@@ -297,7 +297,7 @@ class _Parser:
             return _PERL[following]
         if following in "pP":
             return self._unicode(is_negated=following == "P")
-        raise self._error(f"there is no \\{following} in RE2")
+        raise self._error(f"RE2 does not support \\{following}")
 
     def _unicode(self, *, is_negated: bool) -> Letters:
         """Parse the name of a Unicode class."""
@@ -334,7 +334,7 @@ class _Parser:
         named = self._match(_POSIX_CLASS)
         if named is not None:
             if named[2] not in _POSIX:
-                raise self._error(f"there is no class {named[2]}")
+                raise self._error(f"unknown character class {named[2]}")
             return _EVERY & ~_POSIX[named[2]] if named[1] else _POSIX[named[2]]
         first = self._class_character()
         if isinstance(first, int):
@@ -380,7 +380,7 @@ class _Places:
     def _work(self, steps: int) -> None:
         self._work_left -= steps
         if self._work_left < 0:
-            raise InvalidPattern("the pattern is too complex: write it with fewer repetitions")
+            raise InvalidPattern("the pattern is too complex: use fewer repetitions")
 
     def _add(self, letters: Letters, following: list[int], *, at: _At | None = None) -> int:
         self._work(1)

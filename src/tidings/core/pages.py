@@ -245,4 +245,4 @@ def decode_section(stored: msgspec.Raw) -> Section:
     try:
         return _section_decoder.decode(stored)
     except msgspec.MsgspecError as error:
-        raise Corrupt(f"section has an unexpected shape: {error}") from error
+        raise Corrupt(f"section is malformed: {error}") from error

@@ -31,7 +31,7 @@ class Verdict(Enum):
     """Why a batch is refused."""
 
     FENCED = "a newer epoch of this producer exists"
-    OUT_OF_ORDER = "the sequence number is not the next one"
+    OUT_OF_ORDER = "the sequence number is out of order"
 
 
 class PlacedBatch(msgspec.Struct, frozen=True, array_like=True, gc=False):

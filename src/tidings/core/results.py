@@ -10,21 +10,21 @@ from tidings.types import Offset, TopicPartition
 class Reason(Enum):
     """Why an operation had no effect."""
 
-    UNKNOWN_TOPIC_OR_PARTITION = "there is no such topic or partition: create it first"
+    UNKNOWN_TOPIC_OR_PARTITION = "the topic or partition does not exist: create it first"
     FENCED = "a newer producer epoch or group document exists"
-    OUT_OF_ORDER_SEQUENCE = "the producer's sequence number is not the next one"
+    OUT_OF_ORDER_SEQUENCE = "the producer's sequence number is out of order"
     EARLIER_BATCH_REFUSED = "an earlier batch of this producer was refused: resend that one first"
     INVALID = "the operation is invalid"
     OFFSET_OUT_OF_RANGE = "the offset lies beyond the end of the partition"
-    BLOB_DOOMED = "its blob is not reserved any more: store the record bytes in another"
+    BLOB_DOOMED = "the blob is no longer reserved: store the records in a new blob"
     UNKNOWN_PRODUCER = "the transactional id is unknown, or belongs to another producer id"
     PRODUCER_FENCED = "a newer producer has registered the transactional id"
-    NO_TRANSACTION = "this belongs to no open transaction: it ended or never began"
-    OTHER_TRANSACTION = "another transaction of this producer is the newest"
+    NO_TRANSACTION = "no matching transaction is open: it has ended or was never started"
+    OTHER_TRANSACTION = "the producer has started a newer transaction"
     TRANSACTION_OPEN = "a transaction is open: end it first"
-    CHANGED = "this has changed meanwhile: read it again"
-    TOO_MANY_DOCUMENTS = "the shared documents take as much room as they may: remove some first"
-    TOO_MANY_BLOBS = "too many blobs wait to be deleted: try again later"
+    CHANGED = "the data was changed concurrently: read it again"
+    TOO_MANY_DOCUMENTS = "the shared documents have reached their size limit: delete some first"
+    TOO_MANY_BLOBS = "too many blobs are awaiting deletion: try again later"
 
 
 class Placed(msgspec.Struct, frozen=True, gc=False):

@@ -109,7 +109,7 @@ def decode_share_partition(data: bytes) -> SharePartitionDocument:
     try:
         return _decoder.decode(data)
     except msgspec.MsgspecError as error:
-        raise Corrupt(f"what a share group stored of a partition is damaged: {error}") from error
+        raise Corrupt(f"the stored state of a share partition is damaged: {error}") from error
 
 
 @dataclass(slots=True)

@@ -387,7 +387,7 @@ class EmbeddedLog:
             if not first <= wanted <= end:
                 raise OffsetOutOfRange(
                     f"offset {wanted} is out of range: partition {name.partition} of {topic} "
-                    f"starts at {first} and ends below {end}"
+                    f"starts at {first} and its end offset is {end}"
                 )
             starts[name.partition] = wanted
         return starts
@@ -522,7 +522,7 @@ class EmbeddedLog:
         stored = self._log.state.topics.get(topic)
         if stored is None:
             raise UnknownTopicOrPartition(
-                f"there is no topic {topic}: create it with create_topic({topic!r})"
+                f"topic {topic} does not exist: create it with create_topic({topic!r})"
             )
         if partition is None:
             return [TopicPartition(topic, number) for number in range(stored.partition_count)]
@@ -534,7 +534,7 @@ class EmbeddedLog:
         for name in names:
             if not self._log.state.has_partition(name):
                 raise UnknownTopicOrPartition(
-                    f"there is no partition {name.partition} of {name.topic}"
+                    f"partition {name.partition} of {name.topic} does not exist"
                 )
 
     def _check_commit(self, commit: CommitOffsets) -> None:
@@ -588,7 +588,8 @@ def _on_condition(
         raise InvalidRequest(f"expected_offset must be 0 or more, not {expected}")
     if len(batches) != 1 or commit is not None:
         raise InvalidRequest(
-            "expected_offset requires records of one partition that fit one batch, and no commit"
+            "expected_offset requires that all records go to one partition and fit in one batch, "
+            "and cannot be combined with a commit"
         )
     (batch,) = batches
     return batch._replace(new=replace(batch.new, expected_offset=expected))
@@ -597,7 +598,7 @@ def _on_condition(
 def _group_name(group: object) -> str:
     name = text(group, "a group's name")
     if not name:
-        raise InvalidRequest("a group needs a name")
+        raise InvalidRequest("the group name must not be empty")
     return name
 
 

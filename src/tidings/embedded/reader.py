@@ -51,12 +51,12 @@ class Reading(AsyncIterator[Record]):
 
     def stop_at(self, ends: Mapping[int, int]) -> None:
         """Stop at these offsets. Call this before reading the first record."""
-        assert self._ends is not None, "only a reading with an end can end earlier"
+        assert self._ends is not None, "only a bounded reading can be shortened"
         self._ends = {number: min(end, ends[number]) for number, end in self._ends.items()}
 
     def spans(self) -> dict[int, range]:
         """Return the offsets to read, by partition. Call this before reading the first record."""
-        assert self._ends is not None, "a reading that follows a topic has no end"
+        assert self._ends is not None, "a reading that follows a topic has no end offsets"
         return {number: range(start, self._ends[number]) for number, start in self._next.items()}
 
     def __aiter__(self) -> "Reading":
@@ -164,6 +164,6 @@ def _records_of(
                 )
     except InvalidRequest as error:
         raise Corrupt(
-            f"the batch at offset {batch.base_offset} of {topic}, partition {partition}, was stored"
-            f" as its producer sent it, and cannot be read: {error}"
+            f"cannot decode the batch at offset {batch.base_offset} of {topic}, partition "
+            f"{partition}, which is stored as its producer sent it: {error}"
         ) from error

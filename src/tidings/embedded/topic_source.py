@@ -74,5 +74,5 @@ class LogSource:
     def _names(self, topic: str) -> list[TopicPartition]:
         known = self._log.state.topics.get(topic)
         if known is None:
-            raise UnknownTopicOrPartition(f"there is no topic {topic}")
+            raise UnknownTopicOrPartition(f"topic {topic} does not exist")
         return [TopicPartition(topic, number) for number in range(known.partition_count)]

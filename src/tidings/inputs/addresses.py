@@ -31,8 +31,8 @@ def read_address(text: str, *, port_min: int = 1) -> Address:
     scheme, where = split_scheme(text)
     if scheme is not None and scheme.lower() in _SECURE_SCHEMES:
         raise InvalidRequest(
-            f"{text!r} asks for encryption or a login. Write only HOST:PORT here. Other "
-            "options say how to connect, such as --tls and --user."
+            f"{text!r} specifies TLS or SASL. Give only HOST:PORT here, and use options such as "
+            "--tls and --user for security."
         )
     if scheme is not None and scheme.lower() not in _PLAIN_SCHEMES:
         raise _no_address(text)
@@ -93,4 +93,4 @@ def _bare_host(host: str) -> str | None:
 
 
 def _no_address(text: str) -> InvalidRequest:
-    return InvalidRequest(f"{text!r} is not an address. Write HOST:PORT, as in log.example:9092.")
+    return InvalidRequest(f"{text!r} is not an address. Use HOST:PORT, such as log.example:9092.")

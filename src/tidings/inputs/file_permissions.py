@@ -21,13 +21,11 @@ def make_private(folder: Path) -> None:
     try:
         folder.chmod(stat.S_IRWXU)
     except OSError as error:
-        logger.warning(
-            "every user of this machine can read the data in %s: %s", folder, error.strerror
-        )
+        logger.warning("the data in %s is readable by all local users: %s", folder, error.strerror)
 
 
 def warn_of_readable(files: Iterable[Path]) -> None:
     """Log a warning for each password or key file that is world-readable."""
     for file in files:
         if os.name != "nt" and file.stat().st_mode & stat.S_IROTH:
-            logger.warning("every user of this machine can read the secrets in %s: chmod 600", file)
+            logger.warning("the secrets in %s are readable by all local users: run chmod 600", file)

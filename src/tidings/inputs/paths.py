@@ -43,7 +43,7 @@ def read_path(text: str | os.PathLike[str]) -> Path:
         return Path(bare).expanduser()
     except RuntimeError as error:
         raise InvalidRequest(
-            f"{bare!r} has no home folder: {error}. Write the whole path."
+            f"cannot expand the home folder in {bare!r}: {error}. Use an absolute path."
         ) from error
 
 
@@ -63,7 +63,7 @@ def read_place(text: str | os.PathLike[str]) -> Path | None:
     if parts.scheme != "file" or parts.netloc not in {"", "localhost"}:
         # The message omits the URL, which may contain a password.
         raise InvalidRequest(
-            f"a URL with {parts.scheme}://{'…' if parts.netloc else ''} cannot be opened: "
-            f"write {MEMORY_URL!r}, the path of a folder, or file:///PATH"
+            f"a URL with {parts.scheme}://{'…' if parts.netloc else ''} cannot be opened: use "
+            f"{MEMORY_URL!r}, a folder path, or file:///PATH"
         )
     return Path(unquote(parts.path))

@@ -18,7 +18,7 @@ def read_properties(text: str) -> dict[str, str]:
     found = {}
     for line in _logical_lines(text):
         match = _LINE.fullmatch(line)
-        assert match is not None, "the pattern takes any line"
+        assert match is not None, "the pattern matches every line"
         name, value = (_ESCAPE.sub(_unescaped, part) for part in match.groups())
         if not name:
             raise InvalidRequest("a line of the properties file has no name")

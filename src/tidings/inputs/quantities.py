@@ -55,7 +55,9 @@ def read_size(text: str) -> int | None:
             f"or {number}{upper}iB for powers of 1024."
         )
     if unit not in _BYTES:
-        raise InvalidRequest(f"{text!r} is not a size. Write bytes, or a unit: 64MiB, 64MB.")
+        raise InvalidRequest(
+            f"{text!r} is not a size. Use a number of bytes, or a unit as in 64MiB or 64MB."
+        )
     size = Fraction(number.replace("_", "")) * _BYTES[unit]
     if size.denominator != 1:
         raise InvalidRequest(f"{text!r} is not a whole number of bytes.")

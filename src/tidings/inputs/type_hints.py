@@ -70,7 +70,9 @@ def parse_hints(text: str) -> list[Hint]:
         ]
         hint = _hint((match["column"], *steps), "".join(match["type"].split()).lower())
         if hint.path[1:2] == (Inside.LIST,) or not (hint.path[1:] or hint.type in _PLAIN):
-            raise InvalidRequest(f"a {hint.path[0]} as a whole can only be string, binary or a map")
+            raise InvalidRequest(
+                f"the type of a whole {hint.path[0]} must be string, binary or a map"
+            )
         kinds = [step if isinstance(step, Inside) else "struct" for step in hint.path[1:]]
         for length, kind in enumerate([*kinds, hint[1:]] if hint.type else kinds, 1):
             if declared.setdefault(hint.path[:length], kind) != kind:
@@ -83,7 +85,7 @@ def parse_hints(text: str) -> list[Hint]:
 
 def _hint(path: tuple[str | Inside, ...], name: str) -> Hint:
     if len(path) > DEPTH_MAX:
-        raise InvalidRequest(f"a type can be nested up to {DEPTH_MAX} levels deep")
+        raise InvalidRequest(f"types cannot be nested more than {DEPTH_MAX} levels deep")
     if container := _CONTAINER.fullmatch(name):
         inside = (*path, Inside(container[1]))
         return _hint(inside, container[2]) if container[2] else Hint(inside, "")

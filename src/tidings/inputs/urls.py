@@ -49,5 +49,6 @@ def check_password(url: str, name: str) -> None:
     if all(_HOSTS.fullmatch(host) for host in hosts) and not _ANOTHER_HOST.search(rest):
         return
     raise InvalidRequest(
-        f"{name} has a password with a {end} that ends it. Write %2F for /, %3F for ?, %23 for #."
+        f"the password in {name} contains an unescaped {end}. Use %2F for /, %3F for ? and %23 "
+        "for #."
     )

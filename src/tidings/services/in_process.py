@@ -64,7 +64,7 @@ class _InProcessConnection:
         await broker.log.wait_until_recovered()
         if self._user is not None and not broker.users.credentials(self._user.name):
             self.is_open = False
-            raise Unavailable(f"there is no user {self._user.name} any more")
+            raise Unavailable(f"the user {self._user.name} no longer exists")
         pending = accept(frame, broker.settings)
         if pending.api.module == "describe_groups":
             # The group may have just been created on another coordinator.

@@ -24,7 +24,7 @@ CLUSTER: Final = "cluster"
 """The name of these runs for `tidings sim --design`."""
 
 SIM_CHANCES: Final = {
-    "connection-reset": "a connection between two processes breaks, and loses what is on its way",
+    "connection-reset": "a connection between two processes breaks, and in-flight data is lost",
     "push-lost": "a broker is not notified of a filled slot",
     "push-late": "a broker is notified of a slot after later ones",
 }
@@ -32,20 +32,20 @@ SIM_CHANCES: Final = {
 
 CLUSTER_TROUBLES: Final = {
     "halves": "the brokers split into two groups that cannot communicate",
-    "one-way": "one broker hears no other, but all hear it, or the reverse",
-    "alone": "one broker and the rest do not hear each other",
-    "unreachable": "no client hears a broker, and it hears no client",
-    "crash": "one broker is killed and started again",
-    "crash-all": "all brokers are killed and started again",
+    "one-way": "one broker cannot receive from the others but can send to them, or vice versa",
+    "alone": "one broker is isolated from the others",
+    "unreachable": "one broker is isolated from all clients",
+    "crash": "one broker is killed and restarted",
+    "crash-all": "all brokers are killed and restarted",
     "vanish": "one broker dies with its host: connections to it stay half open",
     "end": "one broker is shut down gracefully and restarted",
-    "pause": "a broker is paused as a whole, with its timers, and resumed",
-    "store-away": "one broker reaches no store",
-    "store-slow": "the stores take ten times as long, for all",
-    "store-dying": "one broker or all get no response from the stores, and then a refusal",
+    "pause": "a broker is paused, including its timers, and later resumed",
+    "store-away": "one broker cannot reach any store",
+    "store-slow": "all store calls take ten times as long",
+    "store-dying": "store calls from one or all brokers hang, and are then rejected",
     "clock-jump": "a broker's wall clock jumps, forward or back, by up to an hour",
-    "unheard": "a broker's heartbeats get no response from the store, its other calls do",
-    "watch-gap": "a broker is notified of no slots, and then of the newest one only",
+    "unheard": "a broker's heartbeats to the store time out, while its other calls succeed",
+    "watch-gap": "a broker misses slot notifications, and then receives only the newest",
 }
 """Lasting faults. Each has a mean interval between occurrences."""
 

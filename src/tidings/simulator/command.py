@@ -60,7 +60,7 @@ def replay(plan: Plan, *, shrinks: bool, traces: bool, say: Say) -> int:
     """Run one plan and print its outcome; return the exit status."""
     outcome = simulate(plan, keep_trace=traces)
     if outcome.failure is not None and shrinks:
-        say("it fails; looking for a smaller run that does")
+        say("the run fails; searching for a smaller failing run")
         notify: Callable[[Plan], None] = lambda plan: say(f"  {command_for(plan)}")  # noqa: E731
         smallest = shrink(outcome, tries_max=SHRINK_TRIES, show=notify)
         outcome = simulate(smallest.plan, keep_trace=traces)
@@ -104,12 +104,12 @@ def run_many(design: str, seeds: range, *, jobs: int | None, say: Say, progress:
     hours = batch.simulated_s / 3600
     speed = batch.operation_count / max(batch.busy_s, 1e-9)
     say(
-        f"{design}: {batch.run_count} runs, {hours:.1f} simulated hours, "
-        f"{batch.operation_count} client operations, {speed:.0f} a second of CPU"
+        f"{design}: {batch.run_count} runs, {hours:.1f} simulated hours, {batch.operation_count} "
+        f"client operations, {speed:.0f} per CPU second"
     )
     missing = batch.missing()
     if missing:
-        say(f"never happened, so the batch proves little: {', '.join(missing)}")
+        say(f"these events never occurred, so the batch is inconclusive: {', '.join(missing)}")
     say(f"{len(batch.failures)} of {batch.run_count} runs failed")
     if batch.failures or missing:
         return 1

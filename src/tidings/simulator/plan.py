@@ -27,7 +27,7 @@ CHANCES: Final = {
     "message-lost": "a message between nodes is lost",
     "message-doubled": "a message between nodes arrives twice",
     "message-slow": "a message between nodes arrives after later ones",
-    "crash-before-call": "a node dies just before its call takes effect, which it never does",
+    "crash-before-call": "a node dies just before its call would take effect",
     "crash-after-call": "a node dies just after its call took effect",
 }
 """Per-message and per-call faults, each with a probability."""
@@ -40,14 +40,14 @@ REJECTIONS: Final = {
 
 TROUBLES: Final = {
     "halves": "the nodes split into two groups that cannot communicate",
-    "one-way": "one node hears no other, but all hear it, or the reverse",
-    "bridge": "two groups hear each other only through one node",
-    "alone": "one node and the rest do not hear each other",
+    "one-way": "one node cannot receive from the others but can send to them, or vice versa",
+    "bridge": "two groups can communicate only through one node",
+    "alone": "one node is isolated from the others",
     "crash": "one node crashes and restarts with empty memory",
     "crash-all": "all nodes crash and restart with empty memory",
     "pause": "a node is paused, often for longer than every timeout",
-    "store-away": "one node reaches no store",
-    "store-slow": "the stores take ten times as long, for all",
+    "store-away": "one node cannot reach any store",
+    "store-slow": "all store calls take ten times as long",
     "clock-jump": "a node's wall clock jumps, forward or back, by up to an hour",
     "store-full": "a store definitely refuses all writes, as a full disk does",
 }
@@ -55,7 +55,7 @@ TROUBLES: Final = {
 
 JOURNAL_TROUBLES: Final = {
     "forgotten": "all other nodes think that a node left, and then that it came back",
-    "store-dying": "one node or all get no response from the stores, and then a refusal",
+    "store-dying": "store calls from one or all nodes hang, and are then rejected",
 }
 """Lasting faults that apply only to `journal`, the one design with changing membership and stores
 that reject calls.

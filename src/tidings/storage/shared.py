@@ -122,12 +122,12 @@ def check_urls(order_url: str, blobs_url: str) -> None:
     order, blobs = _scheme(order_url), _scheme(blobs_url)
     if order not in (*ETCD, *POSTGRES):
         raise InvalidRequest(
-            f"{order}: is not an order store. Write etcd://HOST:PORT,… or postgres://HOST/DATABASE."
+            f"{order}: is not an order store. Use etcd://HOST:PORT,… or postgres://HOST/DATABASE."
         )
     if blobs not in (*OBJECTS, *POSTGRES):
         raise InvalidRequest(
-            f"{blobs}: is not a blob store. Write s3://BUCKET/PATH, gs://…, az://…"
-            " or postgres://HOST/DATABASE."
+            f"{blobs}: is not a blob store. Use s3://BUCKET/PATH, gs://…, az://… or "
+            "postgres://HOST/DATABASE."
         )
 
 

@@ -254,7 +254,9 @@ def _to_bytes(text: Json) -> bytes:
     try:
         return b64decode(text, validate=True)
     except (TypeError, ValueError) as error:
-        raise Corrupt(f"a service holds {text!r:.60} where base64 text was stored") from error
+        raise Corrupt(
+            f"a service returned {text!r:.60} instead of the base64 text that was stored"
+        ) from error
 
 
 _order_store: type[OrderStore] = MaelstromOrderStore

@@ -253,10 +253,11 @@ class S3BlobStore:
             code = _CODE.search(str(error))
             if code is None:
                 raise _Unexplained(
-                    f"the object store reports a miss without an error code: {_error_text(error)}"
+                    "the object store reported a missing object without an error code: "
+                    f"{_error_text(error)}"
                 ) from error
             kind = _Missing if code[1] in _MISSING else Unavailable
-            raise kind(f"the object store says {code[1]}: {_error_text(error)}") from error
+            raise kind(f"the object store returned {code[1]}: {_error_text(error)}") from error
         except TimeoutError as error:
             raise Unavailable(
                 f"the object store did not respond within {self._timeout_s:g} s"

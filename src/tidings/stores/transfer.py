@@ -67,7 +67,7 @@ def _decode(data: bytes) -> Transfer:
     try:
         return msgspec.msgpack.decode(data, type=Transfer)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Corrupt(f"the stored note about a copy cannot be read: {error}") from error
+        raise Corrupt(f"cannot read the stored copy marker: {error}") from error
 
 
 def refuse_moved(cell: bytes | None) -> None:

@@ -176,7 +176,7 @@ def accept(
     header = check(data, produce_version=produce_version, size_bytes_max=rules.max_message_bytes)
     if isinstance(header, Refusal):
         return header
-    assert data is not None, "check refuses what is not there"
+    assert data is not None, "the check rejects missing batches"
     if header.has_log_append_time and (
         rules.log_append_time or header.max_timestamp_ms == NO_TIMESTAMP_MS
     ):
@@ -207,8 +207,8 @@ def accept(
     stored = _as_stored(data, header, rules, max_ms, records, is_changed=not is_numbered)
     if len(stored) > max(rules.max_message_bytes, len(data)):
         text = (
-            f"the record batch has {len(stored)} bytes as the topic stores it; "
-            f"max.message.bytes is {rules.max_message_bytes}"
+            f"the record batch has {len(stored)} bytes after recompression; max.message.bytes is "
+            f"{rules.max_message_bytes}"
         )
         return Refusal(ErrorCode.message_too_large, text)
     return Accepted(stored, header, max_ms, log_append_ms)
@@ -284,7 +284,7 @@ def find_malformed(data: bytes) -> str:
     offsets = [-1, *(record.offset_delta for record in record_times(data))]
     is_sound = is_numbered or all(one < other for one, other in pairwise(offsets))
     is_sound = is_sound and offsets[-1] <= header.last_offset_delta
-    return "" if is_sound else "the offsets of its records are not in order"
+    return "" if is_sound else "the record offsets are out of order"
 
 
 def _find_oversized(records: memoryview, rules: AppendRules) -> Refusal | None:
@@ -320,7 +320,7 @@ def _refuse(
             text = f"it is malformed: {error}"
         else:
             if needs_key and not has_key:
-                text = "it has no key; a compacted topic takes none without"
+                text = "it has no key, which a compacted topic requires"
             else:
                 code = ErrorCode.invalid_timestamp
                 config, side = ("before", "past") if time_ms < oldest_ms else ("after", "future")
@@ -330,7 +330,7 @@ def _refuse(
                 )
         errors.append(RecordError(place, text))
     first = errors[0]
-    more = f"; {len(errors) - 1} other records are refused as well" if len(errors) > 1 else ""
+    more = f"; {len(errors) - 1} other records were also rejected" if len(errors) > 1 else ""
     return Refusal(code, f"record {first.place} of the batch: {first.text}{more}", errors)
 
 

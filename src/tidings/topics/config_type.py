@@ -84,7 +84,7 @@ class Config:
 
 def _refuse(config: Config, value: str, wanted: str) -> InvalidConfig:
     return InvalidConfig(
-        f"Invalid value {value} for configuration {config.name}: it takes {wanted}"
+        f"Invalid value {value} for configuration {config.name}: expected {wanted}"
     )
 
 

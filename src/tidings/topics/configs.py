@@ -53,8 +53,8 @@ _ROWS = (
         treatment=Treatment.OBEYED,
         broker_name="compression.type",
         meaning=(
-            "How batches are stored. With 'producer' they stay as their producer compressed them;"
-            " otherwise the broker recompresses batches that use another codec."
+            "The compression of stored batches. 'producer' keeps the producer's codec; any other "
+            "value makes the broker recompress batches that use a different codec."
         ),
         choices=("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"),
     ),
@@ -164,7 +164,7 @@ _ROWS = (
         default="9223372036854775807",
         treatment=Treatment.OBEYED,
         broker_name="log.cleaner.max.compaction.lag.ms",
-        meaning="A partition is compacted when its oldest new record reaches this age.",
+        meaning="A partition is compacted when its oldest uncompacted record reaches this age.",
         minimum=1,
     ),
     Config(
@@ -210,7 +210,7 @@ _ROWS = (
         default="CreateTime",
         treatment=Treatment.OBEYED,
         broker_name="log.message.timestamp.type",
-        meaning="Records keep their producer's timestamp, or get the broker's.",
+        meaning="Whether records keep the producer's timestamp or get the broker's append time.",
         choices=("CreateTime", "LogAppendTime"),
     ),
     Config(
@@ -219,7 +219,8 @@ _ROWS = (
         default="0.5",
         treatment=Treatment.OBEYED,
         broker_name="log.cleaner.min.cleanable.ratio",
-        meaning="A partition is compacted when more than this share of its bytes is new.",
+        meaning="A partition is compacted when more than this fraction of its bytes is "
+        "uncompacted.",
         minimum=0,
         maximum=1,
     ),
@@ -229,7 +230,7 @@ _ROWS = (
         default="0",
         treatment=Treatment.OBEYED,
         broker_name="log.cleaner.min.compaction.lag.ms",
-        meaning="Compaction skips records newer than this, and all after them.",
+        meaning="Compaction stops at the first record that is younger than this.",
         minimum=0,
     ),
     Config(
@@ -297,7 +298,7 @@ _ROWS = (
         default="-1",
         treatment=Treatment.OBEYED,
         broker_name="log.retention.bytes",
-        meaning="How many bytes of a partition are kept; -1 keeps all.",
+        meaning="The maximum size to retain per partition; -1 for no limit.",
         minimum=-1,
     ),
     Config(
@@ -408,8 +409,8 @@ _OWN_ROWS = (
         treatment=Treatment.OBEYED,
         broker_name=None,
         meaning=(
-            "The types of fields in queries, exports and the table, such as value.total:double."
-            " A field that the table has already keeps its type until the table is rebuilt."
+            "The types of fields in queries, exports and the table, such as value.total:double. "
+            "An existing table field keeps its type until the table is rebuilt."
         ),
         check=parse_hints,
     ),

@@ -22,9 +22,9 @@ _NAME = re.compile(r"[A-Za-z0-9._-]+")
 def name_refusal(name: str) -> str | None:
     """Return why a topic name is invalid, or None if it is valid."""
     if not name:
-        return "a topic needs a name"
+        return "the topic name must not be empty"
     if name in (".", ".."):
-        return f"{name!r} cannot be the name of a topic"
+        return f"{name!r} is not a valid topic name"
     if len(name) > NAME_CHARACTERS_MAX:
         return f"a topic name may have at most {NAME_CHARACTERS_MAX} characters, not {len(name)}"
     if not _NAME.fullmatch(name):

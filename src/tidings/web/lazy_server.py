@@ -69,7 +69,7 @@ async def _serve(
         server = await asyncio.get_running_loop().run_in_executor(None, load)
     except Exception:
         host, port = listening.getsockname()[:2]
-        logger.exception("nothing answers HTTP on %s:%d: loading it failed", host, port)
+        logger.exception("cannot serve HTTP on %s:%d: the application failed to load", host, port)
         listening.close()
         return
     # The server closes its socket, so keep the original open for restarts.

@@ -136,7 +136,7 @@ class HttpServer:
 
     async def _end(self) -> None:
         for connection in list(self._state.connections):
-            assert isinstance(connection, _Connection), "this server made it"
+            assert isinstance(connection, _Connection), "this server created the connection"
             connection.abort()
         for task in list(self._state.tasks):
             task.cancel()

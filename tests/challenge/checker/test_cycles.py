@@ -61,7 +61,7 @@ def test_message_polled_before_its_send_began_is_g1c_realtime() -> None:
     assert proof(verdict, "G1c-realtime") == [poll, send - 1, send]
     assert proof(verdict, "strong-PL-2-cycle-exists") == [poll, send]
     assert verdict.anomalies["G1c-realtime"][0].sentence == (
-        "event 1 ended before event 3's operation began (event 2); "
+        "event 1 completed before the operation of event 3 began (event 2); "
         'event 3 sent message 1 to key "x", which event 1 polled: a cycle'
     )
 

@@ -88,9 +88,9 @@ def test_history_is_found_in_the_folder_of_a_run(tmp_path: Path) -> None:
     run = tmp_path / "store" / "20260101"
     run.mkdir(parents=True)
     (run.parent / "latest").symlink_to(run.name)
-    with pytest.raises(InvalidRequest, match=r"Name one of its runs, such as .*latest\."):
+    with pytest.raises(InvalidRequest, match=r"Specify one of its runs, such as .*latest\."):
         find_history(run.parent)
-    with pytest.raises(InvalidRequest, match="Name a history file"):
+    with pytest.raises(InvalidRequest, match="Specify a history file"):
         find_history(run)
     (run / "history.edn").write_text(EDN)
     assert find_history(run.parent / "latest") == run.parent / "latest" / "history.edn"
@@ -134,7 +134,7 @@ def test_json_line_that_is_no_event_is_refused_with_file_and_line(
     ("line", "complaint"),
     [
         (EDN.splitlines()[0][:-9], "line 2: not an event of a history: line 1, column 1: "),
-        ('{:index 0, :value [1 "}', "column 22: this is not EDN"),
+        ('{:index 0, :value [1 "}', "column 22: invalid EDN"),
         ("[:index 0]", "Expected `object`, got `array`"),
         ("{:index 0}", "missing required field `time`"),
         ("{0 1}", "not an event of a history"),
@@ -155,9 +155,9 @@ def test_edn_line_that_is_no_event_is_refused_with_file_and_line(
 
 def test_file_of_another_kind_is_refused(tmp_path: Path) -> None:
     for name in ("history.json", "history", "history.gz", "history.edn.xz"):
-        with pytest.raises(InvalidRequest, match=r"rename it to end in \.jsonl"):
+        with pytest.raises(InvalidRequest, match=r"the file name must end in \.jsonl"):
             load_history(tmp_path / name)
-    with pytest.raises(InvalidRequest, match="is saved as"):
+    with pytest.raises(InvalidRequest, match="must end in"):
         save_history(tmp_path / "history.edn", EVENTS)
 
 

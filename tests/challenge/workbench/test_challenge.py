@@ -108,7 +108,7 @@ def test_cli_challenge_node_that_fails_exits_2(tmp_path: Path) -> None:
         check=False,
     )
     assert result.returncode == 2
-    assert "could not run: node n0 exited by itself with status 1" in result.stdout
+    assert "could not run: node n0 exited unexpectedly with status 1" in result.stdout
     assert "sorry" in result.stdout
 
 
@@ -146,8 +146,8 @@ def test_cli_optimized_python_is_refused() -> None:
         ("--workload echo", "'echo' is not 'kafka'"),
         ("--bin /no/such/file", "does not exist"),
         ("--design best", "Choose one of journal"),
-        ("--concurrency n", "Write 10, or 2n"),
-        ("--concurrency 0", "Write 10, or 2n"),
+        ("--concurrency n", "such as 10, or 2n"),
+        ("--concurrency 0", "such as 10, or 2n"),
         ("--nemesis partition,quake", "'quake' is not a fault"),
         ("--nemesis partition --partition thirds", "'thirds' is not a kind of partition"),
         ("--node-count 0", "x>=1"),

@@ -257,4 +257,4 @@ def test_client_transaction_with_other_steps_in_its_reply_is_info(done: Any) -> 
     node = replies(txn={"type": "txn_ok", "txn": done})
     [completion], _ = perform(node, Operation("txn", [["send", "k", 5]]))
     assert completion.type == "info"
-    assert "another transaction" in str(completion.error)
+    assert "a different transaction" in str(completion.error)

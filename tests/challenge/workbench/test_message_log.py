@@ -67,5 +67,5 @@ def test_message_log_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
 )
 def test_invalid_message_log_is_refused(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "m.gz").write_bytes(content)
-    with pytest.raises(InvalidRequest, match="no messages can be read"):
+    with pytest.raises(InvalidRequest, match="cannot read the messages"):
         list(read_messages(tmp_path / "m.gz"))

@@ -82,20 +82,20 @@ def has_ended(pid: int) -> bool:
 def test_node_that_exits_at_once_is_reported_with_its_stderr(tmp_path: Path) -> None:
     command = shell_node(tmp_path, "echo no config found >&2", "exit 3")
     failure = failure_of(tmp_path, command)
-    assert "node n0 exited by itself with status 3" in failure
+    assert "node n0 exited unexpectedly with status 3" in failure
     assert "no config found" in failure
     assert "no config found" in (tmp_path / "node-logs" / "n0.log").read_text()
 
 
 def test_node_that_dies_of_a_signal_is_reported_by_its_name(tmp_path: Path) -> None:
     failure = failure_of(tmp_path, shell_node(tmp_path, "kill -SEGV $$"))
-    assert "exited by itself with signal SIGSEGV" in failure
+    assert "exited unexpectedly with signal SIGSEGV" in failure
     assert "It printed nothing to stderr." in failure
 
 
 def test_node_that_exits_later_is_reported(tmp_path: Path) -> None:
     command = shell_node(tmp_path, "read init", INIT_OK, "read request", "exit 0")
-    assert "exited by itself with status 0" in failure_of(tmp_path, command)
+    assert "exited unexpectedly with status 0" in failure_of(tmp_path, command)
 
 
 @pytest.mark.parametrize(
@@ -174,7 +174,7 @@ def test_node_that_ignores_sigterm_ends_with_what_it_started(
 
 def test_node_that_exits_takes_what_it_started_with_it(tmp_path: Path) -> None:
     command = shell_node(tmp_path, "sleep 1000 &", f"echo $! > {tmp_path}/pids", "exit 1")
-    assert "exited by itself with status 1" in failure_of(tmp_path, command)
+    assert "exited unexpectedly with status 1" in failure_of(tmp_path, command)
     assert has_ended(int((tmp_path / "pids").read_text()))
 
 

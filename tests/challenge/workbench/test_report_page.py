@@ -105,7 +105,7 @@ def test_report_of_an_interrupted_run_says_so(tmp_path: Path) -> None:
 def test_invalid_results_file_is_refused(tmp_path: Path) -> None:
     path = store_run(tmp_path)
     (tmp_path / RESULTS).write_text("[]")
-    with pytest.raises(InvalidRequest, match="not the results of a run"):
+    with pytest.raises(InvalidRequest, match="invalid results file"):
         load_record(path)
 
 

@@ -171,7 +171,7 @@ def test_short_avro_value_cannot_claim_all_memory(monkeypatch, schema, data):
     monkeypatch.setattr(avro_json, "EMPTY_MAX", 1000)
     found = parse(schema)
     for read in (found.decode, found.told):
-        with pytest.raises(ValueError, match=r"without bytes|inside each other"):
+        with pytest.raises(ValueError, match=r"zero-length values|nested too deeply"):
             read(data)
 
 

@@ -90,7 +90,7 @@ def test_value_that_was_changed_as_json_is_encoded_again(decoder, kind, value, l
         ("AVRO", "{", "Expecting"),
         ("JSON", '{"id": "x"}', "'x' is not of type 'integer'"),
         ("PROTOBUF", '{"b": 1}', 'no field named "b"'),
-        ("GONE", "1", "no version 1 of GONE"),
+        ("GONE", "1", "version 1 of GONE does not exist"),
     ],
 )
 def test_value_that_does_not_fit_is_refused_with_the_reason(decoder, kind, text, reason):

@@ -69,10 +69,10 @@ def test_json_schema_change_is_compatible(new, old):
     [
         ({"maxLength": 3}, {"maxLength": 5}, "#/maxLength: the limit is stricter now"),
         ({"type": "integer"}, {"type": "number"}, "#: only integers are allowed now"),
-        ({"enum": ["a"]}, {"enum": ["a", "b"]}, "#/enum: 'b' is missing now"),
+        ({"enum": ["a"]}, {"enum": ["a", "b"]}, "#/enum: 'b' was removed"),
         (NAME | {"properties": AGE}, NAME, "old values may have anything under this name"),
         (CLOSED, CLOSED | {"properties": AGE}, "#/properties/age: it was removed, and additional"),
-        (NAME | {"required": ["name"]}, NAME, "'name' is required now, without a default"),
+        (NAME | {"required": ["name"]}, NAME, "'name' is now required and has no default"),
         ({"if": {"type": "null"}, "then": False}, {}, "#: the type changed from any to if"),
         (LATEST | {"unevaluatedItems": False}, LATEST, "the type changed from any to array"),
         ({"patternProperties": {r"\p{L}": {}}}, NAME, "#/properties/name: it was removed"),
@@ -101,7 +101,7 @@ def test_fault_of_a_json_schema_names_its_place(schema, why):
 
 
 def test_json_schema_is_an_object_or_a_boolean():
-    with pytest.raises(InvalidSchema, match="neither an object nor a boolean"):
+    with pytest.raises(InvalidSchema, match="expected an object or a boolean"):
         parse(5)
 
 

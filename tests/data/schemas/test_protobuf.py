@@ -207,7 +207,7 @@ def test_protobuf_change_is_compatible(reader, writer):
             "oneof x { int32 a = 1; int32 b = 2; }",
             "removed from the one",
         ),
-        ("oneof x { int32 a = 1; int32 b = 2; }", "int32 a = 1; int32 b = 2;", "set together"),
+        ("oneof x { int32 a = 1; int32 b = 2; }", "int32 a = 1; int32 b = 2;", "may set several"),
         ("map<string, B> a = 1;", "map<string, C> a = 1;", "field 1"),
     ],
 )

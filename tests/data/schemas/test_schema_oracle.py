@@ -73,7 +73,7 @@ def check_verdicts(client, case, new, old_references):
         elif told["is_compatible"] != verdict:
             assert case["format"] == "JSON", (level, told)
             assert told["messages"] == []
-            assert "every value fits, but Confluent" in told["notes"][0]
+            assert "every value is compatible, but Confluent" in told["notes"][0]
 
 
 def check_spellings(client, case, references):

@@ -149,7 +149,7 @@ def test_query_that_fails_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
     async def act(queries: Queries, log: EmbeddedLog) -> None:
         source = Ending(log._log, log._lifetime)
         for request, reason in (
-            (QueryRequest("select 1", time_zone="Mars/Base"), "no time zone Mars/Base"),
+            (QueryRequest("select 1", time_zone="Mars/Base"), "unknown time zone Mars/Base"),
             (QueryRequest("from orders"), "ended with SIGTERM"),
         ):
             said = [step async for step in queries.ask(source, request)]

@@ -129,7 +129,7 @@ def test_query_works_on_a_broker_that_does_not_describe_configs(
 def test_wrong_query_ends_with_the_reason(kafka: RunningBroker) -> None:
     result = run("from ordres", "--broker", kafka.bootstrap_servers)
     assert result.exit_code == 1
-    assert result.output == "Error: there is no topic ordres. Did you mean orders?\n"
+    assert result.output == "Error: topic ordres does not exist. Did you mean orders?\n"
 
 
 @pytest.mark.usefixtures("kafka")

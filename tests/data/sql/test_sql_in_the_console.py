@@ -28,7 +28,7 @@ def test_query_is_answered_step_by_step_or_refused(console: Console) -> None:
         return json.loads(body.splitlines()[-1])
 
     assert ask("from orders")["read"] == {"orders": 4}
-    assert ask("from ordres") == {"error": "there is no topic ordres. Did you mean orders?"}
+    assert ask("from ordres") == {"error": "topic ordres does not exist. Did you mean orders?"}
     assert console.ask("/api/sql", {"q": "from orders"})[0] == 403, "another site may ask so"
     assert console.get("sql/topics")["topics"] == ["orders"]
     assert console.get("sql/topics/orders")["value.fruit"] == "text"

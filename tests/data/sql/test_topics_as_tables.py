@@ -235,7 +235,9 @@ def test_topics_can_be_listed_and_joined() -> None:
 
 
 def test_topic_that_does_not_exist_is_told_with_its_neighbours() -> None:
-    with pytest.raises(UnknownTopicOrPartition, match=r"no topic ordres\. Did you mean orders\?"):
+    with pytest.raises(
+        UnknownTopicOrPartition, match=r"topic ordres does not exist\. Did you mean orders\?"
+    ):
         ask({"orders": ORDERS}, "from ordres")
 
 
@@ -245,8 +247,8 @@ def test_topic_that_does_not_exist_is_told_with_its_neighbours() -> None:
         ("selec 1", 'syntax error at or near "selec"'),
         ("select value.idd from orders", '^there is no field idd.*"id"'),
         ("select city from orders", r'^there is no column city\. Did you mean value\."to"\.city\?'),
-        ("begin; from orders; commit", "^leave out BEGIN"),
-        ("select * from orders, Orders", "cannot tell Orders and orders apart"),
+        ("begin; from orders; commit", "^BEGIN, COMMIT and ROLLBACK are not supported"),
+        ("select * from orders, Orders", "cannot distinguish the topic names Orders and orders"),
         ("select error('Table with name orders does not exist') from orders", "^Table with name"),
         ("from read_csv('orders')", "No files found"),
     ],

@@ -189,10 +189,10 @@ def test_folder_that_cannot_be_copied_or_filled_is_refused(source: Path, tmp_pat
     [
         (["--to", "mysql://me:secret@host/db"], "is not an order store"),
         (["--to", "etcd://me:secret@host"], "needs a blob store"),
-        (["--to", "postgres://me:sec/ret@host/db"], "has a password with a /"),
+        (["--to", "postgres://me:sec/ret@host/db"], "contains an unescaped /"),
         (["--to", "etcd://host", "--to-blobs", "ftp://me:secret@host"], "is not a blob store"),
         (["--to", "folder", "--to-blobs", "s3://me:secret@bucket"], "is a folder"),
-        (["--to", "memory:"], "memory cannot be copied"),
+        (["--to", "memory:"], "In-memory data cannot be copied"),
     ],
 )
 def test_place_that_is_none_is_refused_without_its_password(

@@ -73,7 +73,7 @@ def test_pages_of_a_deleted_user_end() -> None:
             cluster = await reach_inside(at_work.broker, at_work.listening, visitor)
             users = at_work.broker.users
             await users.change(ANN.name, dict.fromkeys(users.credentials(ANN.name)))
-            with pytest.raises(Unavailable, match="no user ann any more"):
+            with pytest.raises(Unavailable, match="user ann no longer exists"):
                 await cluster.metadata([])
             assert not cluster.is_open
 

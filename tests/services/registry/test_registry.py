@@ -50,7 +50,7 @@ def test_register_incompatible_schema_is_refused_with_the_reason(client):
     client.register("a", record("x"))
     with pytest.raises(
         Refused,
-        match=r"^Schema being registered .* \"a\": .*version 1: #/fields/1: missing default: 'y'",
+        match=r"^Schema being registered .* \"a\": .*version 1: #/fields/1: missing default: .*'y'",
     ) as refused:
         client.register("a", record("x", "y"))
     assert (refused.value.code, refused.value.status) == (40901, 409)

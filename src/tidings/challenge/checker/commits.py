@@ -108,7 +108,7 @@ def _calls(history: Sequence[Event]) -> Iterator[_Call]:
     pending: dict[int | str, Event] = {}
     for position, event in enumerate(history):
         if event.index != position or (event.type == "invoke") == (event.process in pending):
-            raise _malformed(event, "it is out of order")
+            raise _malformed(event, "the event is out of order")
         if event.type == "invoke":
             pending[event.process] = event
         else:

@@ -204,8 +204,8 @@ def _describe_cycle(graph: _Graph, name: str, cycle: list[int]) -> Anomaly:
         else:
             began = after.invocation.index
             steps.append(
-                f"event {before.completion.index} ended before event {after.completion.index}'s "
-                f"operation began (event {began})"
+                f"event {before.completion.index} completed before the operation of event "
+                f"{after.completion.index} began (event {began})"
             )
             indexes += [before.completion.index, began, after.completion.index]
     return Anomaly(

@@ -109,7 +109,7 @@ def read_edn_values(text: str) -> list[Json]:
             position = len(text) - len(text[position:].lstrip(" ,\t\r\n"))
             is_truncated = text[position : position + 1] == '"' or text.startswith('#"', position)
             raise _syntax_error(
-                text, position, "this is not EDN", IncompleteForm if is_truncated else None
+                text, position, "invalid EDN", IncompleteForm if is_truncated else None
             )
         kind = token.lastgroup
         assert kind is not None, "every alternative of the token is a named group"
@@ -147,14 +147,14 @@ def read_edn_values(text: str) -> list[Json]:
             form.items.append(value)
     if enclosing:
         raise _syntax_error(
-            text, form.position, "what begins here is never finished", IncompleteForm
+            text, form.position, "the form that starts here is never closed", IncompleteForm
         )
     return form.items
 
 
 def _close(text: str, form: _Form, closer: str, position: int) -> Json:
     if _CLOSER.get(form.opener) != closer:
-        raise _syntax_error(text, position, f"{closer!r} closes nothing that is open here")
+        raise _syntax_error(text, position, f"unmatched {closer!r}")
     return _read_map(text, form) if form.opener == "{" else form.items
 
 
@@ -169,7 +169,7 @@ def _read_map(text: str, form: _Form) -> dict[Json, Json]:
         raise _syntax_error(text, form.position, "a map has a key without a value")
     entries = dict(zip(map(_read_key, items[::2]), items[1::2], strict=True))
     if 2 * len(entries) != len(items):
-        raise _syntax_error(text, form.position, "a map has the same key twice")
+        raise _syntax_error(text, form.position, "a map has a duplicate key")
     return entries
 
 
@@ -231,7 +231,7 @@ def _read_string(text: str, position: int, lexeme: str) -> str:
         # Java escapes a character beyond 16 bits as a surrogate pair.
         return unescaped.encode("utf-16", "surrogatepass").decode("utf-16")
     except UnicodeDecodeError:
-        raise _syntax_error(text, position, "a string has half a character") from None
+        raise _syntax_error(text, position, "a string has an unpaired surrogate") from None
 
 
 _READ: dict[str, Callable[[str, int, str], Json]] = {

@@ -77,7 +77,7 @@ def find_history(path: Path) -> Path:
     runs = sorted(file.parent for name in _NAMES for file in path.glob(f"*/{name}"))
     if (path / "latest").is_dir():
         runs.append(path / "latest")
-    advice = f"Name one of its runs, such as {runs[-1]}." if runs else "Name a history file."
+    advice = f"Specify one of its runs, such as {runs[-1]}." if runs else "Specify a history file."
     raise InvalidRequest(f"{path} has no history.jsonl or history.edn. {advice}")
 
 
@@ -123,8 +123,8 @@ def _events(
 
 def _invalid_event(path: Path, number: int, reason: Exception) -> InvalidRequest:
     return InvalidRequest(
-        f"{path}, line {number}: not an event of a history: {reason}. Correct the line; "
-        f"if it is the last line of an interrupted run, remove it."
+        f"{path}, line {number}: not an event of a history: {reason}. Correct the line; if it is "
+        "the last line of an interrupted run, remove it."
     )
 
 
@@ -143,7 +143,7 @@ def save_history(path: str | Path, events: Iterable[Event]) -> None:
     """
     path = Path(path)
     if _format_of(path) != ".jsonl":
-        raise InvalidRequest(f"{path}: a history is saved as .jsonl or .jsonl.gz; rename it")
+        raise InvalidRequest(f"{path}: the name of a history file must end in .jsonl or .jsonl.gz")
     encoder = msgspec.json.Encoder()
     with _io_errors(path), _open(path, "wb") as file:
         for event in events:
@@ -168,8 +168,8 @@ def _reader_of(path: Path) -> Callable[[bytes], list[Event]]:
             )
         case _:
             raise InvalidRequest(
-                f"{path}: the file name must show the format of the history; "
-                "rename it to end in .jsonl, .jsonl.gz, .edn or .edn.gz"
+                f"{path}: cannot infer the history format; the file name must end in .jsonl, "
+                ".jsonl.gz, .edn or .edn.gz"
             )
 
 

@@ -91,8 +91,8 @@ def read_operations(history: Sequence[Event]) -> list[Operation]:
     for position, event in enumerate(history):
         if event.index <= last_index:
             raise InvalidRequest(
-                f"event {event.index} comes after event {last_index}: indexes must ascend, each "
-                "once; sort the history by index and remove repeated events"
+                f"event {event.index} comes after event {last_index}: indexes must be strictly "
+                "increasing; sort the history by index and remove repeated events"
             )
         last_index = event.index
         if not isinstance(event.process, int):
@@ -133,7 +133,7 @@ def _complete(history: Sequence[Event], invoked_at: int, completed_at: int) -> O
     invocation, completion = history[invoked_at], history[completed_at]
     if invocation.f != completion.f:
         raise _invalid_event(completion, f"its process invoked {invocation.f!r} before")
-    assert isinstance(completion.process, int), "operations are those of clients"
+    assert isinstance(completion.process, int), "only clients have operations"
     operation = Operation(
         invocation=invocation,
         completion=completion,
@@ -148,7 +148,7 @@ def _complete(history: Sequence[Event], invoked_at: int, completed_at: int) -> O
 
 
 def _leave_open(invocation: Event, invoked_at: int, completed_at: int) -> Operation:
-    assert isinstance(invocation.process, int), "operations are those of clients"
+    assert isinstance(invocation.process, int), "only clients have operations"
     operation = Operation(
         invocation=invocation,
         completion=invocation,

@@ -82,7 +82,7 @@ def _check_phantoms(evidence: Evidence, findings: Findings) -> None:
                 if findings.admit("phantom"):
                     sentence = (
                         f"process {operation.process} polled message {describe(message)} from key "
-                        f"{describe(key)}, which nobody sent there"
+                        f"{describe(key)}, but it was never sent to that key"
                     )
                     findings.keep(
                         _record_anomaly(

@@ -147,8 +147,8 @@ def _check_last_polls(evidence: Evidence, findings: Findings) -> None:
         for message in batch.messages:
             if findings.admit("unseen"):
                 sentence = (
-                    f"message {describe(message)} of key {describe(key)} was polled by process "
-                    f"{last.process} in the very last operation only, and no send to that key was "
+                    f"message {describe(message)} of key {describe(key)} was polled only in the "
+                    f"final operation, by process {last.process}, and no send to that key was "
                     "ever acknowledged"
                 )
                 findings.keep(

@@ -99,7 +99,7 @@ class Peers:
             return _raise_if_error(await reply)
         except _NoReply:
             raise Indeterminate(
-                f"{destination} did not answer {body.get('type')} within {timeout_s:g} s"
+                f"{destination} did not reply to {body.get('type')} within {timeout_s:g} s"
             ) from None
         finally:
             timer.cancel()

@@ -331,7 +331,9 @@ class OutstandingCalls(Generic[Waiter]):
             Unavailable: `CALLS_OUTSTANDING_MAX` calls are waiting.
         """
         if len(self._waiters) >= CALLS_OUTSTANDING_MAX:
-            raise Unavailable(f"{CALLS_OUTSTANDING_MAX} calls await replies; try again later")
+            raise Unavailable(
+                f"{CALLS_OUTSTANDING_MAX} calls are waiting for replies; try again later"
+            )
         self._last_msg_id += 1
         self._waiters[self._last_msg_id] = (destination, waiter)
         return self._last_msg_id

@@ -302,7 +302,9 @@ class KafkaClient:
                     steps.append(_poll_step(step.msgs))
                     committed |= self._advance(step.msgs)
             if list(map(_requested_step, steps)) != operation.value:
-                raise MalformedReply(f"replied to another transaction: {steps!r:.200}")
+                raise MalformedReply(
+                    f"replied with the steps of a different transaction: {steps!r:.200}"
+                )
             return committed
 
         await self._record(Operation("commit"), request)

@@ -161,5 +161,5 @@ def read_messages(path: Path) -> Iterator[LoggedMessage]:
                 yield decode(line)
     except (OSError, EOFError, msgspec.MsgspecError) as error:
         raise InvalidRequest(
-            f"{path}: no messages can be read from it: {error}. Every run writes a new one."
+            f"{path}: cannot read the messages: {error}. Repeat the run to recreate the file."
         ) from error

@@ -194,7 +194,7 @@ class NodeProcess(asyncio.SubprocessProtocol):
         self._transport.close()
         if not self._is_stopping:
             self._check_unterminated_line()
-            self._abort(f"exited by itself with {_status(self._transport.get_returncode())}")
+            self._abort(f"exited unexpectedly with {_status(self._transport.get_returncode())}")
 
     def _flush(self) -> None:
         lines = b"\n".join(self._outgoing) + b"\n"
@@ -233,7 +233,7 @@ class NodeProcess(asyncio.SubprocessProtocol):
         except ClientClosed as error:
             self._diagnostics.report(
                 self.node_id,
-                "wrote a message that names a closed client",
+                "wrote a message that refers to a closed client",
                 line,
                 'Reply once to each request, within 5 s, and to the "src" of that request. The '
                 "client that sends init is closed after init_ok.",

@@ -99,7 +99,7 @@ def parse_reply(body: dict[str, Json], reply_type: type[AnyReply]) -> AnyReply:
         [field] = reply_type.__struct_fields__
         advice = f'Use the form "{field}": {reply_type.example}, with integers as offsets. '
         if body[field] is None and reply_type is not SendOk:
-            advice += "If it is empty, it must not be null. In Go, create the map with make."
+            advice += "An empty map must be {}, not null. In Go, create the map with make."
         else:
             advice += f"{error}."
         raise MalformedMessage(f'sent {name} with an invalid "{field}"', advice) from None

@@ -59,7 +59,7 @@ def main() -> None:
             TOOLS[name].main(arguments, prog_name=name)
         case _:
             sys.exit(
-                f"Name one of these programs: install, {', '.join(sorted({*SCRIPTS.values()}))}"
+                f"Specify one of these programs: install, {', '.join(sorted({*SCRIPTS.values()}))}"
             )
 
 

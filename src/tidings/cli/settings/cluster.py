@@ -117,8 +117,8 @@ def _refuse_others(context: click.Context) -> None:
     for setting in CLUSTER_SETTINGS:
         if is_given(context, setting.key) and context.params[setting.key] is not None:
             raise click.UsageError(
-                f"{_called(context, setting.key)} is for brokers of a cluster."
-                " Add the cluster's stores with --order and --blobs, or with --store."
+                f"{_called(context, setting.key)} applies only to brokers in a cluster. Add the "
+                "cluster's stores with --order and --blobs, or with --store."
             )
 
 
@@ -130,7 +130,7 @@ def _urls(context: click.Context, values: dict[str, object]) -> tuple[str, str]:
                 raise _contradiction(context, "store", other)
         if not store.startswith(_POSTGRES):
             raise click.UsageError(
-                f"{_called(context, 'store')} takes PostgreSQL only: postgres://HOST/DATABASE. "
+                f"{_called(context, 'store')} accepts only PostgreSQL: postgres://HOST/DATABASE. "
                 "For other stores use --order and --blobs."
             )
         return store, store
@@ -162,7 +162,7 @@ def _url(context: click.Context, key: str, value: object) -> str:
 
 def _given(context: click.Context, values: dict[str, object], key: str) -> int | None:
     value = values[key]
-    assert isinstance(value, int), "click has made it one"
+    assert isinstance(value, int), "guaranteed by the option's type"
     return value if is_given(context, key) else None
 
 
@@ -173,7 +173,7 @@ def _secret(values: dict[str, object]) -> bytes | None:
         try:
             secret = file.read_bytes().strip()
         except OSError as error:
-            raise click.UsageError(f"{file} cannot be read: {error.strerror}.") from error
+            raise click.UsageError(f"Cannot read {file}: {error.strerror}.") from error
     else:
         secret = os.environ.get(SECRET_VARIABLE, "").strip().encode()
         if not secret:
@@ -183,16 +183,15 @@ def _secret(values: dict[str, object]) -> bytes | None:
 
     if len(secret) < SECRET_BYTES_MIN:
         raise click.UsageError(
-            f"The cluster secret has {len(secret)} bytes, and needs at least {SECRET_BYTES_MIN}. "
-            "Generate one: openssl rand -hex 32."
+            f"The cluster secret has {len(secret)} bytes, but needs at least {SECRET_BYTES_MIN}. "
+            "Generate one with: openssl rand -hex 32."
         )
     return secret
 
 
 def _contradiction(context: click.Context, one: str, other: str) -> click.UsageError:
     return click.UsageError(
-        f"{_called(context, one)} and {_called(context, other)} contradict each other. "
-        "Remove one of them."
+        f"{_called(context, one)} and {_called(context, other)} conflict. Remove one of them."
     )
 
 

@@ -105,9 +105,13 @@ def console_part(
         # The image sets --console-host for every broker, so that is not a request for a console.
         if any(is_given(context, key) for key in ("console", "console_port", "console_name")):
             raise InvalidRequest(
-                f"The console of a broker needs a listener without required certificates. {advice}."
+                "The built-in console requires a listener that accepts clients without "
+                f"certificates. {advice}."
             )
-        logger.info("the console is disabled, because all clients need certificates: %s", advice)
+        logger.info(
+            "the console is disabled because every listener requires client certificates: %s",
+            advice,
+        )
         return []
 
     def application(broker: Broker, listeners: Sequence[Listening]) -> MakeApplication:

@@ -70,8 +70,8 @@ def advertised_of(context: click.Context, parameter: click.Parameter, text: str 
     for host, port, _ in places.values():
         if host in _UNREACHABLE:
             raise click.BadParameter(
-                f"Clients cannot connect to {host}:{port}. Write the address at which they reach "
-                "this broker."
+                f"Clients cannot connect to {host}:{port}. Specify the address at which they can "
+                "reach this broker."
             )
     return places
 
@@ -85,13 +85,11 @@ def protocols_of(context: click.Context, parameter: click.Parameter, text: str |
         protocol = _protocol(word)
         if protocol is None or not NAME.fullmatch(name):
             raise click.BadParameter(
-                f"{part!r} is not a listener with its protocol. Write NAME:PROTOCOL; the protocols "
-                f"are {', '.join(SecurityProtocol)}."
+                f"Invalid listener protocol mapping {part!r}. Use NAME:PROTOCOL, where PROTOCOL "
+                f"is one of {', '.join(SecurityProtocol)}."
             )
         if _protocol(name) not in (None, protocol):
-            raise click.BadParameter(
-                f"A listener that is called {name} cannot have the protocol {protocol}."
-            )
+            raise click.BadParameter(f"A listener named {name} cannot use the protocol {protocol}.")
         protocols[name] = protocol
     return protocols
 
@@ -117,7 +115,7 @@ def _split_name(part: str) -> tuple[str, SecurityProtocol | None, str]:
     name, equals, where = part.rpartition("=")
     if equals and not NAME.fullmatch(name):
         raise click.BadParameter(
-            f"{part!r} does not begin with a listener's name: letters, digits, - and _."
+            f"{part!r} must start with a listener name, made of letters, digits, - and _."
         )
     scheme, rest = split_scheme(where)
     protocol = _protocol(scheme)
@@ -148,8 +146,8 @@ def named_listeners(
     for name in advertised:
         if name not in (UNNAMED, *listening):
             raise click.UsageError(
-                f"--advertise has an address for the listener {name}, which --listen does not have."
-                f" Add --listen {name}=HOST:PORT."
+                f"--advertise refers to the listener {name}, which is missing from --listen. Add "
+                f"--listen {name}=HOST:PORT."
             )
     listeners = []
     for name, place in listening.items():
@@ -173,7 +171,7 @@ def _protocol_of(
         )
     if not distinct and protocols:
         raise click.UsageError(
-            f"--listener-security-protocol-map has no protocol for the listener {name}. "
-            f"Add {name}:PLAINTEXT or another."
+            f"--listener-security-protocol-map has no protocol for the listener {name}. Add one, "
+            f"such as {name}:PLAINTEXT."
         )
     return distinct[0] if distinct else SecurityProtocol.PLAINTEXT

@@ -126,7 +126,7 @@ def read_text(file: Path) -> str:
     try:
         return decode_text(file.read_bytes())
     except OSError as error:
-        raise click.UsageError(f"{file} cannot be read: {error.strerror}.") from error
+        raise click.UsageError(f"Cannot read {file}: {error.strerror}.") from error
     except UnicodeDecodeError as error:
         raise click.UsageError(f"{file} is not valid UTF-8. Save it as UTF-8.") from error
 

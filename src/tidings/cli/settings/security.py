@@ -43,7 +43,7 @@ def _read_key_set(text: str) -> str:
         return place
     file = read_place(place)
     if file is None or not file.is_file():
-        raise InvalidRequest(f"{text!r} is neither a URL with http or https nor a file.")
+        raise InvalidRequest(f"{text!r} is neither an HTTP(S) URL nor a file.")
     return str(file)
 
 
@@ -172,7 +172,8 @@ SECURITY_SETTINGS = [
         ["--sasl-oauthbearer-expected-audience"],
         metavar="AUDIENCE,…",
         default=None,
-        help="The accepted token audiences. Default: tokens must have no audience.",
+        help="The accepted token audiences. By default, tokens that specify an audience are "
+        "rejected.",
     ),
     Setting(
         ["--sasl-oauthbearer-sub-claim-name"],

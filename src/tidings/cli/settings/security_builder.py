@@ -99,7 +99,7 @@ def _source(values: Values, text_key: str, file_key: str) -> PemSource | None:
 
 def _contradiction(*keys: str) -> click.UsageError:
     both = " and ".join(map(_option, keys))
-    return click.UsageError(f"{both} contradict each other. Remove one of them.")
+    return click.UsageError(f"{both} conflict. Remove one of them.")
 
 
 def _place(context: click.Context, key: str, own: Values) -> str:
@@ -123,8 +123,8 @@ def login_settings(context: click.Context, values: Values, own: Values) -> Login
     mechanisms, tokens = merged["sasl_enabled_mechanisms"], _token_settings(context, merged, own)
     if OAUTHBEARER in mechanisms and tokens is None:
         raise click.UsageError(
-            f"{_place(context, 'sasl_enabled_mechanisms', own)} has {OAUTHBEARER}, but no key set "
-            "is configured. Add --sasl-oauthbearer-jwks-endpoint-url."
+            f"{_place(context, 'sasl_enabled_mechanisms', own)} includes {OAUTHBEARER}, but no "
+            "key set is configured. Add --sasl-oauthbearer-jwks-endpoint-url."
         )
     if "sasl_enabled_mechanisms" in own and OAUTHBEARER not in mechanisms:
         # The configured key set is meant for other listeners.
@@ -160,7 +160,7 @@ def _first_users(file: Path | None) -> tuple[tuple[str, str], ...]:
             raise click.UsageError(f"Line {number} of {where} repeats a user.")
         if len(name) > NAME_CHARACTERS_MAX:
             raise click.UsageError(
-                f"Line {number} of {where} has a name of over {NAME_CHARACTERS_MAX} characters."
+                f"Line {number} of {where} has a name longer than {NAME_CHARACTERS_MAX} characters."
             )
         users[name] = password
     return tuple(users.items())
@@ -205,8 +205,8 @@ def check_first_users(settings: BrokerSettings) -> None:
         listener.protocol.has_login for listener in settings.every_listener
     ):
         raise click.UsageError(
-            f"--users-file or {USERS_VARIABLE} has users, but there is no SASL listener. Add one: "
-            "--listen SASL_SSL://HOST:PORT."
+            f"--users-file or {USERS_VARIABLE} defines users, but there is no SASL listener. Add "
+            "one: --listen SASL_SSL://HOST:PORT."
         )
 
 
@@ -227,7 +227,7 @@ def check_super_users(settings: BrokerSettings) -> None:
         for listener in settings.every_listener
     ):
         raise click.UsageError(
-            f"--super-users names {'; '.join(settings.super_users)}, but nobody can log in, so "
-            f"everybody would be {ANONYMOUS} and refused everything. Add a listener with a login: "
-            "--listen NAME=SASL_SSL://HOST:PORT."
+            f"--super-users lists {'; '.join(settings.super_users)}, but no listener "
+            f"authenticates clients, so every client would be {ANONYMOUS} and denied all access. "
+            "Add a SASL listener: --listen NAME=SASL_SSL://HOST:PORT."
         )

@@ -47,8 +47,8 @@ SOURCE_OPTIONS = [
         type=FilePath(exists=True, dir_okay=False),
         is_eager=True,
         callback=_remember,
-        help="A TOML file with settings, named like the options with _ for -; or Kafka's "
-        "server.properties. Options and environment variables override the file.",
+        help="A TOML config file, or Kafka's server.properties. TOML keys are the option names "
+        "with underscores instead of hyphens. Options and environment variables override the file.",
     ),
     EnvironmentOption(
         ["--kafka-environment/--no-kafka-environment"],

@@ -25,8 +25,8 @@ TABLES_SETTINGS = [
     Setting(
         ["--tables/--no-tables"],
         default=True,
-        help="Write topics with table.enable=true as Iceberg tables, and serve a catalog of them. "
-        "Requires the 'tables' extra.",
+        help="Write topics with table.enable=true as Iceberg tables, and serve an Iceberg "
+        "catalog. Requires the 'tables' extra.",
     ),
     Setting(
         ["--tables-host"],

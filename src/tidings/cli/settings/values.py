@@ -54,7 +54,7 @@ class WholeDuration(click.IntRange):
         if duration is None:
             return super().convert(cast("int", value), param, ctx)
         if duration.denominator != 1:
-            self.fail(f"{value!r} is finer than this setting.", param, ctx)
+            self.fail(f"{value!r} is more precise than this setting allows.", param, ctx)
         return super().convert(int(duration), param, ctx)
 
 

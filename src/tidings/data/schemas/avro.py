@@ -47,9 +47,9 @@ class AvroSchema:
             # References are not part of the identity: a schema that inlines the types is equal.
             self.identity = identity_of(json.dumps(normalized(self.schema)).encode())
         except InvalidSchema as error:
-            raise InvalidSchema(f"this is not an Avro schema: {error}") from error
+            raise InvalidSchema(f"invalid Avro schema: {error}") from error
         except RecursionError as error:
-            raise InvalidSchema("the types are too deep inside each other") from error
+            raise InvalidSchema("the types are nested too deeply") from error
         self.documents[self.text] = document
 
     def faults(self) -> Sequence[str]:
@@ -59,7 +59,7 @@ class AvroSchema:
     def misreads(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
         """See `ParsedSchema`. The rules are those of Avro's specification."""
         del is_lenient
-        assert isinstance(writer, AvroSchema), "schemas of one format are compared"
+        assert isinstance(writer, AvroSchema), "only schemas of the same format are compared"
         return misreadings(self.schema, writer.schema)
 
     def objections(self, writer: ParsedSchema, *, is_lenient: bool = False) -> Sequence[str]:
@@ -88,7 +88,7 @@ class AvroSchema:
         try:
             value = fastavro.schemaless_reader(stream, self._runtime, None)
         except (EOFError, IndexError, KeyError, OverflowError, TypeError) as error:
-            raise ValueError(f"the bytes do not fit the schema: {_reason(error)}") from error
+            raise ValueError(f"the data does not match the schema: {_reason(error)}") from error
         if stream.tell() != len(payload):
             raise ValueError(f"{len(payload) - stream.tell()} trailing bytes after the value")
         return value
@@ -154,7 +154,7 @@ def _document(text: str) -> Json:
 
 def _referenced(source: Source) -> Iterator[AvroSchema]:
     for _, schema in source.references:
-        assert isinstance(schema, AvroSchema), "schemas refer to those of their own format"
+        assert isinstance(schema, AvroSchema), "a schema only references schemas of the same format"
         yield schema
 
 

@@ -53,7 +53,7 @@ class _Check:
         if reader.kind == "union":
             if any(not self.problems(member, writer, where) for member in reader.parts):
                 return []
-            return [f"{where}: the union has no type that reads {_description(writer)}"]
+            return [f"{where}: no branch of the union can read {_description(writer)}"]
         if reader.kind != writer.kind:
             if writer.kind in _READS.get(reader.kind, ()):
                 return []
@@ -88,14 +88,14 @@ class _Check:
             names = [name for name in _names_of(field) if name in writer.by_name]
             if len(names) > 1:
                 problems.append(
-                    f"{location}: {field.name!r} reads several fields: {', '.join(names)}"
+                    f"{location}: {field.name!r} matches several writer fields: {', '.join(names)}"
                 )
             elif names:
                 written = writer.parts[writer.by_name[names[0]]]
                 problems += self.problems(part, written, f"{location}/type")
             elif field.default is MISSING:
                 problems.append(
-                    f"{location}: missing default: {field.name!r} may not have been written"
+                    f"{location}: missing default: the writer schema lacks {field.name!r}"
                 )
         return problems
 

@@ -62,7 +62,7 @@ class _Input:
         """Count a zero-length value."""
         self._empty += 1
         if self._empty > len(self._data) + EMPTY_MAX:
-            raise ValueError("it has too many values without bytes")
+            raise ValueError("too many zero-length values")
 
     def number(self) -> int:
         """Read a zigzag varint."""
@@ -86,7 +86,7 @@ def json_of(payload: bytes, schema: AvroType, *, is_standard: bool = False) -> J
     try:
         value = _read(data, schema)
     except RecursionError as error:
-        raise ValueError("its values are too deep inside each other") from error
+        raise ValueError("the values are nested too deeply") from error
     if data.left:
         raise ValueError(f"{data.left} trailing bytes after the value")
     return value
@@ -139,7 +139,7 @@ def _read(data: _Input, schema: AvroType) -> Json:
 
 def _member(members: list[Json], place: int) -> Json:
     if not 0 <= place < len(members):
-        raise ValueError(f"there is no member {place} of an enum or union")
+        raise ValueError(f"enum or union index {place} is out of range")
     return members[place]
 
 
@@ -275,7 +275,7 @@ def _write_record(out: bytearray, value: Mapping[str, Json], schema: AvroType, w
         if field.name in value:
             _write(out, value[field.name], part, here)
         elif field.default is MISSING:
-            raise ValueError(f"{here}: it is missing, and has no default")
+            raise ValueError(f"{here}: the field is missing and has no default")
         else:
             if field.written is None:
                 default = bytearray()
@@ -283,7 +283,7 @@ def _write_record(out: bytearray, value: Mapping[str, Json], schema: AvroType, w
                 field.written = bytes(default)
             out += field.written
             if len(out) > BYTES_MAX:
-                raise ValueError(f"{here}: with its defaults the value is too large")
+                raise ValueError(f"{here}: the value is too large once defaults are applied")
 
 
 def from_standard(value: Json, schema: AvroType) -> Json:
@@ -364,7 +364,7 @@ def _number_of(text: str, logical: str) -> int:
                 raise ValueError("a time zone is missing, or is not allowed")
             return (at_ - start) // unit
         case _:
-            raise ValueError("this is not a number")
+            raise ValueError("not a number")
 
 
 def _raw(value: Json, schema: AvroType, where: str) -> bytes:
@@ -392,7 +392,7 @@ def _check_precision(data: bytes, schema: AvroType) -> None:
     precision = schema.attributes["precision"] if schema.logical == "decimal" else DIGITS_MAX
     if precision < DIGITS_MAX and abs(int.from_bytes(data, signed=True)) >= 10**precision:
         raise ValueError(
-            f"these bytes have more than {precision} digits. Write a decimal as a number, or as "
+            f"the bytes encode more than {precision} digits. Give a decimal as a number, or as "
             "the bytes of its unscaled value"
         )
 
@@ -401,12 +401,12 @@ def _scaled(number: Decimal, schema: AvroType) -> bytes:
     scale = schema.attributes.get("scale", 0)
     sign, digits, exponent = number.as_tuple()
     if not isinstance(exponent, int) or exponent + len(digits) > schema.attributes["precision"]:
-        raise ValueError("it has too many digits")
+        raise ValueError("too many digits")
     shift = exponent + scale
     if shift > DIGITS_MAX:
-        raise ValueError(f"zeros after its last digit: at most {DIGITS_MAX} can be added")
+        raise ValueError(f"too many trailing zeros: at most {DIGITS_MAX} can be added")
     if shift < 0 and any(digits[shift:]):
-        raise ValueError(f"it has more than {scale} digits after the point")
+        raise ValueError(f"more than {scale} digits after the decimal point")
     whole = int("".join(map(str, digits[: shift or None] if shift < 0 else digits)) or "0")
     whole = (-1 if sign else 1) * whole * 10 ** max(shift, 0)
     size = schema.size if schema.kind == "fixed" else (whole + (whole < 0)).bit_length() // 8 + 1

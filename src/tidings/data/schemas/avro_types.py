@@ -150,7 +150,7 @@ class AvroReader:
             for parts, place, where in self._open:
                 name = parts[place].name
                 if name not in self.types:
-                    raise InvalidSchema(f"{where}: the type {name!r} is not known")
+                    raise InvalidSchema(f"{where}: unknown type {name!r}")
                 parts[place] = self.types[name]
             (root,) = top
             self._check_defaults()
@@ -205,7 +205,7 @@ class AvroReader:
         names = set()
         for (place, _), member in zip(places, members, strict=True):
             if member.kind == "union":
-                raise InvalidSchema(f"{place}: a union cannot be in a union")
+                raise InvalidSchema(f"{place}: a union cannot directly contain a union")
             if member.kind != _UNKNOWN and branch_name(member) in names:
                 raise InvalidSchema(f"{place}: the union has {branch_name(member)!r} twice")
             names.add(branch_name(member))
@@ -219,7 +219,7 @@ class AvroReader:
             raise InvalidSchema(f"{where}: the {kind} has no name")
         full = _qualified(name, namespace if isinstance(namespace, str) else space)
         if full in PRIMITIVES:
-            raise InvalidSchema(f"{where}: a type cannot have the name of the type {full!r}")
+            raise InvalidSchema(f"{where}: {full!r} is a built-in type and cannot be redefined")
         doc = document.get("doc")
         defined = AvroType("record" if kind == "error" else kind, name=full)
         defined.doc = doc if isinstance(doc, str) else None
@@ -241,7 +241,7 @@ class AvroReader:
         if not isinstance(symbols, list) or not all(isinstance(symbol, str) for symbol in symbols):
             raise InvalidSchema(f"{where}: the enum {found.name} has no list of symbols")
         if len(set(symbols)) < len(symbols):
-            raise InvalidSchema(f"{where}/symbols: the enum {found.name} has a symbol twice")
+            raise InvalidSchema(f"{where}/symbols: the enum {found.name} has a duplicate symbol")
         if isinstance(default, str) and default not in symbols:
             raise InvalidSchema(f"{where}/default: {default!r} is not a symbol of {found.name}")
         found.symbols, found.default = symbols, default if isinstance(default, str) else None
@@ -310,7 +310,7 @@ def _qualified(name: str, space: str) -> str:
 def _aliases(document: dict[str, Json], where: str) -> list[str]:
     aliases = document.get("aliases", [])
     if not isinstance(aliases, list) or not all(isinstance(alias, str) for alias in aliases):
-        raise InvalidSchema(f"{where}/aliases: this is not a list of names")
+        raise InvalidSchema(f"{where}/aliases: expected a list of names")
     return list(dict.fromkeys(aliases))
 
 

@@ -147,7 +147,7 @@ class Decoder:
         """
         schema = self._catalog.version(subject, version)
         if schema is None:
-            raise ValueError(f"there is no version {version} of {subject}")
+            raise ValueError(f"version {version} of {subject} does not exist")
         parsed = self._parse(schema)
         if isinstance(parsed, str):
             raise ValueError(f"version {version} of {subject}: {parsed}")  # noqa: TRY004 -- a reason

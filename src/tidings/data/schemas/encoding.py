@@ -36,7 +36,7 @@ class SchemaEncoder:
             self._indexes = parsed.indexes_of(message)
         elif message is not None:
             raise ValueError(
-                f"only Protobuf schemas have messages, and this is {self._schema_type}"
+                f"only Protobuf schemas have message types, but this schema is {self._schema_type}"
             )
 
     def encode(self, document: bytes) -> bytes:
@@ -44,7 +44,7 @@ class SchemaEncoder:
         try:
             return self._prefix + self._parsed.encode(document.decode(), self._indexes)
         except RecursionError as error:
-            raise ValueError("it is nested too deeply") from error
+            raise ValueError("the value is nested too deeply") from error
 
     def field_types(self) -> Mapping[str, str]:
         """Return the CSV column types for the top-level fields whose type is unambiguous."""

@@ -132,7 +132,7 @@ class Parser:
                     f"the reference {reference.name!r} points to {where}: not found"
                 )
             if referred.schema_type != schema.schema_type:
-                raise InvalidSchema(f"{where} is a schema of another format")
+                raise InvalidSchema(f"{where} has a different schema format")
             place = referred.subject, referred.version
             if place not in seen:
                 seen[place] = InvalidSchema("the references are circular")

@@ -142,7 +142,7 @@ class Containment:
         if rule.schema is True:
             return
         if rule.schema is False:
-            yield f"{path}: nothing is allowed any more"
+            yield f"{path}: no value is allowed any longer"
             return
         lost = old.types - types_of(rule)
         if lost:
@@ -150,7 +150,7 @@ class Containment:
             yield f"{path}: the type {written} is no longer allowed"
             return
         if values_of(rule) is not None:
-            yield f"{path}: only some values are allowed now"
+            yield f"{path}: the allowed values are now restricted"
         for keyword in _WHOLE:
             if rule.get(keyword) not in (None, True):
                 yield f"{path}: schemas with {keyword} are compatible only if nothing changes"
@@ -180,7 +180,7 @@ class Containment:
                 for index, each in enumerate(members):
                     if index != containing[0] and not self._is_apart(each, old):
                         yield (
-                            f"{path}/oneOf: a value may now fit both member {containing[0]} and "
+                            f"{path}/oneOf: a value may now match both member {containing[0]} and "
                             f"member {index}"
                         )
         if rule.get("not") is not None and not self._is_apart(rule.part(rule.get("not")), old):
@@ -247,7 +247,7 @@ class Containment:
         properties: Mapping[str, Json] = rule.get("properties") or {}
         for name in rule.get("required") or ():
             if name not in required and not _has_default(rule, name):
-                yield f"{path}/required: the property {name!r} is required now, without a default"
+                yield f"{path}/required: the property {name!r} is now required and has no default"
         for name, schema in properties.items():
             before, where = old.property(name), f"{path}/properties/{name}"
             problems = self._fits(rule.part(schema), before, where)

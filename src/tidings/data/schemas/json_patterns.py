@@ -58,8 +58,8 @@ def _table(pattern: str) -> NamePattern:
         if pattern.isascii():
             return compile_pattern(f"(?s:.*)(?:{pattern})(?s:.*)")
     except InvalidPattern as error:
-        raise re.error(f"it may be slow, and {error}", pattern) from error
-    raise re.error("it may be slow, and has non-ASCII characters", pattern)
+        raise re.error(f"the pattern may be slow, and {error}", pattern) from error
+    raise re.error("the pattern may be slow, and has non-ASCII characters", pattern)
 
 
 @cache

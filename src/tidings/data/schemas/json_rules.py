@@ -119,7 +119,7 @@ class _Rules:
                     if not any(_is_equal(value, other) for other in new.rules["values"])
                 ]
                 if lost:
-                    yield f"{where}/enum: {lost[0]!r} is missing now"
+                    yield f"{where}/enum: {lost[0]!r} was removed"
             case "not":
                 if self.compare(old.parts[0], new.parts[0], f"{where}/not"):
                     yield f"{where}/not: it rejects more values now"
@@ -166,7 +166,7 @@ class _Rules:
                 and name not in before
                 and not ours[name].has_default
             ):
-                yield f"{where}/required: {name!r} is required now, without a default"
+                yield f"{where}/required: {name!r} is now required and has no default"
         for name in dict.fromkeys([*theirs, *ours]):
             here = f"{where}/properties/{name}"
             if name not in ours:
@@ -214,7 +214,7 @@ class _Rules:
         ours, theirs = new.get("needs") or {}, old.get("needs") or {}
         for name, needed in ours.items():
             if name not in theirs or not set(needed) <= set(theirs[name]):
-                yield f"{where}/dependencies/{name}: it needs more properties now"
+                yield f"{where}/dependencies/{name}: more properties are now required"
         before = old.get("implies") or {}
         for name, part in (new.get("implies") or {}).items():
             here = f"{where}/dependencies/{name}"
@@ -231,9 +231,9 @@ class _Rules:
         elif self._is_lenient and where.endswith("Properties"):
             return
         elif ours is False and theirs is not False:
-            yield f"{where}: they are no longer allowed"
+            yield f"{where}: these are no longer allowed"
         elif isinstance(ours, Part) and theirs is True:
-            yield f"{where}: they have a schema now"
+            yield f"{where}: a schema was added"
 
     def _unevaluated(self, new: dict[str, Any], old: dict[str, Any], where: str) -> Iterator[str]:
         ours, theirs = new.get("unevaluated"), old.get("unevaluated")
@@ -254,7 +254,7 @@ class _Rules:
             if "items" in old:
                 yield from self.compare(new["items"], old["items"], f"{where}/items")
             else:
-                yield f"{where}/items: they have a schema now"
+                yield f"{where}/items: a schema was added"
         ours: Sequence[Part] = new.get("first") or ()
         theirs: Sequence[Part] = old.get("first") or ()
         for index in range(max(len(ours), len(theirs))):

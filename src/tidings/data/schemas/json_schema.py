@@ -62,7 +62,7 @@ class JsonSchema:
         """
         self.document, self.text = first_json(source.text)
         if not isinstance(self.document, dict | bool):
-            raise InvalidSchema("this is not a JSON schema: it is neither an object nor a boolean")
+            raise InvalidSchema("invalid JSON schema: expected an object or a boolean")
         self.references = source.references
         content = json.dumps(self.document, sort_keys=True)
         self.identity = identity_of(content.encode(), source.references)
@@ -72,12 +72,12 @@ class JsonSchema:
         try:
             self._parts  # noqa: B018 -- it is read here
         except InvalidSchema as error:
-            return [f"this is not a JSON schema: {error}"]
+            return [f"invalid JSON schema: {error}"]
         return ()
 
     def misreads(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
         """See `ParsedSchema`: why a writer's value may be invalid under this schema."""
-        assert isinstance(writer, JsonSchema), "schemas of one format are compared"
+        assert isinstance(writer, JsonSchema), "only schemas of the same format are compared"
         try:
             problems = objections(self._parts, writer._parts, is_lenient=is_lenient)  # noqa: SLF001 -- of the same class
         except InvalidSchema as error:
@@ -88,7 +88,7 @@ class JsonSchema:
 
     def objections(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
         """See `ParsedSchema`: other registries compare rule by rule."""
-        assert isinstance(writer, JsonSchema), "schemas of one format are compared"
+        assert isinstance(writer, JsonSchema), "only schemas of the same format are compared"
         problems = objections(self._parts, writer._parts, is_lenient=is_lenient)  # noqa: SLF001 -- see above
         return problems[:PROBLEMS_MAX]
 
@@ -114,7 +114,7 @@ class JsonSchema:
                 f"the pattern {failure.pattern!r} cannot be used: {failure}"
             ) from failure
         if error is not None:
-            raise ValueError(f"the value does not fit the schema: {error.message}")
+            raise ValueError(f"the value does not match the schema: {error.message}")
         return text.encode()
 
     @cached_property
@@ -130,7 +130,9 @@ class JsonSchema:
         waiting = list(self.references)
         while waiting:
             name, schema = waiting.pop(0)
-            assert isinstance(schema, JsonSchema), "schemas refer to those of their own format"
+            assert isinstance(schema, JsonSchema), (
+                "a schema only references schemas of the same format"
+            )
             if name not in by_name:
                 by_name[name] = schema
                 waiting += schema.references
@@ -198,7 +200,7 @@ def _registry(base: str, references: Sequence[Referenced], draft: int) -> "Regis
     waiting = [(base, reference) for reference in references]
     while waiting:
         place, (name, schema) = waiting.pop(0)
-        assert isinstance(schema, JsonSchema), "schemas refer to those of their own format"
+        assert isinstance(schema, JsonSchema), "a schema only references schemas of the same format"
         own = draft_of(schema.document)
         specification: Specification[Any] = specification_with(
             _VALIDATORS[own].META_SCHEMA["$schema"]

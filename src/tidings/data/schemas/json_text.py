@@ -58,7 +58,7 @@ def check_depth(value: Json) -> None:
     raise InvalidSchema(_TOO_DEEP)
 
 
-_TOO_DEEP = f"the schema is nested too deeply: {DEPTH_MAX} levels are allowed"
+_TOO_DEEP = f"the schema is nested too deeply (limit: {DEPTH_MAX} levels)"
 
 
 def _parts(value: Json) -> Iterable[Json]:

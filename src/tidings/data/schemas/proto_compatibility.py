@@ -154,7 +154,10 @@ class _Comparison:
             moved = [number for number in fields if theirs.pop(number, None) is not None]
             if len(moved) > 1 or (moved and in_oneofs.intersection(fields)):
                 listed = ", ".join(map(str, sorted(fields)))
-                yield f"{name}: the fields {listed} could be set together before the oneof {oneof}"
+                yield (
+                    f"{name}: the fields {listed} were moved into the oneof {oneof}, but old "
+                    "messages may set several of them"
+                )
         for oneof, fields in their_oneofs.items():
             for number, field in fields.items() if oneof in our_oneofs else ():
                 where = f"{name}, field {number}"

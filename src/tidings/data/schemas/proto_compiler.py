@@ -66,7 +66,7 @@ class _Compiler:
                 results = self._exchange(jobs)
             except (ChildExited, OSError) as error:
                 self._stop()
-                reason = str(error) or f"it died, or took more than {TIMEOUT_S:g} s"
+                reason = str(error) or f"it crashed or timed out after {TIMEOUT_S:g} s"
                 raise Unavailable(f"protoc failed: {reason}. Try again later") from error
             self._idle = Timer(IDLE_S, self.stop)
             self._idle.daemon = True

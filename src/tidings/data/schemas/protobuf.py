@@ -56,7 +56,7 @@ class ProtobufSchema:
     def misreads(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
         """See `ParsedSchema`. Fields match by number, not by name."""
         del is_lenient
-        assert isinstance(writer, ProtobufSchema), "schemas of one format are compared"
+        assert isinstance(writer, ProtobufSchema), "only schemas of the same format are compared"
         return incompatibilities(
             self.file, writer.file, [*self.imports.values()], [*writer.imports.values()]
         )
@@ -76,7 +76,9 @@ class ProtobufSchema:
             case "serialized":
                 return base64.b64encode(self.file.SerializeToString()).decode()
             case _:
-                raise InvalidSchema(f"Protobuf schemas have no format {form!r}, only 'serialized'")
+                raise InvalidSchema(
+                    f"unsupported Protobuf schema format {form!r}: only 'serialized' is available"
+                )
 
     def decode(self, payload: bytes) -> Json | object:
         """See `ParsedSchema`. The payload starts with the message indexes."""
@@ -129,7 +131,7 @@ class ProtobufSchema:
             return kind.FromString(payload[start:])
         except DecodeError as error:
             name = kind.DESCRIPTOR.full_name
-            raise ValueError(f"this is not a message {name}: {error}") from error
+            raise ValueError(f"invalid {name} message: {error}") from error
 
     def _class_of(self, indexes: Sequence[int]) -> type[Message]:
         kind = self._classes.get(tuple(indexes))
@@ -189,7 +191,7 @@ def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
         elif descriptor is not None:
             outcomes.append(ProtobufSchema(source, source.text, descriptor))
         else:
-            outcomes.append(InvalidSchema(f"this is not a Protobuf schema: {_errors(result)}"))
+            outcomes.append(InvalidSchema(f"invalid Protobuf schema: {_errors(result)}"))
     return outcomes
 
 
@@ -240,7 +242,9 @@ def _imports(source: Source, names: Iterable[str]) -> dict[str, FileDescriptorPr
     files: dict[str, FileDescriptorProto] = {}
     known = {}
     for name, schema in source.references:
-        assert isinstance(schema, ProtobufSchema), "schemas refer to those of their own format"
+        assert isinstance(schema, ProtobufSchema), (
+            "a schema only references schemas of the same format"
+        )
         known[name] = schema
     for name in names:
         if name in known:
@@ -268,7 +272,7 @@ def _confluent_file(name: str) -> FileDescriptorProto | None:
     if name not in CONFLUENT:
         return None
     (parsed,) = parse_all([Source(CONFLUENT[name])])
-    assert isinstance(parsed, ProtobufSchema), f"{name} is ours, and sound: {parsed}"
+    assert isinstance(parsed, ProtobufSchema), f"the built-in {name} must be valid: {parsed}"
     file = FileDescriptorProto()
     file.CopyFrom(parsed.file)
     file.name = name

@@ -48,7 +48,7 @@ def _read(payload: bytes, position: int, count: int) -> tuple[list[int], int]:
     value = shift = 0
     while len(found) < count:
         if position == len(payload) or shift > 28:
-            raise ValueError("the record ends amid its message indexes")
+            raise ValueError("the record's message indexes are truncated")
         byte = payload[position]
         position += 1
         value |= (byte & 0x7F) << shift

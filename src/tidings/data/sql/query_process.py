@@ -63,7 +63,7 @@ class Queries:
             Unavailable: `QUERIES_MAX` queries are already running.
         """
         if self._running >= QUERIES_MAX:
-            raise Unavailable(f"{QUERIES_MAX} queries are running: wait until one has finished")
+            raise Unavailable(f"{QUERIES_MAX} queries are running: wait for one to finish")
         self._running += 1
         try:
             process = self._take_spare() or await _start()

@@ -147,7 +147,8 @@ def write_parquet(rows: pa.RecordBatchReader, file: IO[bytes]) -> None:
                 writer.write_batch(batch)
     except pa.ArrowNotImplementedError as error:
         raise InvalidRequest(
-            f"Parquet cannot store a type. Cast it with ::text. {error}"
+            "Parquet does not support one of the column types. Cast the column with ::text. "
+            f"{error}"
         ) from error
 
 

@@ -94,7 +94,7 @@ class Session:
         try:
             self._connection.execute(f"SET TimeZone = '{text}'")
         except duckdb.Error as error:
-            raise InvalidRequest(f"there is no time zone {name}") from error
+            raise InvalidRequest(f"unknown time zone {name}") from error
 
     def topics(self) -> Sequence[str]:
         """Return the names of all topics, as they were when the last query began."""
@@ -216,7 +216,9 @@ class Session:
         if not statements:
             return take(pa.table({}).to_reader())
         if any(statement.type == _TRANSACTION for statement in statements):
-            raise InvalidRequest("leave out BEGIN, COMMIT and ROLLBACK: a query is one transaction")
+            raise InvalidRequest(
+                "BEGIN, COMMIT and ROLLBACK are not supported: each query is one transaction"
+            )
         if not any(statement.type in _CHANGES for statement in statements):
             return self._rows(query, take, batch_rows)
         # A restart must undo what the query has written to tables of the session.
@@ -250,12 +252,13 @@ class Session:
         if not alike:
             if duckdb_compat.is_file(error):
                 return False
-            raise UnknownTopicOrPartition(f"there is no topic {name}{_hint(name, topics)}")
+            raise UnknownTopicOrPartition(f"topic {name} does not exist{_hint(name, topics)}")
         topic = name if name in alike else alike[0]
         named = [candidate for candidate in alike if names_topic(query, candidate)]
         if len(named) > 1 or (topic != name and len(alike) > 1):
             raise InvalidRequest(
-                f"SQL cannot tell {' and '.join(alike)} apart: query them separately"
+                f"SQL cannot distinguish the topic names {' and '.join(alike)}: query them "
+                "separately"
             )
         self.tables[name] = self._table(topic)
         self._register(name)

@@ -59,7 +59,7 @@ class IndexPages:
         data = await self._get(number, document)
         if data is None:
             name = document.name if document else page_blob(number)
-            raise Missing(f"page {number} is durable, but the blob store does not hold {name}")
+            raise Missing(f"page {number} is durable, but blob {name} is missing")
         sections = split_page(data)
         return sections, page_footprint(data, sections)
 

@@ -218,7 +218,9 @@ class Reader:
     def _partition(self, name: TopicPartition) -> Partition:
         """Return a partition from the state."""
         if not self._journal.state.has_partition(name):
-            raise UnknownTopicOrPartition(f"there is no partition {name.partition} of {name.topic}")
+            raise UnknownTopicOrPartition(
+                f"partition {name.partition} of {name.topic} does not exist"
+            )
         return self._journal.state.partitions.get(name) or Partition()
 
     def _readable(self, name: TopicPartition, offset: Offset) -> Partition:
@@ -246,7 +248,7 @@ class Reader:
             if chosen and not self._is_still_there(name, topic, offset):
                 break
             if not entries:
-                raise Missing(f"offset {offset} of {name} is in no index entry")
+                raise Missing(f"no index entry covers offset {offset} of {name}")
             for entry in entries[: count_max - len(chosen)]:
                 size_bytes_max -= entry.where.size_bytes
                 if chosen and size_bytes_max < 0:

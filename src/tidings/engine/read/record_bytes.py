@@ -112,7 +112,7 @@ class RecordBytes:
         data = await self._blobs.get_range(part.name, part.position, part.size_bytes)
         if data is None:
             raise Missing(
-                f"the journal refers to blob {part.name}, which the blob store does not hold"
+                f"the journal refers to blob {part.name}, which is missing from the blob store"
             )
         if len(data) != part.size_bytes:
             raise Corrupt(f"blob {part.name} is too short for {part}")

@@ -149,7 +149,7 @@ class Compactor:
     async def _compact(self, name: TopicPartition) -> None:
         plan = await self._plan(name)
         if plan is not None:
-            assert self._format is not None, "only with a format anything is due"
+            assert self._format is not None, "compaction is only due if a batch format is set"
             await Compaction(plan, self._reader, self._lane, self._format, self._settings).run()
 
     async def _plan(self, name: TopicPartition) -> Plan | None:

@@ -98,7 +98,7 @@ class Gatherer:
         tree = self._sparse_tree(partition) if partition else None
         if topic is None or partition is None or tree is None:
             return
-        assert self._format is not None, "without a format nothing is gathered"
+        assert self._format is not None, "gathering requires a batch format"
         joined = _joined(partition.extents, tree.end_bytes - _end_bytes(partition))
         before = partition.extents[: len(partition.extents) - len(joined)]
         plan = Plan(

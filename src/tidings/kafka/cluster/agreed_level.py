@@ -67,8 +67,8 @@ class AgreedLevel:
                 broker.node_id for broker in brokers if broker.newest_level == self.lowest_level
             ]
             logger.warning(
-                "broker %s runs an older version of Tidings. Until a minute after the last old one"
-                " was upgraded, clients cannot use: %s",
+                "broker %s runs an older version of Tidings. These features are unavailable until "
+                "a minute after all brokers are upgraded: %s",
                 ", ".join(map(str, older)),
                 "; ".join(waiting),
             )

@@ -38,7 +38,7 @@ def families(presence: Presence, linked: Collection[int]) -> Iterator[Family]:
     yield Family(
         "tidings_beat_age_seconds",
         "gauge",
-        "Time since this broker last wrote its beat.",
+        "Time since this broker's last heartbeat.",
         [Sample(presence.beat_age_s)],
     )
 

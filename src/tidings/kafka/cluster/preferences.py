@@ -66,7 +66,7 @@ class Preferences:
         return self._log.state.topics.get(name)
 
     def _leader(self, name: TopicPartition, topic: Topic, listener: Listener | None) -> int:
-        assert self._log is not None, "the topic is from there"
+        assert self._log is not None, "the topic comes from the state"
         assigned = Assignments(self._log).of(topic).get(name.partition, ())
         if live := [node_id for node_id in assigned if node_id in self._node_ids_on(listener)]:
             return live[0]

@@ -100,8 +100,8 @@ async def _verify_dead(order: OrderStore, holder: Registration, settings: Presen
             is_another = broker.incarnation != holder.incarnation
             if is_another or broker.beat > holder.beat + LATE_BEATS_MAX:
                 raise InvalidRequest(
-                    f"The broker at {broker.host}:{broker.port} has node id {broker.node_id} and is"
-                    " alive. Choose another with --node-id, or omit the option."
+                    f"The broker at {broker.host}:{broker.port} is already running with node id "
+                    f"{broker.node_id}. Choose another with --node-id, or omit the option."
                 )
 
 
@@ -335,7 +335,7 @@ class Presence:
                 "the heartbeat failed, so other brokers may consider this one dead: %s", error
             )
         if error is None and self._is_away:
-            logger.info("heartbeats succeed again")
+            logger.info("heartbeats have resumed")
         self._is_away = error is not None
 
     def _note(self, brokers: Sequence[Registration]) -> None:
@@ -387,7 +387,7 @@ class Presence:
             return
         self._preferences.clear()
         fields = {"brokers": [broker.node_id for broker in self._live]}
-        logger.info("brokers that are alive: %s", _listed(self._live), extra={"fields": fields})
+        logger.info("live brokers: %s", _listed(self._live), extra={"fields": fields})
         for observe in self.observers:
             observe()
 

@@ -46,9 +46,11 @@ def check_levels(changes: Mapping[str, str | None]) -> None:
     loggers = logger_levels()
     for name, level in changes.items():
         if name not in loggers:
-            raise InvalidConfig(f"there is no logger {name}; use {_OURS} for the whole broker")
+            raise InvalidConfig(f"unknown logger {name}; use {_OURS} for the whole broker")
         if level is None and name == ROOT:
-            raise InvalidConfig(f"{ROOT} must have a level; set a different one instead")
+            raise InvalidConfig(
+                f"the level of {ROOT} cannot be deleted; set a different level instead"
+            )
         if level is not None and level.upper() not in LEVELS:
             raise InvalidConfig(f"{level!r} is not a level; use one of {', '.join(LEVELS)}")
 

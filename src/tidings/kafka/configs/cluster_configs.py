@@ -126,7 +126,7 @@ class ClusterConfigs:
             try:
                 await self.refresh()
             except TidingsError as error:
-                logger.info("the cluster's configs were not read: %s", error)
+                logger.info("cannot read the cluster's configs: %s", error)
 
     async def change(self, plan: Callable[[Mapping[str, str]], Mapping[str, str | None]]) -> None:
         """Change the set. `plan` computes the changes from the current one; None removes a config.
@@ -149,7 +149,7 @@ class ClusterConfigs:
                 await self._order.swap_cell(
                     CONFIGS_CELL, cell, msgspec.msgpack.encode(_Document(configs))
                 )
-        raise Unavailable("the cluster's configs keep changing; try again")
+        raise Unavailable("the cluster's configs are being changed concurrently; try again")
 
     def _take(self, configs: Mapping[str, str]) -> None:
         self._is_read = True
@@ -172,4 +172,4 @@ def _decode(cell: bytes | None) -> dict[str, str]:
     try:
         return _decoder.decode(cell).configs
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Corrupt(f"the cell {CONFIGS_CELL} holds no configs: {error}") from error
+        raise Corrupt(f"the cell {CONFIGS_CELL} does not contain valid configs: {error}") from error

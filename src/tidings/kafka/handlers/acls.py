@@ -165,7 +165,7 @@ async def _check(broker: Broker, context: Context, right: Right) -> None:
     """
     if not broker.authorizer.is_on:
         raise Refused(
-            ErrorCode.security_disabled, "ACLs are off: start the broker with --super-users"
+            ErrorCode.security_disabled, "ACLs are disabled: start the broker with --super-users"
         )
     check_right(context, right)
     await broker.log.barrier()

@@ -67,7 +67,7 @@ def _wrong_endpoint(endpoint_type: int) -> Values:
             if is_controller
             else ErrorCode.unsupported_endpoint_type
         ),
-        "error_message": "this is a broker; request endpoint type 1",
+        "error_message": "this endpoint is a broker, not a controller; request endpoint type 1",
         "endpoint_type": _ENDPOINT_BROKER,
         "controller_id": -1,
         "cluster_authorized_operations": OPERATIONS_NOT_REQUESTED,

@@ -141,7 +141,7 @@ async def unregister_broker(broker: Broker, context: Context, request: Entity) -
 def _check_feature(name: str, level: int) -> None:
     present = dict(FEATURES).get(name)
     if level != present:
-        reason = "there is no such feature" if present is None else f"its level is {present}"
+        reason = "the feature is unknown" if present is None else f"its level is {present}"
         raise Refused(
             ErrorCode.invalid_update_version,
             f"cannot set {name} to {level}: {reason}, and brokers upgrade features automatically",

@@ -54,14 +54,18 @@ def _coordinator(broker: Broker, context: Context, key_type: int, key: str) -> d
             # An older broker would respond with an error that is fatal for the producer.
             return {
                 "error_code": ErrorCode.coordinator_not_available,
-                "error_message": "a broker runs an older version without transactions",
+                "error_message": (
+                    "a broker runs an older version that does not support transactions"
+                ),
                 **_NO_COORDINATOR,
             }
         coordinator = preferred_broker(broker.brokers, context.listener, _KEY_OF[key_type](key))
         if coordinator is None:
             return {
                 "error_code": ErrorCode.coordinator_not_available,
-                "error_message": "the coordinator lacks the listener that this request used",
+                "error_message": (
+                    "the coordinator has no listener matching the one that received this request"
+                ),
                 **_NO_COORDINATOR,
             }
         return {

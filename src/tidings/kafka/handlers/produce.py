@@ -210,7 +210,7 @@ def wanted(broker: Broker, context: Context, request: Entity) -> Iterator[Wanted
                 refusal = _INTERNAL_TOPIC
             name = TopicPartition(topic.name, data.index)
             if refusal is None and not broker.log.state.has_partition(name):
-                refusal = Refusal(topic.unknown, "there is no such topic or partition")
+                refusal = Refusal(topic.unknown, "the topic or partition does not exist")
             yield Wanted(topic, data, refusal, rules or _NO_RULES)
 
 
@@ -256,7 +256,7 @@ def _refuse_transaction(context: Context, request: Entity) -> Refusal | None:
 
 def _refuse_all(request: Entity) -> Refusal | None:
     if request.acks not in ACKS:
-        text = f"acks is {request.acks}; it can be 0, 1 or -1 (all)"
+        text = f"acks must be 0, 1 or -1 (all), not {request.acks}"
         return Refusal(ErrorCode.invalid_required_acks, text)
     return None
 
@@ -349,9 +349,7 @@ def raise_unless_all_appended(results: Iterable[ProducedPartition]) -> None:
     """Raise InvalidRequest if any batch was not appended."""
     for partition in results:
         if partition.error_code != ErrorCode.none:
-            raise InvalidRequest(
-                f"a batch without acknowledgement was not appended: {partition.error_text}"
-            )
+            raise InvalidRequest(f"a batch with acks=0 was not appended: {partition.error_text}")
 
 
 def _by_topic(items: Sequence[Item], results: Sequence[ProducedPartition]) -> list[ProducedTopic]:

@@ -73,7 +73,7 @@ def _election(broker: Broker, context: Context, name: str, partition: int) -> Re
 
 def _unknown(name: str, partition: int) -> Refused:
     return Refused(
-        ErrorCode.unknown_topic_or_partition, f"there is no partition {partition} of {name}"
+        ErrorCode.unknown_topic_or_partition, f"partition {partition} of {name} does not exist"
     )
 
 

@@ -219,7 +219,9 @@ async def _check_group(broker: Broker, group_id: str, *, may_be_new: bool = Fals
         text = not_found_text(group_id, "share", exists=description is not None)
         raise Refused(ErrorCode.group_id_not_found, text)
     if description.state is not GroupState.EMPTY:
-        raise Refused(ErrorCode.non_empty_group, f"share group {group_id} has members: stop them")
+        raise Refused(
+            ErrorCode.non_empty_group, f"share group {group_id} has members: stop them first"
+        )
 
 
 async def alter_share_group_offsets(

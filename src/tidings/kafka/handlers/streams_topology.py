@@ -34,13 +34,13 @@ def read_topology(context: Context, topology: Entity) -> Topology:
     parts = sorted(map(_subtopology, topology.subtopologies), key=lambda each: each.subtopology_id)
     for one, other in pairwise(parts):
         if one.subtopology_id == other.subtopology_id:
-            raise _invalid(f"there are two subtopologies {one.subtopology_id}")
+            raise _invalid(f"duplicate subtopology id {one.subtopology_id}")
     parsed = Topology(topology.epoch, parts)
     names = names_of(parsed)
     if len(names) > TOPICS_MAX:
-        raise _invalid(f"a topology has at most {TOPICS_MAX} topics, not {len(names)}")
+        raise _invalid(f"a topology may have at most {TOPICS_MAX} topics, not {len(names)}")
     if len(msgspec.msgpack.encode(parsed)) > TOPOLOGY_BYTES_MAX:
-        raise _invalid(f"a topology has at most {TOPOLOGY_BYTES_MAX} bytes")
+        raise _invalid(f"a topology may have at most {TOPOLOGY_BYTES_MAX} bytes")
     for name in names:
         if reason := name_refusal(name):
             raise _invalid(reason)
@@ -107,7 +107,10 @@ def read_pairs(pairs: Iterable[Entity]) -> dict[str, str]:
 def _at(items: Sequence[Any], places: Iterable[int]) -> Iterator[Any]:
     for place in places:
         if not 0 <= place < len(items):
-            raise _invalid(f"a group of joined topics names topic {place} of {len(items)}")
+            raise _invalid(
+                f"a copartition group refers to topic index {place}, but there are {len(items)} "
+                "topics"
+            )
         yield items[place]
 
 

@@ -393,14 +393,14 @@ def _resolve(
     if topic_id is not None:
         name = state.topic_ids.get(topic_id.bytes)
         if name is None:
-            raise Refused(ErrorCode.unknown_topic_id, f"there is no topic with the id {topic_id}")
+            raise Refused(ErrorCode.unknown_topic_id, f"no topic has the id {topic_id}")
     assert name is not None, "the request has a name or a known id"
     # A client that may not describe the topic must learn neither its name nor whether it exists.
     shown = name if topic_id is None else str(topic_id)
     if not context.allows(DESCRIBE_TOPIC, name):
         raise lacking(DESCRIBE_TOPIC, shown)
     if name not in state.topics:
-        raise Refused(ErrorCode.unknown_topic_or_partition, f"there is no topic {name}")
+        raise Refused(ErrorCode.unknown_topic_or_partition, f"topic {name} does not exist")
     if not context.allows(DELETE_TOPIC, name):
         raise lacking(DELETE_TOPIC, shown)
     if name in resolved:
@@ -459,7 +459,7 @@ async def _create_partitions(
 def _check_growth(broker: Broker, wanted: Entity) -> None:
     topic = broker.log.state.topics.get(wanted.name)
     if topic is None:
-        raise UnknownTopicOrPartition(f"there is no topic {wanted.name}")
+        raise UnknownTopicOrPartition(f"topic {wanted.name} does not exist")
     if not topic.partition_count < wanted.count <= PARTITION_COUNT_MAX:
         raise Refused(
             ErrorCode.invalid_partitions,

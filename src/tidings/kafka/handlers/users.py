@@ -46,7 +46,7 @@ def _described(users: "Users", name: str, is_repeated: bool) -> dict[str, Any]: 
         refusal = Refused(ErrorCode.duplicate_resource, f"the user {name!r} is requested twice")
     elif not credentials:
         refusal = Refused(
-            ErrorCode.resource_not_found, f"there is no user {name!r} with a password"
+            ErrorCode.resource_not_found, f"the user {name!r} has no SCRAM credentials"
         )
     infos = [
         {"mechanism": scram.number, "iterations": credential.iterations}

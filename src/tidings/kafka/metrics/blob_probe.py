@@ -79,6 +79,6 @@ class BlobProbe:
         self._against = 0
         self.trouble = failure
         if failure is None:
-            logger.info("the blob store can be used again")
+            logger.info("the blob store is available again")
         else:
-            logger.warning("the blob store cannot be used: %s", failure)
+            logger.warning("the blob store is unavailable: %s", failure)

@@ -100,9 +100,9 @@ async def readiness(broker: Broker, probe: BlobProbe | None = None) -> Page:
         async with asyncio.timeout(READY_TIMEOUT_S):
             await broker.log.barrier()
     except TimeoutError:
-        return Page(503, b"the order store does not answer in %d s\n" % READY_TIMEOUT_S)
+        return Page(503, b"the order store did not respond within %d s\n" % READY_TIMEOUT_S)
     except TidingsError as error:
-        return Page(503, f"the order store does not answer: {error}\n".encode())
+        return Page(503, f"the order store is not responding: {error}\n".encode())
     if probe is not None and probe.trouble is not None:
-        return Page(503, f"the blob store cannot be used: {probe.trouble}\n".encode())
+        return Page(503, f"the blob store is unavailable: {probe.trouble}\n".encode())
     return Page(200, b"ok\n")

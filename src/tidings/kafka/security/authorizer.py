@@ -85,7 +85,7 @@ class Authorizer:
         if decision not in self._refusals:
             _remember(self._refusals, decision)
             logger.info(
-                "refused %r from %s: it needs %s %r", client.principal, client.host, *decision[1:]
+                "denied %r from %s: it needs %s %r", client.principal, client.host, *decision[1:]
             )
         return False
 

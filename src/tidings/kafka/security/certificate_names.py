@@ -149,7 +149,7 @@ def _read(text: str) -> Iterable[_Rule]:
         match = _RULE.match(text, position)
         if match is None:
             raise InvalidRequest(
-                f"{text[position:]!r} is not a rule for names in certificates. Write DEFAULT or "
+                f"{text[position:]!r} is not a valid principal mapping rule. Use DEFAULT or "
                 "RULE:PATTERN/REPLACEMENT/, with L or U at the end for lowercase or uppercase."
             )
         position = match.end()
@@ -163,7 +163,7 @@ def _read(text: str) -> Iterable[_Rule]:
             _check_groups(rule)
         except (re.error, IndexError) as error:
             raise InvalidRequest(
-                f"{match[0].strip(' ,')!r} is not a rule for names in certificates: {error}."
+                f"{match[0].strip(' ,')!r} is not a valid principal mapping rule: {error}."
             ) from error
         yield rule
 

@@ -53,7 +53,8 @@ def entity_of(parts: Iterable[tuple[str, str | None]]) -> Entity:
     types = [kind for kind, _ in entity]
     if types not in ([USER], [CLIENT_ID], [CLIENT_ID, USER], [IP]):
         raise InvalidRequest(
-            f"a quota is for a {USER}, a {CLIENT_ID}, both, or an {IP}; not for {types or 'nobody'}"
+            f"a quota applies to a {USER}, a {CLIENT_ID}, both, or an {IP}, not to "
+            f"{types or 'an empty entity'}"
         )
     for kind, name in entity:
         if name == "":

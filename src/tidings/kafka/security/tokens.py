@@ -110,7 +110,7 @@ class TokenChecker:
             raise LoginRefused("its token has expired") from error
         except (errors.JoseError, ValueError, TypeError, AttributeError) as error:
             # The last two occur because joserfc accepts any JSON value as a header.
-            raise LoginRefused(f"its token is refused: {error}") from error
+            raise LoginRefused(f"its token was rejected: {error}") from error
         lifetime_s = claims["exp"] - self._now_ms() / 1000
         # At least a second, for a token that is valid only within the clock skew.
         return Accepted(str(claims[self._settings.user_claim]), b"", max(1.0, lifetime_s))
@@ -134,7 +134,7 @@ class TokenChecker:
                 except errors.JoseError:
                     if key_id is not None:
                         raise
-        raise LoginRefused("its token is not signed with one of the keys")
+        raise LoginRefused("its token is not signed with a known key")
 
     def _validate(self, claims: dict[str, Any]) -> None:
         """Validate a token's claims.
@@ -205,12 +205,12 @@ def read_keys(place: str) -> "Sequence[Key]":
     except (OSError, HTTPException) as error:
         if isinstance(error, HTTPError):
             error.close()
-        raise InvalidRequest(f"The key set {place} cannot be read: {error}.") from error
+        raise InvalidRequest(f"Cannot read the key set {place}: {error}.") from error
     except (ValueError, KeyError, TypeError) as error:
-        raise InvalidRequest(f"{place} has no JSON Web Key Set: {error!r}.") from error
+        raise InvalidRequest(f"{place} does not contain a JSON Web Key Set: {error!r}.") from error
     keys = [key for entry in entries if (key := _key(entry, place)) is not None]
     if not keys:
-        raise InvalidRequest(f"{place} has no JSON Web Key Set with a key that can be used.")
+        raise InvalidRequest(f"The JSON Web Key Set at {place} has no usable key.")
     return keys
 
 
@@ -239,5 +239,5 @@ class TokenExchange:
             raise LoginRefused("its message is not a valid OAUTHBEARER message")
         accepted = await self._checker.check(match["token"])
         if match["authzid"] not in (None, accepted.user):
-            raise LoginRefused("it wants to act for another user")
+            raise LoginRefused("its authorization id names another user")
         return accepted

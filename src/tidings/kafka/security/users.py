@@ -140,7 +140,7 @@ class Users:
             except Conflict:
                 continue
             return
-        raise Conflict(f"the user {name!r} keeps changing: try again")
+        raise Conflict(f"the user {name!r} is being changed concurrently: try again")
 
     def new_credentials(self, password: str) -> dict[Scram, Credential]:
         """Return the stored form of a password. This is slow, so call it on a thread."""

@@ -36,6 +36,6 @@ def warn_of_open_listeners(settings: BrokerSettings, listeners: Sequence[Listeni
     for listener in listeners:
         if is_open(settings, listener) and not is_here(listener.address.host):
             logger.warning(
-                "every client that can connect to %s:%d has all rights: there are no ACLs",
+                "ACLs are disabled, so every client that can connect to %s:%d has full access",
                 *listener.address,
             )

@@ -70,8 +70,8 @@ def protection_like(
     reachable = [listener for listener in listeners if leads_to(host, listener.address.host)]
     if not reachable and not settings.is_secure:
         logger.warning(
-            "everyone who can open the %s on %s has all rights, although clients can only connect "
-            "from this machine",
+            "anyone who can open the %s on %s has full access, although Kafka clients can only "
+            "connect from this machine",
             what,
             host,
         )

@@ -88,7 +88,7 @@ class Copier:
         """
         await self._begin(may_have_moved=False)
         await self._copy_in_rounds(self._source.stores)
-        self._report("Nearly everything is copied. The source ends now.")
+        self._report("Nearly everything is copied. Stopping the source.")
         async with self._source.acquire() as source:
             await self._copy_in_rounds(source)
             await self._end_source(source)
@@ -97,7 +97,9 @@ class Copier:
             if not failures:
                 await self.blobs.delete_unneeded()
             for reason in failures.values():
-                self._report(f"The source has lost data, which the copy lacks too: {reason}")
+                self._report(
+                    f"The source has lost data, which is also missing from the copy: {reason}"
+                )
             await set_cell(source.order, CELL, encode_cell(self._forwarding_note()))
             await self._open_destination(source)
 

@@ -118,7 +118,7 @@ class SlotCopier:
                 "to it. Copy to an empty destination"
             )
         if not stored:
-            raise Unavailable("the destination does not accept slots")
+            raise Unavailable("the destination rejects new slots")
         return stored
 
     async def _jump(self, source: ReadOnlyStores | WritableStores) -> None:

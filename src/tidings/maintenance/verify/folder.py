@@ -92,7 +92,7 @@ def _read_journal(path: Path, report: Report) -> Journal:
     with translated(), closing(connect_reader(path)) as connection:
         if log is not None:
             _check_log(path, log, report)
-        report.damages += [f"the journal's file: {text}" for text in quick_check(connection)]
+        report.damages += [f"the journal file: {text}" for text in quick_check(connection)]
         report.damages += [f"cell {name!r} is damaged" for name in damaged_cells(connection)]
         boundary = read_boundary(connection)
         entries = dict(_read_slots(connection, boundary, report))
@@ -144,4 +144,4 @@ def _read_slots(
             except Corrupt as error:
                 report.damages.append(str(error))
     except (apsw.Error, UnicodeDecodeError) as error:
-        report.damages.append(f"slots from {expected} on cannot be read: {error}")
+        report.damages.append(f"slots from {expected} onward cannot be read: {error}")

@@ -217,7 +217,7 @@ def _buffer_full_message(code: int) -> str:
         _FRAMED[code](_SAMPLES[code](), bytearray(1))
     except cramjam.DecompressionError as error:
         return str(error)
-    raise AssertionError("a hundred bytes do not fit into one")
+    raise AssertionError("the sample cannot fit in one byte")
 
 
 def _from_snappy(data: memoryview, size_bytes_max: int) -> memoryview:

@@ -19,7 +19,7 @@ def batches_of(data: bytes) -> Iterator[tuple[int, bytes]]:
             return
         if header.magic != MAGIC:
             raise Unavailable(
-                "the topic has records in the format before Kafka 0.11, which Tidings does not read"
+                "the topic has records in the pre-0.11 message format, which Tidings does not read"
             )
         yield header.base_offset, bytes(cursor.take(size))
 

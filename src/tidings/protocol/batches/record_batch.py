@@ -284,11 +284,11 @@ def with_log_append_time(data: bytes, header: BatchHeader, now_ms: int) -> bytes
 def _check_shape(data: bytes) -> Refusal | None:
     """Refuse bytes that do not begin with a complete batch of magic 2."""
     if len(data) <= _MAGIC_POSITION:
-        return Refusal(ErrorCode.invalid_record, "there is no record batch")
+        return Refusal(ErrorCode.invalid_record, "the record batch is missing")
     (length,) = _LENGTH.unpack_from(data, 8)
     magic = data[_MAGIC_POSITION]
     if length < _LEGACY_OVERHEAD_BYTES or magic > 2:
-        return Refusal(ErrorCode.corrupt_message, "these bytes are not a record batch")
+        return Refusal(ErrorCode.corrupt_message, "the data is not a record batch")
     if length + _LENGTH_PREFIX_BYTES > len(data):
         return Refusal(ErrorCode.invalid_record, "the record batch is truncated")
     if magic < 2:

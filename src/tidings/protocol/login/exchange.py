@@ -13,7 +13,7 @@ class LoginRefused(Exception):
     @classmethod
     def of_user(cls, name: str) -> "LoginRefused":
         """Return the error for wrong credentials, whether or not the user exists."""
-        return cls(f"wrong name or password for {name[:100]!r}")
+        return cls(f"invalid user name or password for {name[:100]!r}")
 
 
 class Accepted(NamedTuple):

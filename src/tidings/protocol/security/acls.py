@@ -225,7 +225,7 @@ def check_acl(acl: Acl) -> None:
     if acl.resource_type is ResourceType.CLUSTER and acl.resource_name != CLUSTER_NAME:
         raise InvalidRequest(f"the name of a cluster resource must be {CLUSTER_NAME}")
     if ":" not in acl.principal:
-        raise InvalidRequest(f"{acl.principal!r} is not a principal; write {USER}:NAME")
+        raise InvalidRequest(f"{acl.principal!r} is not a principal; use {USER}:NAME")
     if len(_encode(acl)) > DOCUMENT_BYTES_MAX:
         raise InvalidRequest(f"an ACL must not exceed {DOCUMENT_BYTES_MAX} bytes")
 

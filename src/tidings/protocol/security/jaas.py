@@ -59,6 +59,6 @@ def _login_module(section: str, entry: str, number: int) -> LoginModule:
     # Values that were copied from a properties file still have its line continuations.
     if match is None or _OPTION.sub("", match[2]).replace("\\", "").strip():
         raise InvalidRequest(
-            f'JAAS entry {number} is malformed. Write: CLASS required name="value" ...;'
+            f'JAAS entry {number} is malformed. Expected: CLASS required name="value" ...;'
         )
     return LoginModule(section, match[1], read_options(match[2]))

@@ -81,7 +81,7 @@ def _read_file(file: Path) -> bytes:
     try:
         return file.read_bytes()
     except OSError as error:
-        raise InvalidRequest(f"{file} cannot be read: {error.strerror}.") from error
+        raise InvalidRequest(f"Cannot read {file}: {error.strerror}.") from error
 
 
 def _decode(data: bytes) -> str:
@@ -119,9 +119,9 @@ def _convert(file: Path, data: bytes, password: str | None) -> Pem | None:
 def _unknown_format(file: Path) -> InvalidRequest:
     """Return the error for a file in an unknown format."""
     return InvalidRequest(
-        f"{file} is not a PEM file, nor a keystore that can be read. Convert it: openssl pkcs12 "
-        f"-in {file} -out broker.pem, after keytool -importkeystore -deststoretype pkcs12 if it is "
-        "of another type."
+        f"{file} is neither a PEM file nor a supported keystore. Convert it with: openssl pkcs12 "
+        f"-in {file} -out broker.pem. If it is not PKCS12, first run keytool -importkeystore "
+        "-deststoretype pkcs12."
     )
 
 

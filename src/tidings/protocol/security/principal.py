@@ -41,7 +41,5 @@ def read_principals(text: str) -> tuple[str, ...]:
     principals = tuple(part.strip() for part in text.split(";") if part.strip())
     for principal in principals:
         if not principal.startswith(f"{USER}:") or principal == f"{USER}:":
-            raise InvalidRequest(
-                f"{principal!r} is not a principal. Write {USER}:NAME;{USER}:OTHER."
-            )
+            raise InvalidRequest(f"{principal!r} is not a principal. Use {USER}:NAME;{USER}:OTHER.")
     return principals

@@ -74,9 +74,9 @@ class Cleaner:
                 try:
                     await self.clean(topic, topic_id, reserved)
                 except Conflict:
-                    logger.debug("another broker cleans up the table of %s", topic)
+                    logger.debug("another broker is cleaning up the table of %s", topic)
                 except TidingsError as error:
-                    logger.warning("unneeded files of tables will be deleted later: %s", error)
+                    logger.warning("unused table files will be deleted later: %s", error)
         await self._forget_tables()
         return True
 

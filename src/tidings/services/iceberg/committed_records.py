@@ -28,7 +28,7 @@ class Committed:
         self._topic = topic
         known = log.state.topics.get(topic)
         if known is None:
-            raise UnknownTopicOrPartition(f"there is no topic {topic}")
+            raise UnknownTopicOrPartition(f"topic {topic} does not exist")
         self._topic_id = known.topic_id
         names = [TopicPartition(topic, number) for number in range(known.partition_count)]
         self._ends = [log.state.stable_offset(name) for name in names]

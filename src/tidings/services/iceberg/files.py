@@ -103,7 +103,7 @@ class Files:
         Raises:
             Unavailable: A file could not be stored, or the disk is nearly full.
         """
-        assert len(files) <= FILES_MAX, f"{len(files)} files were made at once"
+        assert len(files) <= FILES_MAX, f"too many files were created at once: {len(files)}"
         if not frees_space:
             await self._log.check_space(sum(map(len, files.values())))
         self._next += len(files)

@@ -14,9 +14,9 @@ TABLES_MAX = 1_000
 """The maximum number of tables for which metrics are exported."""
 
 _GAUGES: tuple[tuple[str, str, Callable[[TableDocument], int]], ...] = (
-    ("tidings_table_records", "Rows of a table.", lambda table: table.records),
+    ("tidings_table_records", "Number of rows in a table.", lambda table: table.records),
     ("tidings_table_bytes", "Size of a table's data files.", lambda table: table.size_bytes),
-    ("tidings_table_files", "Data files of a table.", lambda table: table.files),
+    ("tidings_table_files", "Number of data files in a table.", lambda table: table.files),
 )
 
 
@@ -36,13 +36,13 @@ def families(log: Log, clock: Clock, writer: Writer) -> Iterator[Family]:
     yield Family(
         "tidings_table_lag_records",
         "gauge",
-        "Committed records that a table lacks.",
+        "Committed records that are not yet in the table.",
         [Sample(lag, {"topic": topic}) for topic, lag in lags.items()],
     )
     yield Family(
         "tidings_table_lag_seconds",
         "gauge",
-        "Time since a table got its newest records; 0 if it has all.",
+        "Time since records were last added to a table; 0 if it is up to date.",
         [
             Sample(_age_s(clock, table) if lags[topic] else 0, {"topic": topic})
             for topic, table in tables.items()
@@ -51,13 +51,13 @@ def families(log: Log, clock: Clock, writer: Writer) -> Iterator[Family]:
     yield Family(
         "tidings_table_missed_records_total",
         "counter",
-        "Records that were deleted before a table had them.",
+        "Records that were deleted before they reached the table.",
         [Sample(table.missed, {"topic": topic}) for topic, table in tables.items()],
     )
     yield Family(
         "tidings_table_failures_total",
         "counter",
-        "Attempts of this broker to write a table that failed.",
+        "Failed table writes on this broker.",
         [Sample(writer.failures)],
     )
 

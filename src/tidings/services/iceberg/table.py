@@ -89,7 +89,7 @@ async def read_newest(log: Log, blobs: BlobStore, topic: str, topic_id: bytes) -
         await log.barrier()
         before, known = known, known_table(log, topic, topic_id)
         if known == before:
-            raise Corrupt(f"the metadata of the table {topic} are missing: {before.document}")
+            raise Corrupt(f"the metadata file of the table {topic} is missing: {before.document}")
     raise Unavailable(f"the table {topic} changed {TRIES_MAX} times while it was read: try again")
 
 

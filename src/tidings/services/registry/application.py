@@ -88,7 +88,7 @@ async def _answer(
     except ClientDisconnect:
         return _error(400, 400, "The client disconnected")
     except TidingsError as error:
-        logger.warning("the schema registry could not answer: %s", error)
+        logger.warning("the schema registry could not respond: %s", error)
         return _error(503, _STORE_FAILED if error.definite else _UNKNOWN, str(error))
     if isinstance(reply.body, str):
         response = Response(reply.body, media_type=kind)

@@ -101,7 +101,8 @@ def _add(
     found.problems.extend(f"{told}: {problem}" for problem in problems)
     if not problems and len(found.notes) < PROBLEMS_MAX:
         found.notes.extend(
-            f"every value fits, but Confluent Schema Registry would say: {told}: {objection}"
+            f"every value is compatible, but Confluent Schema Registry would report: {told}: "
+            f"{objection}"
             for objection in reader.objections(writer, is_lenient=is_lenient)
         )
 

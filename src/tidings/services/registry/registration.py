@@ -62,7 +62,7 @@ def register(registry: Registry, request: Request, subject: str) -> Reply:
         version=_next_version(registry, subject),
     )
     if (body.version or 0) > 0 and body.version != new.version:
-        raise Refused(42201, f"The next version of subject '{subject}' is {new.version}")
+        raise Refused(42201, f"The next version of subject '{subject}' must be {new.version}")
     return dataclasses.replace(_stored(registry, request, new), notes=findings.notes)
 
 
@@ -85,14 +85,14 @@ def _id_of(registry: Registry, new: SchemaVersion, parsed: ParsedSchema) -> int:
             return candidate.id
     next_id = catalog.next_id(context)
     if next_id > VERSION_MAX:
-        raise Refused(50001, f"All schema ids up to {VERSION_MAX} are used")
+        raise Refused(50001, f"All schema ids up to {VERSION_MAX} are in use")
     return next_id
 
 
 def _import(registry: Registry, request: Request, new: SchemaVersion, body: Body) -> Reply:
     """Register a schema under its id from another registry, without compatibility checks."""
     if max(body.id or 0, body.version or 0) > VERSION_MAX:
-        raise Refused(42205, f"Ids and versions go up to {VERSION_MAX}")
+        raise Refused(42205, f"Ids and versions must not exceed {VERSION_MAX}")
     new = replace(
         new,
         id=body.id or 0,
@@ -102,7 +102,9 @@ def _import(registry: Registry, request: Request, new: SchemaVersion, body: Body
     if there is not None and not there.deleted:
         if there.id == new.id and same(there, new):
             return Reply(_registered(request, new))
-        raise Refused(42205, f"Version {new.version} of '{new.subject}' is another schema")
+        raise Refused(
+            42205, f"Version {new.version} of '{new.subject}' already has a different schema"
+        )
     owners = [
         other
         for other in registry.catalog.with_id(context_of(new.subject), new.id)
@@ -117,7 +119,7 @@ def _import(registry: Registry, request: Request, new: SchemaVersion, body: Body
 def _stored(registry: Registry, request: Request, new: SchemaVersion) -> Reply:
     records = registry.catalog.records({Key(SCHEMA, new.subject, new.version): new})
     if sum(len(value or b"") for _, value in records) > SCHEMA_BYTES_MAX:
-        raise Refused(42209, f"The schema is too large: {SCHEMA_BYTES_MAX} bytes are allowed")
+        raise Refused(42209, f"The schema is too large (limit: {SCHEMA_BYTES_MAX} bytes)")
     return Reply(_registered(request, new), records)
 
 

@@ -124,7 +124,7 @@ class UrlRegistry:
         except (OSError, HTTPException) as error:
             reason = getattr(error, "reason", error)
             raise Unavailable(
-                f"the schema registry {self._url} does not answer: {reason}"
+                f"the schema registry {self._url} is not responding: {reason}"
             ) from error
 
 

@@ -100,7 +100,7 @@ def version_number(text: str) -> int | None:
     if not 1 <= number <= VERSION_MAX:
         raise Refused(
             42202,
-            f"The specified version '{text}' is not a valid version id: it is a number from 1 to "
+            f"The specified version '{text}' is not a valid version id: use a number from 1 to "
             f"{VERSION_MAX}, or 'latest'",
         )
     return number

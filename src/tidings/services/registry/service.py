@@ -84,7 +84,9 @@ class RegistryService:
             async with asyncio.timeout(TIMEOUT_S):
                 return await self._answer(request, may_change=may_change)
         except TimeoutError as error:
-            raise Indeterminate(f"the broker's log did not answer in {TIMEOUT_S:g} s") from error
+            raise Indeterminate(
+                f"the broker's log did not respond within {TIMEOUT_S:g} s"
+            ) from error
 
     def close(self) -> None:
         """Shut down the worker thread once its pending work is done."""
@@ -165,8 +167,8 @@ class RegistryService:
                 return _Seen(0, is_whole=True, topic_id=b"", registry=self._registry)
             if topic.partition_count != 1:
                 raise Unavailable(
-                    f"the topic {TOPIC} has {topic.partition_count} partitions, and schemas need "
-                    "one: delete the topic if it is empty"
+                    f"the topic {TOPIC} has {topic.partition_count} partitions, but the registry "
+                    "requires exactly one: delete the topic if it is empty"
                 )
             end = self._engine.state.stable_offset(_PARTITION)
             is_whole = end == self._engine.state.end_offset(_PARTITION)

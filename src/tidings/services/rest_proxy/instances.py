@@ -103,7 +103,10 @@ def routes(consumers: Consumers) -> list[Route]:
 def _name(config: _Config) -> str:
     name = str(config.get("name") or config.get("id") or "")
     if "/" in name or name in (".", ".."):
-        raise Failure(INVALID_CONFIG, f"{name!r} cannot be the name of an instance in a URL.")
+        raise Failure(
+            INVALID_CONFIG,
+            f"{name!r} is not a valid instance name, because it cannot be used in a URL.",
+        )
     return name
 
 

@@ -118,7 +118,7 @@ def _partitions(records: Sequence[NewRecord], in_path: int | None) -> list[int |
     if in_path is None:
         return [record.partition for record in records]
     if any(record.partition not in (None, in_path) for record in records):
-        raise Failure(422, f"A record names another partition than the URL ({in_path}).")
+        raise Failure(422, f"A record's partition differs from the one in the URL ({in_path}).")
     return [in_path] * len(records)
 
 

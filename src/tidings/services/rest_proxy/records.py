@@ -80,7 +80,7 @@ class _Handlers:
         form = accepted_format(request.headers.get("accept", ""))
         query = query_integers(request, "offset", "timestamp", "timeout", "max_bytes")
         if ("offset" in query) == ("timestamp" in query):
-            raise Failure(400, "Specify either offset, or timestamp in milliseconds.")
+            raise Failure(400, "Specify either offset or timestamp (in milliseconds).")
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + min(query.get("timeout", WAIT_MS), WAIT_MS_MAX) / 1000
         bytes_max = min(query.get("max_bytes", BYTES_MAX), BYTES_MAX)

@@ -74,7 +74,7 @@ class ProxySchemas:
             await self._schemas.refresh(cluster)
         schema = await self._schemas.prepare(cluster, prefix)
         if schema is None or schema.schema_type != SCHEMA_TYPES[form]:
-            raise Failure(INVALID_SCHEMA, f"Schema {schema_id} is not of the format {form}.")
+            raise Failure(INVALID_SCHEMA, f"Schema {schema_id} is not in the format {form}.")
         parsed = self._schemas.parsed(schema)
         encode = cast("AvroSchema", parsed).from_avro_json if form == "avro" else parsed.encode
         return Serializer(schema_id, lambda document: prefix + encode(document.decode()))

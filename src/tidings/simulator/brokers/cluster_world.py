@@ -230,7 +230,7 @@ class ClusterWorld(World[SimBroker]):
         """Fail unless the broker exited because it could not reach its stores at startup."""
         is_known = all(isinstance(leaf, Unavailable | Indeterminate) for leaf in _leaves(error))
         if not is_known or life.has_joined:
-            raise AssertionError(f"{broker.node_id} ended by itself: {error!r}") from error
+            raise AssertionError(f"{broker.node_id} exited unexpectedly: {error!r}") from error
         self.trace.count("start given up")
         self.trace.add(broker.node_id, "gives up", repr(error))
 
@@ -241,7 +241,7 @@ class ClusterWorld(World[SimBroker]):
         self.crash(broker)
 
     def _end_life(self, node: SimBroker, life: Incarnation) -> None:
-        assert isinstance(life, BrokerIncarnation), "brokers have no other lives"
+        assert isinstance(life, BrokerIncarnation), "brokers only have broker incarnations"
         super()._end_life(node, life)
         life.process.is_over = True
         life.server = None

@@ -35,7 +35,7 @@ class _NoPeers:
         self.node_ids = [node_id]
 
     def send(self, node_id: str, message: bytes) -> None:
-        raise AssertionError(f"a lone broker sent {message!r} to {node_id}")
+        raise AssertionError(f"a single broker sent {message!r} to {node_id}")
 
 
 class SingleBroker(SimNode):

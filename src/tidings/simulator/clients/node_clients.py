@@ -57,7 +57,7 @@ class _CheckedConnection(Connection):
             for key in body["keys"]:
                 reported, before = reply.offsets.get(key, -1), floor.get(key, -1)
                 assert reported >= before, (
-                    f"A4: {key} is committed to {reported}, but was to {before}"
+                    f"A4: the committed offset of {key} went back from {before} to {reported}"
                 )
         return reply
 

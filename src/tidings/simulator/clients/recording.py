@@ -22,7 +22,7 @@ async def within(timeout_s: float, what: str) -> AsyncIterator[None]:
         async with asyncio.timeout(timeout_s):
             yield
     except TimeoutError:
-        raise AssertionError(f"no progress: not within {timeout_s:g} s: {what}") from None
+        raise AssertionError(f"no progress within {timeout_s:g} s: {what}") from None
 
 
 class Performer(Protocol):

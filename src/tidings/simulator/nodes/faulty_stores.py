@@ -65,7 +65,7 @@ async def _ask(
 
     def refuse() -> None:
         if not response.done():
-            response.set_exception(Unavailable("nobody listens there"))
+            response.set_exception(Unavailable("connection refused"))
 
     life.call_store(kind, execute, refuse)
     timeout = loop.call_later(life.call_timeout_s, _time_out, response)
@@ -99,7 +99,7 @@ class FaultyOrderStore:
     async def append_after(self, slot: Slot, entry: bytes, before: bytes) -> AppendOutcome:
         """See `ChainedOrderStore`."""
         outcome = await self.append_with_blobs(slot, entry, before, ())
-        assert not isinstance(outcome, BlobsLost), "no blobs were asked for"
+        assert not isinstance(outcome, BlobsLost), "no blobs were requested"
         return outcome
 
     async def append_with_blobs(

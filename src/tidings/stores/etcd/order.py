@@ -195,7 +195,7 @@ class EtcdOrderStore:
     def _below(self, boundary: RangeResponse) -> Slot:
         value = boundary.value
         if value is None or len(value) != SLOT_DIGITS or not value.isdigit():
-            raise Corrupt(f"etcd holds {value!r:.60} where the trim boundary should be")
+            raise Corrupt(f"etcd holds {value!r:.60} instead of a trim boundary")
         return Slot(int(value))
 
     async def trim(self, below: Slot) -> None:

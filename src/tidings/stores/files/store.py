@@ -43,7 +43,7 @@ class FileBlobStore:
     async def close(self) -> None:
         """Finish pending calls, and reject later ones."""
         if not (await self._writers.close() and await self._readers.close()):
-            logger.error("the disk does not respond: leaving the blob files as they are")
+            logger.error("the disk is not responding: leaving the blob files as they are")
             return
         self._files.close()
 

@@ -64,7 +64,7 @@ class _Translated:
         _trace: TracebackType | None,
     ) -> None:
         if isinstance(error, _DAMAGES):
-            raise Corrupt(f"the journal's file is damaged: {error}") from error
+            raise Corrupt(f"the journal file is damaged: {error}") from error
         if isinstance(error, apsw.FullError):
             raise Unavailable(f"the disk is full: {error}") from error
         if isinstance(error, apsw.IOError):
@@ -72,7 +72,7 @@ class _Translated:
                 raise SyncFailed(f"the disk failed to sync: {error}") from error
             raise Unavailable(f"the disk failed: {error}") from error
         if isinstance(error, _REFUSALS):
-            raise Unavailable(f"the journal's file cannot be used: {error}") from error
+            raise Unavailable(f"the journal file cannot be used: {error}") from error
 
 
 def translated() -> AbstractContextManager[None]:
@@ -237,18 +237,18 @@ def _check_identity(connection: apsw.Connection) -> None:
     version = connection.execute("PRAGMA user_version").get
     if not 1 <= version <= FORMAT_VERSION:
         raise Corrupt(
-            f"the journal's file is damaged, or has layout {version};"
-            f" this program knows 1 to {FORMAT_VERSION}"
+            f"the journal file is damaged or has layout {version}; this version supports 1 to "
+            f"{FORMAT_VERSION}"
         )
 
 
 def _check_file(connection: apsw.Connection, path: Path) -> None:
     if connection.execute("PRAGMA journal_mode").get != "wal":
-        raise Corrupt("the journal's file is damaged: it has lost its write-ahead log")
+        raise Corrupt("the journal file is damaged: its write-ahead log is missing")
     if path.stat().st_size <= QUICK_CHECK_BYTES_MAX:
         problems = quick_check(connection)
         if problems:
-            raise Corrupt(f"the journal's file is damaged: {problems[0]}")
+            raise Corrupt(f"the journal file is damaged: {problems[0]}")
 
 
 def quick_check(connection: apsw.Connection) -> list[str]:

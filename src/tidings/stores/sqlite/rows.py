@@ -75,7 +75,7 @@ def check_slot(expected: Slot, slot: int, entry: object, crc: object) -> None:
         Corrupt: It is not the row of slot `expected`, or is damaged.
     """
     if slot != expected:
-        raise Corrupt(f"slot {expected} is missing, though slot {slot} is there")
+        raise Corrupt(f"slot {expected} is missing, though slot {slot} exists")
     if not isinstance(entry, bytes) or crc != entry_crc(entry):
         raise Corrupt(f"slot {slot} is damaged: its entry fails its checksum")
 

@@ -214,7 +214,7 @@ def check(log: Wal, frames: int) -> None:
     """
     if not log.has_header:
         if log.has_frames:
-            raise Corrupt("the write-ahead log of the journal is damaged in its header")
+            raise Corrupt("the header of the journal's write-ahead log is damaged")
         return
     lost = [number for number in log.commits if number > frames]
     if len(lost) > TORN_COMMITS_MAX and _hang_together(log, frames, lost):

@@ -114,5 +114,5 @@ def _read_results(history: Path) -> Results | None:
         return msgspec.json.decode(path.read_bytes(), type=Results)
     except msgspec.MsgspecError as error:
         raise InvalidRequest(
-            f"{path}: not the results of a run: {error}. Move it away to check the history alone."
+            f"{path}: invalid results file: {error}. Remove it to check only the history."
         ) from error

@@ -275,7 +275,7 @@ def _over_time(
         ]
     parts += [
         tag("h3", "Real-time lag"),
-        tag("p", "The longest time for which a record had been known when a poll missed it."),
+        tag("p", "The maximum age of a known record that a poll failed to return."),
         lines_chart(
             "worst lag of polls, in seconds",
             "s",

@@ -86,7 +86,7 @@ def _endpoints(listeners: Property, controllers: list[str]) -> dict[str, Endpoin
     for item in listeners.items():
         match = _ENDPOINT.fullmatch(item)
         if match is None:
-            raise listeners.error(f"{item!r} is not a listener. Write NAME://HOST:PORT.")
+            raise listeners.error(f"Invalid listener {item!r}. Use NAME://HOST:PORT.")
         name = match[1].upper()
         if name in endpoints:
             raise listeners.error(f"the listener {name} appears twice.")
@@ -106,7 +106,7 @@ def _protocols(
                 protocols[name] = SecurityProtocol(protocol)
             except ValueError:
                 raise mapping.error(
-                    f"{item!r} is invalid. Write NAME:PROTOCOL, with one of "
+                    f"{item!r} is invalid. Use NAME:PROTOCOL, where PROTOCOL is one of "
                     f"{', '.join(SecurityProtocol)}."
                 ) from None
     for name in names:

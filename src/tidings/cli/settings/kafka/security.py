@@ -107,7 +107,7 @@ def translate_acls(properties: Properties) -> dict[str, ResolvedValue]:
         settings["allow_everyone_if_no_acl_found"] = allow.as_setting()
     if users is None and (allow is None or allow.value.lower() != "true"):
         raise authorizer.error(
-            "nobody could create the first ACL. Set super.users, or "
+            "no user would be allowed to create the first ACL. Set super.users, or "
             "allow.everyone.if.no.acl.found=true."
         )
     return settings

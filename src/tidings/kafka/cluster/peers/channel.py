@@ -86,11 +86,11 @@ class Channel:
         head = await self._reader.readexactly(_HEAD.size)
         size_bytes, kind = _HEAD.unpack(head)
         if size_bytes > MESSAGE_BYTES_MAX:
-            raise Refused(f"a frame of {size_bytes} bytes; {MESSAGE_BYTES_MAX} are allowed")
+            raise Refused(f"a frame has {size_bytes} bytes (limit: {MESSAGE_BYTES_MAX})")
         body = await self._reader.readexactly(size_bytes)
         seal = await self._reader.readexactly(_SEAL_BYTES)
         if not hmac.compare_digest(seal, _seal(self._keys.incoming, self._read, head, body)):
-            raise Refused("a frame has an invalid seal: it was altered in transit")
+            raise Refused("a frame failed authentication: it was altered in transit")
         self._read += 1
         return kind, body
 

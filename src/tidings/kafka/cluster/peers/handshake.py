@@ -106,7 +106,7 @@ async def dial(
     theirs = await _read_frame(reader)
     hello = _check_hello(theirs, identity)
     if hello.node_id != target:
-        raise Refused(f"this is {hello.node_id}, not {target}")
+        raise Refused(f"reached {hello.node_id} instead of {target}")
     transcript = own + theirs
     _write(writer, _frame(_proof(identity.secret, Role.DIALER, transcript)))
     await _check_proof(reader, identity.secret, Role.ACCEPTOR, transcript)
@@ -183,7 +183,7 @@ async def _read_frame(reader: StreamReader) -> bytes:
     head = await reader.readexactly(_SIZE.size)
     (size_bytes,) = _SIZE.unpack(head)
     if size_bytes > HANDSHAKE_FRAME_BYTES_MAX:
-        raise Refused("this is not a node: it speaks another protocol")
+        raise Refused("the peer is not a Tidings node: it speaks another protocol")
     return head + await reader.readexactly(size_bytes)
 
 
@@ -191,18 +191,20 @@ def _check_hello(frame: bytes, identity: Identity) -> Hello:
     try:
         hello = msgspec.msgpack.decode(frame[_SIZE.size :], type=Hello)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Refused("this is not a node: it does not say hello") from error
+        raise Refused("the peer is not a Tidings node: it sent no hello message") from error
     if hello.version != VERSION:
-        raise Refused(f"it speaks version {hello.version} and this node {VERSION}")
+        raise Refused(
+            f"the peer uses protocol version {hello.version}, but this node uses {VERSION}"
+        )
     if hello.cluster != identity.cluster:
-        raise Refused("it belongs to another cluster")
+        raise Refused("the peer belongs to another cluster")
     if len(hello.nonce) != NONCE_BYTES or not 0 < len(hello.node_id) <= NODE_ID_CHARACTERS_MAX:
-        raise Refused("its hello is invalid")
+        raise Refused("the peer's hello message is invalid")
     if bool(hello.certificate) != bool(identity.certificate):
         raise Refused(
-            "it has no certificate to encrypt with, and this node has one"
+            "this node uses TLS, but the peer has no certificate"
             if identity.certificate
-            else "it encrypts, and this node has no certificate"
+            else "the peer uses TLS, but this node has no certificate"
         )
     return hello
 
@@ -210,7 +212,7 @@ def _check_hello(frame: bytes, identity: Identity) -> Hello:
 async def _check_proof(reader: StreamReader, secret: bytes, role: Role, transcript: bytes) -> None:
     frame = await _read_frame(reader)
     if not hmac.compare_digest(frame[_SIZE.size :], _proof(secret, role, transcript)):
-        raise Refused("it does not know the secret of this cluster")
+        raise Refused("the peer does not know the cluster secret")
 
 
 def _proof(secret: bytes, role: Role, transcript: bytes) -> bytes:

@@ -44,7 +44,7 @@ class Link:
                 case Kind.BEAT:
                     pass
                 case _:
-                    raise Refused(f"a frame of kind {kind}")
+                    raise Refused(f"unexpected frame kind {kind}")
 
     async def _write(self) -> None:
         while True:
@@ -61,7 +61,7 @@ class Link:
             await asyncio.sleep(self._settings.beat_interval_s)
             silent_s = loop.time() - self._heard_at
             if silent_s > self._settings.silence_s_max:
-                raise Refused(f"silent for {silent_s:.0f} s")
+                raise Refused(f"nothing received for {silent_s:.0f} s")
             # Skip the beat if the peer is not reading, because writes would pile up in memory.
             if self._channel.is_idle:
                 self._channel.write(Kind.BEAT, b"")

@@ -313,7 +313,7 @@ class TcpPeers:
             except ConnectionRefusedError:
                 # It may have restarted at another address meanwhile.
                 if self._is_lost(name) and self._addresses[name] == address:
-                    logger.info("%s has ended: no process listens at %s:%s", name, *address)
+                    logger.info("%s has stopped: no process is listening at %s:%s", name, *address)
                     for observe in self.end_observers:
                         observe(name)
                 return
@@ -352,7 +352,7 @@ def _reason(error: Exception) -> str:
         case TimeoutError():
             return "timed out"
         case EOFError():
-            return "it was closed by the other side"
+            return "closed by the peer"
         case _:
             return str(error)
 

@@ -67,7 +67,7 @@ def _alone(batch: StoredBatch, spans: dict[int, range]) -> pa.RecordBatch:
         stored = [Stored(batch.partition, batch.base_offset, batch.data)] if batch.data else []
         chunks = list(record_batches(stored, spans))
     except InvalidRequest as error:
-        logger.warning("a batch that cannot be read is one row of its table: %s", error)
+        logger.warning("stored an unreadable batch as a single table row: %s", error)
         row = (batch.partition, batch.base_offset, None, None, None, batch.data)
         columns = [pa.array([cell], field.type) for cell, field in zip(row, RAW, strict=True)]
         return pa.record_batch(columns, schema=RAW)

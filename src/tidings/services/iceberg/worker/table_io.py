@@ -63,7 +63,7 @@ class TableIO(FileIO):
 
     def delete(self, location: str | InputFile | OutputFile) -> None:
         """See `FileIO`; nothing is ever deleted here."""
-        raise AssertionError(f"{location} was to be deleted")
+        raise AssertionError(f"unexpected attempt to delete {location}")
 
 
 class _Input(InputFile):

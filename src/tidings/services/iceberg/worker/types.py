@@ -29,7 +29,7 @@ _PRIMITIVES: Mapping[Type, IcebergType] = {
 }
 
 _DOCS: Mapping[Type, str] = {
-    types.JSON: "Strings, and other values in JSON",
+    types.JSON: "Strings; other values are encoded as JSON",
     types.UNTYPED: "No type yet: only nulls or empty lists so far",
     types.EMPTY: "No type yet: only empty objects so far",
 }
