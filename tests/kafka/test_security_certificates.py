@@ -4,12 +4,14 @@ import logging
 import ssl
 import subprocess
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import fetched
 import pytest
+import trustme
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 from obtaining import needed
@@ -194,3 +196,39 @@ def test_key_of_another_type_is_not_that_of_the_certificate(
     other.write_bytes(key)
     with pytest.raises(InvalidRequest, match="not the private key"):
         Certificates(TlsSettings(certificate, other))
+
+
+def accepts(settings: TlsSettings, certificate: Path) -> bool:
+    """Whether a broker completes the handshake with a client that has this certificate."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.load_cert_chain(certificate)
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    server = Certificates(settings).context.wrap_bio(to_server, to_client, server_side=True)
+    for side in (context.wrap_bio(to_client, to_server), server) * 2:
+        try:
+            side.do_handshake()
+        except ssl.SSLWantReadError:
+            continue
+        except ssl.SSLCertVerificationError:
+            return False
+    return bool(server.getpeercert())
+
+
+def test_each_certificate_in_the_truststore_is_a_trust_anchor(
+    authority: Authority, tmp_path: Path
+) -> None:
+    root = trustme.CA()
+    trusted, sibling = root.create_child_ca(), root.create_child_ca()
+    pinned = sibling.issue_cert("pinned")
+    truststore, file = tmp_path / "truststore.pem", tmp_path / "client.pem"
+    truststore.write_bytes(trusted.cert_pem.bytes() + pinned.cert_chain_pems[0].bytes())
+    settings = replace(authority.settings(ClientAuth.REQUIRED), client_authorities=truststore)
+    for client, is_trusted in (
+        (trusted.issue_cert("a"), True),
+        (pinned, True),
+        (sibling.issue_cert("b"), False),
+        (root.issue_cert("c"), False),
+    ):
+        client.private_key_and_cert_chain_pem.write_to_path(str(file))
+        assert accepts(settings, file) is is_trusted

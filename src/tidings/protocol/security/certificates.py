@@ -138,6 +138,9 @@ def server_context(settings: TlsSettings) -> ssl.SSLContext:
                 f"Client certificates are {settings.client_auth}, but no certificate authority is "
                 "trusted. Pass a PEM file with --ssl-truststore-location."
             )
+        # As in Java, each certificate in the truststore is a trust anchor. Otherwise OpenSSL needs
+        # the root of an intermediate CA, and tries only one of several with the same subject.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         load_authorities(context, settings.client_authorities, settings.client_authorities_password)
     return context
 
