@@ -1,10 +1,15 @@
 """The brokers that clients are told about, and the preferred broker of each partition and group."""
 
+from collections import Counter
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import NamedTuple, Protocol
 
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.types import TopicPartition
+
+REPLICA_ORDERS_MAX = 256
+"""The number of cached replica orders. Each leader has one."""
 
 
 class Address(NamedTuple):
@@ -118,18 +123,37 @@ class Replicas(NamedTuple):
     offline: Sequence[int]
 
 
-def replicas(brokers: KnownBrokers, leader_id: int, factor: int) -> Replicas:
+def replicas(brokers: KnownBrokers, listener: Listener, leader_id: int, factor: int) -> Replicas:
     """Return `factor` brokers as replicas, or all brokers if there are fewer.
 
-    Every broker serves every partition, so any choice is valid. This one is deterministic and
-    evenly spread: the leader, followed by the next node ids in a ring.
+    Every broker serves every partition, so any choice is valid. This one is deterministic, evenly
+    spread, and covers as many racks as possible.
     """
     if factor == 1:
         return Replicas([leader_id], [])
-    others = (node_id for node_id in brokers.node_ids if node_id != leader_id)
-    ring = sorted(others, key=lambda node_id: (node_id < leader_id, node_id))
-    alive = [leader_id, *ring][:factor]
+    racks: dict[int, str | None] = dict.fromkeys([*brokers.node_ids, leader_id])
+    racks |= {broker.node_id: broker.rack for broker in brokers.live(listener)}
+    alive = list(_replica_order(tuple(racks.items()), leader_id)[:factor])
     return Replicas(alive, list(brokers.absent_ids)[: factor - len(alive)])
+
+
+@lru_cache(REPLICA_ORDERS_MAX)
+def _replica_order(racks: tuple[tuple[int, str | None], ...], leader_id: int) -> Sequence[int]:
+    """Return all node ids in a ring that alternates between racks, starting with the leader."""
+    ring = _alternating(sorted(racks, key=lambda broker: (broker[1] or "", broker[0])))
+    start = [node_id for node_id, _ in ring].index(leader_id)
+    # If the racks differ in size, the ring has neighbors in the same rack.
+    return [node_id for node_id, _ in _alternating(ring[start:] + ring[:start])]
+
+
+def _alternating(brokers: list[tuple[int, str | None]]) -> list[tuple[int, str | None]]:
+    """Return the first broker of each rack, then the second of each, and so on."""
+    counts: Counter[str | None] = Counter()
+    ranks = {}
+    for node_id, rack in brokers:
+        ranks[node_id] = counts[rack]
+        counts[rack] += 1
+    return sorted(brokers, key=lambda broker: ranks[broker[0]])
 
 
 def broker_count(brokers: KnownBrokers) -> int:

@@ -218,7 +218,8 @@ def partition_row(
     leader_id = broker.brokers.preferred(partition_key(name, partition), context.listener)
     assigned = broker.assignments.of(topic).get(partition)
     if assigned is None:
-        alive, offline = replicas(broker.brokers, leader_id, replication_factor(topic.configs))
+        factor = replication_factor(topic.configs)
+        alive, offline = replicas(broker.brokers, context.listener, leader_id, factor)
         nodes = [*alive, *offline]
     else:
         nodes = list(assigned)
