@@ -87,8 +87,8 @@ class Broker:
     def do(self, effects: list[Effect]) -> None:
         """Do effects in order, as `LiveGroup` does."""
         if isinstance(self.group, MixedGroup) and self.group.is_classic:
-            self.group = self.group.as_classic(self.now_ms)
-            effects = effects + self.group.rebalance(self.now_ms)
+            self.group, later_effects = self.group.downgrade(self.now_ms)
+            effects = effects + later_effects
         for effect in effects:
             if isinstance(effect, Save):
                 assert not self.saved or self.epoch(effect.document) >= self.epoch(self.saved[-1])

@@ -1,10 +1,12 @@
 """Groups with members of both protocols, and groups that change theirs."""
 
+from typing import Any
+
 import pytest
 
 from tidings.core.membership.classic_group import Group, GroupState
 from tidings.core.membership.document import ConsumerGroupDocument, GroupDocument, MemberProtocol
-from tidings.core.membership.messages import Claim, GroupError
+from tidings.core.membership.messages import Claim, GroupError, JoinAnswer, SyncAnswer, SyncRequest
 from tidings.core.membership.mixed_group import MixedGroup, classic_document
 from tidings.core.membership.subscription import (
     read_assignment,
@@ -13,7 +15,7 @@ from tidings.core.membership.subscription import (
     write_subscription,
 )
 
-from .consumer_clients import REBALANCE_MS, Broker, ClassicClient, Client, topic_id
+from .consumer_clients import REBALANCE_MS, Broker, ClassicClient, Client, subscription, topic_id
 from .group_driver import join_request
 
 A = topic_id("a")
@@ -148,3 +150,44 @@ def test_consumer_group_as_older_clients_see_it() -> None:
     subscription = read_subscription(member.protocols[0].metadata)
     assert subscription is not None
     assert subscription.topics == ["a"]
+
+
+def restart_as_classic(
+    topics: str = "a", protocol: str = "range", *, can_skip_assignment: bool = True
+) -> tuple[Broker, ClassicClient, Client, JoinAnswer]:
+    """Replace the last member of the new protocol by a classic one with its instance id."""
+    broker = Broker(a=4, b=1)
+    old, new = ClassicClient(broker, "old", "a"), Client(broker, "new", "a", instance="i")
+    settle(old, new)
+    protocols = (MemberProtocol(protocol, subscription(list(topics), {})),)
+    protocols += (MemberProtocol("range", protocols[0].metadata),) * (protocol != "range")
+    request = join_request(
+        new="restarted", instance="i", knows=protocols, can_skip_assignment=can_skip_assignment
+    )
+    response = broker.answers[broker.join(request)]
+    assert isinstance(response, JoinAnswer)
+    assert isinstance(broker.group, Group)
+    return broker, old, new, response
+
+
+def test_downgrade_by_a_static_member_keeps_the_assignment_and_makes_it_the_leader() -> None:
+    broker, old, new, joined = restart_as_classic()
+    assert (joined.leader, joined.skip_assignment) == ("restarted", True)
+    assert {member.member_id for member in joined.members} == {old.name, "restarted"}
+    broker.restart()
+    assert isinstance(broker.group, Group)
+    assert broker.group.members.leader == "restarted"
+    sync = SyncRequest(claim=Claim("restarted", "i"), generation=joined.generation)
+    synced = broker.answers[broker.sync(sync)]
+    assert isinstance(synced, SyncAnswer)
+    assert read_assignment(synced.assignment) == [("a", number) for _, number in new.reads]
+    settle(old)
+    assert (broker.group.state, old.generation) == (GroupState.STABLE, joined.generation)
+
+
+@pytest.mark.parametrize(
+    "change", [{"topics": "ab"}, {"protocol": "sticky"}, {"can_skip_assignment": False}]
+)
+def test_downgrade_rebalances_if_the_assignment_cannot_be_kept(change: dict[str, Any]) -> None:
+    broker, _, _, joined = restart_as_classic(**change)
+    assert (joined.leader, broker.group.state) == ("", GroupState.PREPARING_REBALANCE)

@@ -5,13 +5,17 @@ as the leader: JoinGroup never waits for other members, and SyncGroup returns th
 assignment. A heartbeat tells the member to rejoin when its assignment changes.
 
 A classic group is upgraded when the first member of the new protocol joins, and downgraded when the
-last one leaves. An empty group takes the protocol of its next member.
+last one leaves or restarts as a static classic member. An empty group takes the protocol of its
+next member.
 """
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from msgspec import structs
 
 from tidings.core.membership.assignors import ASSIGNORS, TopicIdPartition
-from tidings.core.membership.classic_group import Group, GroupLimits
+from tidings.core.membership.classic_group import Group, GroupLimits, GroupState
 from tidings.core.membership.consumer_group import ConsumerGroup
 from tidings.core.membership.consumer_members import ConsumerMember, planned
 from tidings.core.membership.document import (
@@ -50,6 +54,9 @@ from tidings.core.membership.subscription import (
 class MixedGroup(ConsumerGroup):
     """A consumer group that also handles requests of the classic protocol."""
 
+    _leader: str | None = None
+    """The member that leads the downgraded group, if the downgrade needs no rebalance."""
+
     @property
     def is_classic(self) -> bool:
         """Whether to downgrade: only classic members remain, and the migration policy allows it."""
@@ -59,6 +66,15 @@ class MixedGroup(ConsumerGroup):
     def as_classic(self, now_ms: int) -> Group:
         """Return the downgraded group."""
         return Group(self._limits, classic_document(self.document, self._known()), now_ms)
+
+    def downgrade(self, now_ms: int) -> tuple[Group, list[Effect]]:
+        """Return the downgraded group of the remaining members, and the effects of the change."""
+        if self._leader is None:
+            group = self.as_classic(now_ms)
+            return group, group.rebalance(now_ms)
+        document = classic_document(self.document, self._known())
+        document = structs.replace(document, leader=self._leader)
+        return Group(self._limits, document, now_ms), [Save(document)]
 
     # JoinGroup ----------------------------------------------------------------------------------
 
@@ -82,16 +98,25 @@ class MixedGroup(ConsumerGroup):
             (topics[name].topic_id, number) for name, number in subscription.owned if name in topics
         ]
         self._move(member, tuple(owned), now_ms)
-        self._answer(
-            ticket,
-            JoinAnswer(
-                member_id=member.member_id,
-                generation=member.epoch,
-                protocol_type=PROTOCOL_TYPE,
-                protocol=member.protocols[0].name,
-            ),
+        response = JoinAnswer(
+            member_id=member.member_id,
+            generation=member.epoch,
+            protocol_type=PROTOCOL_TYPE,
+            protocol=member.protocols[0].name,
         )
+        if request.can_skip_assignment and self._can_keep_assignment():
+            # Only a leader reacts to new partitions, so a member must know that it leads (KIP-814).
+            self._leader = member.member_id
+            members = self.as_classic(now_ms).members.as_joined(response.protocol)
+            response = replace(response, leader=self._leader, members=members, skip_assignment=True)
+        self._answer(ticket, response)
         return self._take_effects()
+
+    def _can_keep_assignment(self) -> bool:
+        """Whether the group is about to be downgraded, and is a valid stable classic group."""
+        if not self.is_classic or self.state is not GroupState.STABLE:
+            return False
+        return len({member.protocols[0].name for member in self._members.all()}) == 1
 
     def _refuse(self, ticket: Ticket, request: JoinRequest, error: GroupError) -> list[Effect]:
         is_new = error is GroupError.MEMBER_ID_REQUIRED
@@ -144,7 +169,9 @@ class MixedGroup(ConsumerGroup):
         member.protocols = request.protocols
         member.topics = tuple(dict.fromkeys(sorted(subscription.topics)))
         member.pattern = ""
-        member.assignor = _assignor_of(request.protocols)
+        if not self.is_classic:
+            # After a downgrade the members assign, so the change would begin an epoch for nothing.
+            member.assignor = _assignor_of(request.protocols)
         self._note_update(before, member)
 
     # SyncGroup, Heartbeat, LeaveGroup -------------------------------------------------------------

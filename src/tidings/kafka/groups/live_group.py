@@ -66,9 +66,8 @@ class LiveGroup:
         self._effects.extend(effects)
         if isinstance(self.group, MixedGroup) and self.group.is_classic:
             # The last member that used the new protocol has left.
-            now_ms = loop_now_ms()
-            self.group = self.group.as_classic(now_ms)
-            self._effects.extend(self.group.rebalance(now_ms))
+            self.group, effects = self.group.downgrade(loop_now_ms())
+            self._effects.extend(effects)
         self.set_timer()
         self._continue()
 
