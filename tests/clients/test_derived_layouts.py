@@ -19,6 +19,9 @@ WIRE_TYPES = {"error_code": "int16", "timedelta_i32": "int32", "timedelta_i64": 
 RENAMED = {"generation_id_or_member_epoch": "generation_id"}
 """Fields whose name depends on the Kafka release."""
 
+ALWAYS_NULL = ("TopologyDescription",)
+"""Structures whose fields we omit."""
+
 
 def includes(versions: str, version: int) -> bool:
     lowest, _, highest = versions.rstrip("+").partition("-")
@@ -30,15 +33,20 @@ def normalized(name: str) -> str:
     return RENAMED.get(words, words)
 
 
-def kafka_layout(fields: list[dict[str, Any]], version: int) -> list[tuple[Any, ...]]:
+def kafka_layout(
+    fields: list[dict[str, Any]], version: int, structures: dict[str, Any]
+) -> list[tuple[Any, ...]]:
+    def layout(field: dict[str, Any]) -> Any:
+        name = field["type"].removeprefix("[]")
+        nested = field.get("fields", structures.get(name))
+        return name if nested is None else kafka_layout(nested, version, structures)
+
     return [
         (
             normalized(field["name"]),
             field["type"].startswith("[]"),
             includes(field.get("nullableVersions", "99"), version) or field["type"] == "uuid",
-            kafka_layout(field["fields"], version)
-            if "fields" in field
-            else field["type"].removeprefix("[]"),
+            layout(field),
         )
         for field in fields
         if includes(field["versions"], version)
@@ -67,4 +75,6 @@ def test_derived_version_has_the_layout_that_kafka_defines(module: str, version:
         definition = json.loads(re.sub(r"(?m)^\s*//.*", "", text))
         assert includes(definition["validVersions"], version)
         assert entity.__flexible__ == includes(definition["flexibleVersions"], version)
-        assert our_layout(entity) == kafka_layout(definition["fields"], version)
+        structures = {item["name"]: item["fields"] for item in definition.get("commonStructs", ())}
+        structures |= dict.fromkeys(ALWAYS_NULL, ())
+        assert our_layout(entity) == kafka_layout(definition["fields"], version, structures)

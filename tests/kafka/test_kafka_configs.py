@@ -141,7 +141,7 @@ def test_describe_broker_in_version_0_of_default_flags_tells_both() -> None:
         (TOPIC, "a b", ErrorCode.invalid_topic_exception),
         (BROKER, "2", ErrorCode.invalid_request),
         (BROKER, "x", ErrorCode.invalid_request),
-        (CLIENT_METRICS, "1", ErrorCode.invalid_request),
+        (CLIENT_METRICS, "", ErrorCode.invalid_request),
         (0, "x", ErrorCode.invalid_request),
     ],
 )
@@ -274,7 +274,8 @@ def test_alter_of_a_list_adds_and_takes_away_items(
             resource(change("num.partitions", SET, "2"), kind=BROKER, name="2"),
             ErrorCode.invalid_request,
         ),
-        (resource(kind=CLIENT_METRICS, name="1"), ErrorCode.invalid_request),
+        (resource(kind=CLIENT_METRICS, name=""), ErrorCode.invalid_request),
+        (resource(kind=64, name="1"), ErrorCode.invalid_request),
         (resource(kind=0), ErrorCode.invalid_request),
         (resource(change("nope", DELETE, None)), ErrorCode.none),
         (resource(), ErrorCode.none),
@@ -381,7 +382,7 @@ def test_throttle_of_a_reassignment_is_set_and_removed() -> None:
             assert await value_of(broker, BROKER, "1", throttle.name) == ("5000000", 2)
             removed = resource(change(throttle.name, DELETE, None), kind=BROKER, name="1")
             assert await alter(broker, removed) == [ErrorCode.none]
-            assert await value_of(broker, BROKER, "1", throttle.name) == (throttle.default, 5)
+            assert (await describe(broker, BROKER, "1", throttle.name)).configs == ()
 
     with_topic(scenario)
 

@@ -161,6 +161,13 @@ def test_answers_that_are_not_read_count_and_leave_less_for_the_next() -> None:
     play(act, memory_bytes_max=4000)
 
 
+def test_fetch_max_bytes_limits_responses_while_memory_is_free() -> None:
+    async def act(scene: Scene) -> None:
+        assert scene.connections.answer_bytes_max == 1024
+
+    play(act, fetch_bytes_max=1024)
+
+
 # Patience -----------------------------------------------------------------------------------------
 
 

@@ -222,6 +222,7 @@ async def test_client_over_its_quota_gets_a_throttle_time_and_is_not_read(
         answer = read_response(module, version, transport.sent[size:])
         wait_s = answer.throttle_time.total_seconds()
         assert wait_s > 1
+        assert broker.quotas.throttled == dict.fromkeys(Limit, 0) | {Limit(limit): 1}
         size = len(transport.sent)
         connection.data_received(metadata())
         await settle()

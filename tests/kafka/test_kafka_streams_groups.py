@@ -411,3 +411,18 @@ async def test_configs_of_a_streams_group_are_obeyed() -> None:
         await asyncio.sleep(2)
         answer = await beat(broker, second.member_epoch, member_id="m2")
         assert answer.error_code is ErrorCode.unknown_member_id
+
+
+@pytest.mark.parametrize(("is_requested", "status"), [(False, 0), (True, 1)])
+@on_virtual_time
+async def test_v1_names_the_assignor_and_has_no_topology_description(
+    is_requested: bool, status: int
+) -> None:
+    async with serving() as broker:
+        joined = await call(broker, "streams_group_heartbeat", 1, **values_of())
+        assert joined.active_tasks
+        assert (joined.acceptable_recovery_lag, joined.topology_description_required) == (-1, False)
+        wanted = {"group_ids": ["app", "none"], "include_topology_description": is_requested}
+        group, missing = (await call(broker, "streams_group_describe", 1, **wanted)).groups
+        assert (group.topology_description, group.topology_description_status) == (None, status)
+        assert (group.assignor_name, missing.assignor_name) == ("sticky", None)

@@ -283,6 +283,17 @@ def test_second_producer_fences_the_first_and_aborts_its_transaction() -> None:
     with_broker(scenario)
 
 
+def test_check_interval_bounds_the_delay_of_an_abort() -> None:
+    async def scenario(broker: Broker) -> None:
+        client = Client(broker)
+        await client.init(transaction_timeout=300)
+        await client.produce()
+        await asyncio.sleep(0.6)
+        assert (await fetch(broker)).last_stable_offset == 2
+
+    with_broker(scenario, transaction_check_interval_ms=200)
+
+
 def test_transaction_is_aborted_when_its_time_is_up_and_its_producer_goes_on() -> None:
     async def scenario(broker: Broker) -> None:
         client = Client(broker)

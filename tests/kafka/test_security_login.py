@@ -62,6 +62,11 @@ async def log_in_by_scram(client: Client, password: str, user: str = "alice") ->
     return last
 
 
+def logins(broker: Running) -> Any:
+    assert broker.serving.connections.guests is not None
+    return broker.serving.connections.guests.logins
+
+
 def scene_of(act: Callable[[Running], Coroutine[Any, Any, None]], **options: Any) -> Any:
     async def scene() -> None:
         settings = LoginSettings(first_users=SETTINGS.first_users, **options)
@@ -240,6 +245,8 @@ def test_login_that_has_not_ended_can_be_renewed(run: Run, monkeypatch: pytest.M
         assert answer.error_code is ErrorCode.sasl_authentication_failed
         assert await client.is_cut_off()
         assert {peer.client.principal for peer in broker.asked} == {"User:alice"}
+        await log_in(await broker.connect(SASL), "wrong")
+        assert logins(broker) == {"succeeded": 2, "failed": 2, "expired": 0}
 
     run(scene_of(act, reauth_ms_max=3_600_000))
 
@@ -260,6 +267,7 @@ def test_login_that_has_ended_is_good_for_its_renewal_only(
             assert (await log_in(client)).error_code is ErrorCode.none
         with pytest.raises((asyncio.IncompleteReadError, ConnectionError)):
             await ask_for_ever(client)
+        assert logins(broker) == {"succeeded": 2, "failed": 0, "expired": 1}
 
     run(scene_of(act, reauth_ms_max=1))
 

@@ -43,7 +43,14 @@ from tidings.kafka.handlers import (
     users,
 )
 from tidings.kafka.handlers.pending_append import PendingAppend
-from tidings.protocol.wire.codec import API_VERSIONS_KEY, FETCH_KEY, PRODUCE_KEY, Buffers, Encoded
+from tidings.protocol.wire.codec import (
+    API_VERSIONS_KEY,
+    FETCH_KEY,
+    PRODUCE_KEY,
+    Buffers,
+    Encoded,
+    field,
+)
 from tidings.protocol.wire.schema import Entity
 
 Answer = Mapping[str, Any] | Encoded | None
@@ -119,6 +126,8 @@ class Api:
 async def _api_versions(broker: Broker, context: Context, request: Entity) -> Answer:
     if error := api_versions.check(request, broker.cluster_id):
         return api_versions.body((), error)
+    software_name = field(request, "client_software_name", "")
+    broker.early_joiners.note(context.client.host, context.client_id, software_name)
     ranges = ((api.key, advertised(api), api.highest) for api in APIS)
     return api_versions.body(ranges, version=context.api_version)
 
@@ -202,8 +211,8 @@ APIS = (
     Api(77, "share_group_describe", 1, 1, share_groups.share_group_describe),
     Api(78, "share_fetch", 1, 2, share_fetch.share_fetch),
     Api(79, "share_acknowledge", 1, 2, share_fetch.share_acknowledge),
-    Api(88, "streams_group_heartbeat", 0, 0, streams_groups.streams_group_heartbeat),
-    Api(89, "streams_group_describe", 0, 0, streams_groups.streams_group_describe),
+    Api(88, "streams_group_heartbeat", 0, 1, streams_groups.streams_group_heartbeat),
+    Api(89, "streams_group_describe", 0, 1, streams_groups.streams_group_describe),
     Api(90, "describe_share_group_offsets", 0, 1, share_groups.describe_share_group_offsets),
     Api(91, "alter_share_group_offsets", 0, 0, share_groups.alter_share_group_offsets),
     Api(92, "delete_share_group_offsets", 0, 0, share_groups.delete_share_group_offsets),

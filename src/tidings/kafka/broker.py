@@ -31,6 +31,7 @@ from tidings.kafka.security.rights import DESCRIBE_CLUSTER, Right
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.state.assignments import Assignments
 from tidings.kafka.state.deadlines import Deadlines
+from tidings.kafka.state.early_joiners import EarlyJoiners
 from tidings.kafka.state.encoded_topics import EncodedTopics
 from tidings.kafka.state.fetch_sessions import FetchSessions
 from tidings.kafka.state.large_responses import LargeResponses
@@ -103,6 +104,9 @@ class Broker:
 
     encoded_topics: EncodedTopics = field(default_factory=EncodedTopics)
     """The cache of encoded topics for Metadata."""
+
+    early_joiners: EarlyJoiners = field(default_factory=EarlyJoiners)
+    """The clients that join a group before they have metadata."""
 
     deadlines: Deadlines = field(default_factory=Deadlines)
     """The timeouts of in-flight requests."""
@@ -189,6 +193,7 @@ class Broker:
             self.log,
             self.clock,
             id_expiration_ms=settings.transactional_id_expiration_ms,
+            check_interval_s=settings.transaction_check_interval_ms / 1000,
             is_own=self.is_transaction_coordinator_of,
         )
 

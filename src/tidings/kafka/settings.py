@@ -97,6 +97,9 @@ class BrokerSettings:
     other_request_bytes_max: int = 4 * 1024 * 1024
     """The largest request of any other kind."""
 
+    fetch_bytes_max: int = 55 * 1024 * 1024
+    """The maximum size of the records in a fetch response, unless its first batch is larger."""
+
     pipelined_requests_max: int = 16
     """The maximum number of in-flight requests per connection. At the limit, reading pauses."""
 
@@ -186,6 +189,9 @@ class BrokerSettings:
 
     transaction_timeout_max_ms: int = 15 * 60 * 1000
     """The maximum transaction timeout that a producer may request."""
+
+    transaction_check_interval_ms: int = 1_000
+    """How often the broker checks for transactions that have timed out."""
 
     transactional_id_expiration_ms: int = 7 * 24 * 60 * 60 * 1000
     """Transactional ids that are idle for this time are forgotten."""

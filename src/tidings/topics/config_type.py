@@ -61,7 +61,7 @@ class Config:
     is_duration: bool = False
     """Whether the value is a duration, such as 10s. Its limits are then in seconds."""
     check: Callable[[str], object] | None = None
-    """Raises InvalidRequest for a string that is invalid."""
+    """Raises InvalidRequest for a string or list that is invalid."""
 
     def parse(self, value: str) -> str:
         """Validate a value, and return its stored form.
@@ -121,15 +121,19 @@ def _duration(config: Config, value: str) -> str:
     return value
 
 
+def _checked(name: str, check: Callable[[str], object], value: str) -> str:
+    try:
+        check(value)
+    except InvalidRequest as error:
+        raise InvalidConfig(f"Invalid value for configuration {name}: {error}") from None
+    return value
+
+
 def _string(config: Config, value: str) -> str:
     if config.is_duration:
         return _duration(config, value)
     if config.check is not None:
-        try:
-            config.check(value)
-        except InvalidRequest as error:
-            raise InvalidConfig(f"Invalid value for configuration {config.name}: {error}") from None
-        return value
+        return _checked(config.name, config.check, value)
     if value not in config.choices:
         raise _refuse(config, value, "one of " + ", ".join(config.choices))
     return value
@@ -167,6 +171,8 @@ def _decimal(config: Config, value: str) -> str:
 
 def _list(config: Config, value: str) -> str:
     items = split_list(value)
+    if config.check is not None:
+        return _checked(config.name, config.check, ",".join(items))
     if config.choices:
         wanted = "a list of " + ", ".join(config.choices)
         acceptable = all(item in config.choices for item in items)

@@ -167,6 +167,7 @@ _FIELDS = [
         option="--allow-everyone-if-no-acl-found/--no-allow-everyone-if-no-acl-found",
     ),
     _config("transaction.max.timeout.ms", default="15 minutes"),
+    _config("transaction.abort.timed.out.transaction.cleanup.interval.ms", default="1 second"),
     _config("transactional.id.expiration.ms", default="7 days"),
     _field(
         "shutdown_patience_s",
@@ -201,6 +202,7 @@ _FIELDS = [
         "Maximum memory for caching records that were written or read recently.",
         default="144 MiB",
     ),
+    _config("fetch.max.bytes", default="55 MiB"),
     _config("socket.request.max.bytes", default="100 MiB"),
     _field(
         "other_request_bytes_max",

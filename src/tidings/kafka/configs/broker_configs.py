@@ -72,6 +72,8 @@ class BrokerConfig(Config):
     """Returns the value that the broker was started with, or None."""
     is_changeable: bool = False
     """Whether clients can change it while the cluster runs."""
+    is_dynamic_only: bool = False
+    """Whether DescribeConfigs omits it until a client sets it."""
     field: str = ""
     """The field of `BrokerSettings` with the value, if the config has a setting."""
     unit: Unit = Unit.NONE
@@ -229,6 +231,14 @@ _ROWS = (
         is_changeable=True,
     ),
     _computed("delete.topic.enable", ConfigType.BOOLEAN, "true", "Topics can always be deleted."),
+    _of_setting(
+        "fetch.max.bytes",
+        "fetch_bytes_max",
+        ConfigType.INT,
+        "Maximum size of the records in a fetch response. A larger first batch is still returned.",
+        unit=Unit.BYTES,
+        limits=(1024, _INT_MAX),
+    ),
     _computed(
         "group.consumer.assignors",
         ConfigType.LIST,
@@ -354,6 +364,13 @@ _ROWS = (
         _mapping_rules,
     ),
     _of_setting(
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+        "transaction_check_interval_ms",
+        ConfigType.INT,
+        "Interval between checks for transactions that have timed out.",
+        unit=Unit.MILLISECONDS,
+    ),
+    _of_setting(
         "transaction.max.timeout.ms",
         "transaction_timeout_max_ms",
         ConfigType.INT,
@@ -371,13 +388,17 @@ _ROWS = (
 
 _LONG, _INT, _DOUBLE = ConfigType.LONG, ConfigType.INT, ConfigType.DOUBLE
 
+_THROTTLES = (
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+)
+"""The configs that `kafka-reassign-partitions --throttle` sets."""
+
 _WITHOUT_EFFECT: dict[str, dict[str, tuple[ConfigType, str]]] = {
-    # `kafka-reassign-partitions --throttle` sets these.
-    "Brokers do not replicate to each other, so no rate is exceeded.": {
-        "follower.replication.throttled.rate": (_LONG, str(_LONG_MAX)),
-        "leader.replication.throttled.rate": (_LONG, str(_LONG_MAX)),
-        "replica.alter.log.dirs.io.max.bytes.per.second": (_LONG, str(_LONG_MAX)),
-    },
+    "Brokers do not replicate to each other, so no rate is exceeded.": dict.fromkeys(
+        _THROTTLES, (_LONG, str(_LONG_MAX))
+    ),
     "One thread serves all requests.": {
         "background.threads": (_INT, "10"),
         "num.io.threads": (_INT, "8"),
@@ -425,6 +446,7 @@ def _without_effect(name: str, kind: ConfigType, default: str, reason: str) -> B
         maximum=sys.float_info.max if kind is _DOUBLE else None,
         at_start=lambda _: default,
         is_changeable=True,
+        is_dynamic_only=name in _THROTTLES,
     )
 
 

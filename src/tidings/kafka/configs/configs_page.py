@@ -4,6 +4,7 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, TOPIC_CONFIG_OF
+from tidings.kafka.configs.client_metrics import SUBSCRIPTION_CONFIGS
 from tidings.kafka.configs.group_configs import GROUP_CONFIGS
 from tidings.topics.config_type import Config, ConfigType, Treatment
 from tidings.topics.configs import TOPIC_CONFIGS
@@ -83,7 +84,13 @@ kafka-configs --bootstrap-server 127.0.0.1:9092 --alter --entity-type groups \\
 
 | config | default | meaning |
 |---|---|---|
-{groups}"""
+{groups}
+## Client metrics subscriptions
+
+`kafka-configs` and `kafka-client-metrics` can create, describe and delete subscriptions, with the
+configs {subscription_configs}. They have no effect, as on a Kafka broker
+without a telemetry plug-in: clients are not asked for their metrics.
+"""
 
 
 def page() -> str:
@@ -128,6 +135,7 @@ def page() -> str:
             (f"`{config.name}`", f"`{config.default}`", _sentence(config))
             for config in GROUP_CONFIGS.values()
         ),
+        subscription_configs=", ".join(f"`{name}`" for name in SUBSCRIPTION_CONFIGS),
         same_names=", ".join(f"`{name}`" for name, topic in defaults.items() if name == topic),
     )
 

@@ -5,22 +5,17 @@ settings.
 """
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import NamedTuple
-
-import msgspec
 
 from tidings.core.sharing import SharingRules
 from tidings.engine.log import Log
-from tidings.errors import Conflict
+from tidings.kafka.configs.config_documents import ConfigDocuments
 from tidings.kafka.settings import BrokerSettings
 from tidings.topics.config_type import Config, ConfigType, InvalidConfig, Treatment
 
 DOCUMENTS = "group-configs/"
 """The prefix of the documents' names. Each holds the configs of one group."""
-
-TRIES_MAX = 20
-"""The maximum number of attempts when the same group's configs change concurrently."""
 
 _SESSION = "consumer.session.timeout.ms"
 _HEARTBEAT = "consumer.heartbeat.interval.ms"
@@ -251,19 +246,12 @@ class GroupSettings(NamedTuple):
     share_may_renew: bool
 
 
-_encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(dict[str, str]).decode
-
-Plan = Callable[[Mapping[str, str]], Mapping[str, str | None]]
-"""Computes changes from a group's configs; None removes one."""
-
-
-class GroupConfigs:
+class GroupConfigs(ConfigDocuments):
     """The configs of all groups."""
 
     def __init__(self, log: Log, settings: BrokerSettings) -> None:
         """`settings` has the defaults."""
-        self._log = log
+        super().__init__(log, DOCUMENTS)
         self.defaults = defaults_of_groups(settings)
         self.share_sessions_max = settings.group_share_max_share_sessions
         self._maximums = {
@@ -271,11 +259,6 @@ class GroupConfigs:
             for name, bound in UPPER_BOUNDS.items()
         }
         self._default_settings = _settings_of(self.defaults)
-
-    def own(self, group_id: str) -> dict[str, str]:
-        """Return the configs that were set for a group."""
-        document = self._log.state.shared.by_name.get(DOCUMENTS + group_id)
-        return {} if document is None else _decode(document.content)
 
     def of(self, group_id: str) -> GroupSettings:
         """Return the effective settings of a group."""
@@ -296,31 +279,6 @@ class GroupConfigs:
                     f"a higher {UPPER_BOUNDS[name]}."
                 )
         return parsed
-
-    async def change(self, group_id: str, plan: Plan) -> None:
-        """Change a group's configs. `plan` computes the changes.
-
-        Raises:
-            InvalidConfig: `plan` raised it, or the configs contradict each other.
-            Conflict, Unavailable, Indeterminate: The change was not stored, or may not have been.
-        """
-        name = DOCUMENTS + group_id
-        for _ in range(TRIES_MAX):
-            document = self._log.state.shared.by_name.get(name)
-            merged = {**self.own(group_id), **plan(self.own(group_id))}
-            kept = {key: value for key, value in merged.items() if value is not None}
-            self.check(kept)
-            if kept == self.own(group_id):
-                return
-            try:
-                await self._log.save_documents(
-                    {name: _encode(kept) if kept else None},
-                    versions={name: document.version if document else 0},
-                )
-            except Conflict:
-                continue
-            return
-        raise Conflict(f"group {group_id} keeps changing: try again")
 
     def check(self, configs: Mapping[str, str]) -> None:
         """Check that configs do not contradict each other.

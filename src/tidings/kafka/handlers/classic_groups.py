@@ -47,14 +47,6 @@ from tidings.protocol.wire.schema import Entity
 
 _MILLISECOND = timedelta(milliseconds=1)
 
-KAFKA_PYTHON_DELAY_MS = 300
-"""The shortest initial rebalance delay for kafka-python.
-
-It joins about 100 ms before it requests the metadata of its topics. A leader without metadata
-assigns nothing and joins again, and version 3.0 loses that second assignment if a poll times out
-meanwhile. Kafka's default delay of 3 seconds hides this.
-"""
-
 
 async def join_group(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
     """Wait until the member has joined the next generation."""
@@ -80,7 +72,9 @@ async def join_group(broker: Broker, context: Context, request: Entity) -> dict[
         ),
         must_know_id=context.api_version >= 4,
         can_skip_assignment=context.api_version >= 9,
-        initial_delay_ms_min=KAFKA_PYTHON_DELAY_MS if client_id.startswith("kafka-python") else 0,
+        initial_delay_ms_min=broker.early_joiners.initial_delay_ms(
+            context.client.host, context.client_id
+        ),
     )
     try:
         answer = await broker.coordinator.join(request.group_id, join)

@@ -1,6 +1,6 @@
 """ListConfigResources, v0 to v1: the resources with configs (KIP-1142).
 
-v0 lists only client metrics subscriptions; there are none.
+v0 lists only client metrics subscriptions.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -10,14 +10,12 @@ from kio.schema.errors import ErrorCode
 
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
-from tidings.kafka.configs.group_configs import DOCUMENTS
+from tidings.kafka.configs.client_metrics import subscriptions
 from tidings.kafka.handlers.configs import Resource
 from tidings.kafka.handlers.refusal import Refused, check_right, error_fields
 from tidings.kafka.security.rights import DESCRIBE_CLUSTER_CONFIGS
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
-
-_CLIENT_METRICS = 16
 
 
 def _topics(broker: Broker) -> Iterable[str]:
@@ -28,17 +26,12 @@ def _brokers(broker: Broker) -> Iterable[str]:
     return map(str, broker.brokers.node_ids)
 
 
-def _groups(broker: Broker) -> Iterable[str]:
-    shared = broker.log.state.shared.by_name
-    return sorted(name.removeprefix(DOCUMENTS) for name in shared if name.startswith(DOCUMENTS))
-
-
 _NAMES: dict[int, Callable[[Broker], Iterable[str]]] = {
     Resource.TOPIC: _topics,
     Resource.BROKER: _brokers,
     Resource.BROKER_LOGGER: _brokers,
-    _CLIENT_METRICS: lambda _: (),
-    Resource.GROUP: _groups,
+    Resource.CLIENT_METRICS: lambda broker: subscriptions(broker.log).names(),
+    Resource.GROUP: lambda broker: broker.group_configs.names(),
 }
 
 
@@ -46,7 +39,7 @@ async def list_config_resources(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
     """Return the names of all resources of the requested types, or of all types."""
-    types: Sequence[int] = field(request, "resource_types", default=(_CLIENT_METRICS,))
+    types: Sequence[int] = field(request, "resource_types", default=(Resource.CLIENT_METRICS,))
     types = types or list(_NAMES)
     if not _NAMES.keys() >= set(types):
         return {"error_code": ErrorCode.unsupported_version, "config_resources": []}

@@ -1,7 +1,8 @@
 """DescribeConfigs v0 to v4, IncrementalAlterConfigs v0 to v1, AlterConfigs v0 to v2.
 
-Topics, groups and brokers have configs. Most broker configs are static and read-only.
-`tidings.kafka.configs.cluster_configs` has the dynamic ones, which apply to the whole cluster.
+Topics, groups, client metrics subscriptions and brokers have configs. Most broker configs are
+static and read-only. `tidings.kafka.configs.cluster_configs` has the dynamic ones, which apply to
+the whole cluster.
 
 DescribeConfigs
     v1  the source of a value instead of `is_default`, and synonyms: all of its sources (KIP-226)
@@ -28,6 +29,11 @@ from tidings.kafka.configs.broker_configs import (
     topic_defaults,
 )
 from tidings.kafka.configs.broker_loggers import change_levels, check_levels, logger_levels
+from tidings.kafka.configs.client_metrics import (
+    SUBSCRIPTION_CONFIGS,
+    parse_subscription_configs,
+    subscriptions,
+)
 from tidings.kafka.configs.cluster_configs import parse_cluster_configs
 from tidings.kafka.configs.group_configs import GROUP_CONFIGS
 from tidings.kafka.handlers.refusal import REFUSALS, Refused, check_right, error_fields, repeated
@@ -64,6 +70,7 @@ class Resource(IntEnum):
     TOPIC = 2
     BROKER = 4
     BROKER_LOGGER = 8
+    CLIENT_METRICS = 16
     GROUP = 32
 
 
@@ -71,12 +78,14 @@ _RIGHTS_TO_DESCRIBE: dict[int, Right] = {
     Resource.TOPIC: DESCRIBE_TOPIC_CONFIGS,
     Resource.BROKER: DESCRIBE_CLUSTER_CONFIGS,
     Resource.BROKER_LOGGER: DESCRIBE_CLUSTER_CONFIGS,
+    Resource.CLIENT_METRICS: DESCRIBE_CLUSTER_CONFIGS,
     Resource.GROUP: DESCRIBE_GROUP_CONFIGS,
 }
 _RIGHTS_TO_ALTER: dict[int, Right] = {
     Resource.TOPIC: ALTER_TOPIC_CONFIGS,
     Resource.BROKER: ALTER_CLUSTER_CONFIGS,
     Resource.BROKER_LOGGER: ALTER_CLUSTER_CONFIGS,
+    Resource.CLIENT_METRICS: ALTER_CLUSTER_CONFIGS,
     Resource.GROUP: ALTER_GROUP_CONFIGS,
 }
 
@@ -90,6 +99,7 @@ class _Source(IntEnum):
     BROKER_START = 4
     DEFAULT = 5
     LOGGER = 6
+    CLIENT_METRICS = 7
     GROUP = 8
 
 
@@ -208,12 +218,15 @@ def _configs_of(
             return [
                 _broker_config(config, start, changed.get(config.name))
                 for config in BROKER_CONFIGS.values()
+                if config.name in changed or not config.is_dynamic_only
             ]
         case Resource.BROKER_LOGGER:
             _check_broker(broker, name)
             return [_described_logger(*pair) for pair in logger_levels().items()]
+        case Resource.CLIENT_METRICS:
+            return _describe_subscription(broker, _required_name(wanted, "subscription"))
         case Resource.GROUP:
-            return _describe_group(broker, _group_id(wanted))
+            return _describe_group(broker, _required_name(wanted, "group"))
         case other:
             raise _unknown_resource(other)
 
@@ -238,32 +251,29 @@ def _check_right(context: Context, rights: Mapping[int, Right], wanted: Entity) 
         check_right(context, right, CLUSTER_NAME if of_cluster else wanted.resource_name)
 
 
-def _group_id(wanted: Entity) -> str:
-    """Return the name of the group, which need not exist yet."""
+def _required_name(wanted: Entity, kind: str) -> str:
+    """Return the name of a group or subscription, which need not exist yet."""
     if not wanted.resource_name:
-        raise Refused(ErrorCode.invalid_request, "a group name is required")
+        raise Refused(ErrorCode.invalid_request, f"a {kind} name is required")
     return str(wanted.resource_name)
 
 
-def _describe_group(broker: Broker, group_id: str) -> list[Values]:
+def _describe_group(broker: Broker, group_id: str) -> Iterator[Values]:
     own = broker.group_configs.own(group_id)
-    at_start = broker.group_configs.defaults
-    return [
-        _described(
-            config,
-            [
-                _Value(config.name, own.get(config.name), _Source.GROUP),
-                _Value(
-                    config.broker_name,
-                    at_start[config.name],
-                    _Source.DEFAULT
-                    if at_start[config.name] == config.default
-                    else _Source.BROKER_START,
-                ),
-            ],
-        )
-        for config in GROUP_CONFIGS.values()
-    ]
+    for name, config in GROUP_CONFIGS.items():
+        values = [_Value(name, own.get(name), _Source.GROUP)]
+        if (default := broker.group_configs.defaults[name]) != config.default:
+            values.append(_Value(config.broker_name, default, _Source.BROKER_START))
+        elif name not in own:
+            values.append(_Value(name, default, _Source.DEFAULT))
+        yield _described(config, values)
+
+
+def _describe_subscription(broker: Broker, subscription: str) -> Iterator[Values]:
+    own = subscriptions(broker.log).own(subscription)
+    for name, config in SUBSCRIPTION_CONFIGS.items():
+        default = _Value(None, config.default, _Source.DEFAULT)
+        yield _described(config, [_Value(name, own.get(name), _Source.CLIENT_METRICS), default])
 
 
 def _topic(broker: Broker, name: str) -> Topic:
@@ -286,8 +296,8 @@ def _check_broker(broker: Broker, name: str) -> None:
 def _unknown_resource(resource_type: int) -> Refused:
     return Refused(
         ErrorCode.invalid_request,
-        "topics (2), brokers (4), their loggers (8) and groups (32) have configs, not type "
-        f"{resource_type}",
+        f"unknown resource type {resource_type}; use 2 (topic), 4 (broker), 8 (broker logger), "
+        "16 (client metrics) or 32 (group)",
     )
 
 
@@ -403,6 +413,8 @@ async def _alter_all(broker: Broker, context: Context, request: Entity, plan: _P
                 await _alter_cluster(broker, wanted, plan, validate_only=request.validate_only)
             case Resource.BROKER_LOGGER:
                 _alter_loggers(broker, wanted, plan, validate_only=request.validate_only)
+            case Resource.CLIENT_METRICS:
+                await _alter_subscription(broker, wanted, plan, validate_only=request.validate_only)
             case Resource.GROUP:
                 await _alter_group(broker, wanted, plan, validate_only=request.validate_only)
             case other:
@@ -473,13 +485,26 @@ async def _alter_cluster(
 async def _alter_group(broker: Broker, wanted: Entity, plan: _Plan, *, validate_only: bool) -> None:
     """Change the configs of a group."""
     table = _Table(GROUP_CONFIGS, broker.group_configs.parse)
-    group_id, configs = _group_id(wanted), broker.group_configs
-    if validate_only:
-        own = configs.own(group_id)
-        merged = {**own, **plan(table, own, wanted.configs)}
-        configs.check({name: value for name, value in merged.items() if value is not None})
-    else:
-        await configs.change(group_id, lambda present: plan(table, present, wanted.configs))
+    await broker.group_configs.change(
+        _required_name(wanted, "group"),
+        lambda present: plan(table, present, wanted.configs),
+        validate_only=validate_only,
+    )
+
+
+async def _alter_subscription(
+    broker: Broker, wanted: Entity, plan: _Plan, *, validate_only: bool
+) -> None:
+    """Change the configs of a client metrics subscription."""
+    table = _Table(SUBSCRIPTION_CONFIGS, parse_subscription_configs)
+    try:
+        await subscriptions(broker.log).change(
+            _required_name(wanted, "subscription"),
+            lambda present: plan(table, present, wanted.configs),
+            validate_only=validate_only,
+        )
+    except InvalidConfig as error:
+        raise Refused(ErrorCode.invalid_request, str(error)) from error
 
 
 def topic_table(broker: Broker) -> _Table:

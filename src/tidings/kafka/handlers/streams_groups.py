@@ -1,10 +1,13 @@
-"""StreamsGroupHeartbeat v0, StreamsGroupDescribe v0: Kafka Streams groups (KIP-1071).
+"""StreamsGroupHeartbeat and StreamsGroupDescribe, v0 to v1: Kafka Streams groups (KIP-1071).
 
 `tidings.core.membership.streams_group` has the rules; this module maps the fields. The broker
 creates the internal topics of an application before it responds, so that members get tasks at once.
 
 As in Kafka 4.2, there are no static members, regular-expression sources or warm-up tasks, and
 the topology of a group cannot change.
+
+v1 names the assignor (KIP-1357), and can carry topology descriptions (KIP-1331). Like a Kafka
+broker without a plug-in for them, this one never requests a description, and so has none to return.
 """
 
 import dataclasses
@@ -46,10 +49,16 @@ from tidings.kafka.handlers.streams_topology import (
 )
 from tidings.kafka.handlers.topics import create_internal_topics
 from tidings.kafka.security.rights import DESCRIBE_GROUP, DESCRIBE_TOPIC, READ_GROUP
+from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
 
 _MILLISECOND = timedelta(milliseconds=1)
+
+ASSIGNOR_NAME = "sticky"
+"""Kafka's name for the strategy of `tidings.core.membership.task_assignor`."""
+
+_DESCRIPTION_NOT_REQUESTED, _DESCRIPTION_NOT_STORED = 0, 1
 
 Values = dict[str, Any]
 
@@ -231,7 +240,12 @@ def _by_topic(names: Iterable[TopicPartition]) -> list[Values]:
 
 async def streams_group_describe(broker: Broker, context: Context, request: Entity) -> Values:
     """Describe streams groups with their topologies and members."""
-    described = (await _describe(broker, context, group_id) for group_id in request.group_ids)
+    is_requested = field(request, "include_topology_description", default=False)
+    status = _DESCRIPTION_NOT_STORED if is_requested else _DESCRIPTION_NOT_REQUESTED
+    described = (
+        await _describe(broker, context, group_id) | {"topology_description_status": status}
+        for group_id in request.group_ids
+    )
     return {"groups": with_operations(context, request, described)}
 
 
@@ -252,6 +266,7 @@ async def _describe(broker: Broker, context: Context, group_id: str) -> Values:
         "group_epoch": document.epoch,
         "assignment_epoch": document.target_epoch,
         "topology": topology_response(topology, fit(topology, broker.log.state.topics)),
+        "assignor_name": ASSIGNOR_NAME,
         "members": [_member(topology, member) for member in document.members],
     }
 

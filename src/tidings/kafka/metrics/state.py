@@ -29,6 +29,12 @@ def families(broker: Broker, connections: Connections) -> Iterator[Family]:
     )
     if connections.guests is not None:
         yield from _guests(connections.guests)
+    yield Family(
+        "tidings_throttled_total",
+        "counter",
+        "Requests and connections that exceeded a quota.",
+        [Sample(count, {"quota": quota.value}) for quota, count in broker.quotas.throttled.items()],
+    )
     yield from _journal(broker)
     yield from _partitions(broker)
     yield from _groups(broker)
@@ -48,6 +54,12 @@ def _guests(guests: Guests) -> Iterator[Family]:
         "counter",
         "Clients whose handshake or login failed.",
         [Sample(guests.turned_away)],
+    )
+    yield Family(
+        "tidings_logins_total",
+        "counter",
+        "SASL logins, including reauthentications.",
+        [Sample(count, {"outcome": outcome}) for outcome, count in guests.logins.items()],
     )
     if guests.certificate_expires_s is not None:
         yield _gauge(

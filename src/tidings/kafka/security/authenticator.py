@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Sequence
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple
@@ -26,6 +27,9 @@ RENEWAL_INTERVAL_S = 1.0
 
 RETRY_PAUSE_S = 1.0
 """The pause before retrying to store the initial users."""
+
+LOGIN_OUTCOMES = SUCCEEDED, FAILED, EXPIRED = "succeeded", "failed", "expired"
+"""A login has expired if the client sent a request too late without reauthenticating."""
 
 
 class Session(NamedTuple):
@@ -71,6 +75,8 @@ class Authenticator:
         self._has_first_users = asyncio.Event()
         self.mechanisms: Sequence[str] = settings.mechanisms
         """The names of the mechanisms that are offered."""
+        self.outcomes: Counter[str] = Counter()
+        """The number of logins, by one of `LOGIN_OUTCOMES`."""
         self._tokens = None if settings.tokens is None else _checker(settings.tokens, clock)
         if self._tokens is not None:
             self.mechanisms = (*settings.mechanisms, OAUTHBEARER)

@@ -10,7 +10,14 @@ from typing import Any, NamedTuple
 
 from kio.schema.errors import ErrorCode
 
-from tidings.kafka.security.authenticator import RENEWAL_INTERVAL_S, Authenticator, Session
+from tidings.kafka.security.authenticator import (
+    EXPIRED,
+    FAILED,
+    RENEWAL_INTERVAL_S,
+    SUCCEEDED,
+    Authenticator,
+    Session,
+)
 from tidings.protocol.login.exchange import Accepted, Exchange, LoginRefused
 from tidings.protocol.login.plain import PLAIN
 
@@ -46,8 +53,8 @@ class Login:
         known = self._authenticator.mechanisms
         if mechanism not in known:
             code = ErrorCode.unsupported_sasl_mechanism
-            refusal = f"it requested the mechanism {mechanism[:100]!r}; enabled are "
-            f"{', '.join(known)}"
+            enabled = ", ".join(known)
+            refusal = f"it requested the mechanism {mechanism[:100]!r}; enabled are {enabled}"
             return Reply({"error_code": code, "mechanisms": known}, refusal)
         now_s = asyncio.get_running_loop().time()
         if self.session is not None and now_s < self.session.began_s + RENEWAL_INTERVAL_S:
@@ -68,15 +75,22 @@ class Login:
             answer = await self._authenticator.take(exchange, message)
         except LoginRefused:
             self._exchange = None
+            self._authenticator.outcomes[FAILED] += 1
             raise
         if not isinstance(answer, Accepted):
             return answer
         self._exchange = None
         former = self.session
         if former is not None and (self._mechanism, answer.user) != former[:2]:
+            self._authenticator.outcomes[FAILED] += 1
             raise LoginRefused(f"it was {former.user[:100]!r} before, by {former.mechanism}")
         self.session = self._authenticator.session(self._mechanism, answer)
+        self._authenticator.outcomes[SUCCEEDED] += 1
         return answer.message
+
+    def count_expiry(self) -> None:
+        """Record that the connection is closed because its session has expired."""
+        self._authenticator.outcomes[EXPIRED] += 1
 
     async def authenticate(self, message: bytes) -> Reply:
         """Handle SaslAuthenticate from a client that has chosen a mechanism."""

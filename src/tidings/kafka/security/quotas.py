@@ -59,7 +59,9 @@ class Quotas:
         self._version = -1
         self._limits = Limits({})
         # Least recently used first.
-        self._purses: dict[tuple[Limit, Owner], TokenBucket] = {}
+        self._buckets: dict[tuple[Limit, Owner], TokenBucket] = {}
+        self.throttled = dict.fromkeys(Limit, 0)
+        """The number of requests and connections that have exceeded a quota, by its type."""
 
     @property
     def limits(self) -> Limits:
@@ -85,25 +87,30 @@ class Quotas:
         (user, client_id), per_s = quota
         # A client may send any id.
         owner = user, client_id and client_id[:CLIENT_ID_MAX]
-        return self._purse(limit, owner).spend(self._now_s(), amount, per_s)
+        return self._charge(limit, owner, amount, per_s)
 
     def connect(self, host: str) -> float:
         """Record a new connection, and return its throttle time in seconds."""
         per_s = self.limits.of_host(host)
         if per_s is None:
             return 0.0
-        purse = self._purse(Limit.CONNECTIONS, (host, None))
-        return purse.spend(self._now_s(), 1, per_s)
+        return self._charge(Limit.CONNECTIONS, (host, None), 1, per_s)
 
     def fetched_bytes_max(self, client: Client, client_id: str | None) -> float:
         """Return the largest Fetch response that keeps the resulting throttle time bounded."""
         quota = self.limits.find(Limit.FETCHED_BYTES, client.user, client_id or "")
         return math.inf if quota is None else quota[1] * WINDOW_S
 
-    def _purse(self, limit: Limit, owner: Owner) -> TokenBucket:
+    def _charge(self, limit: Limit, owner: Owner, amount: float, per_s: float) -> float:
+        delay_s = self._bucket(limit, owner).spend(self._now_s(), amount, per_s)
+        if amount and delay_s:
+            self.throttled[limit] += 1
+        return delay_s
+
+    def _bucket(self, limit: Limit, owner: Owner) -> TokenBucket:
         key = (limit, owner)
-        purse = self._purses.pop(key, None) or TokenBucket()
-        if len(self._purses) >= BUCKETS_MAX:
-            del self._purses[next(iter(self._purses))]
-        self._purses[key] = purse
-        return purse
+        bucket = self._buckets.pop(key, None) or TokenBucket()
+        if len(self._buckets) >= BUCKETS_MAX:
+            del self._buckets[next(iter(self._buckets))]
+        self._buckets[key] = bucket
+        return bucket

@@ -9,7 +9,7 @@ every client has sent half a request. A favoured client that takes too long is d
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from tidings.kafka.server.produce_rounds import ProduceRounds
@@ -70,6 +70,10 @@ class Guests(Protocol):
     @property
     def turned_away(self) -> int:
         """The number of rejected clients since startup."""
+
+    @property
+    def logins(self) -> Mapping[str, int]:
+        """The number of SASL logins since startup, by outcome."""
 
     @property
     def certificate_expires_s(self) -> float | None:
@@ -195,8 +199,9 @@ class Connections:
 
     @property
     def answer_bytes_max(self) -> int:
-        """The recommended maximum response size: a quarter of the free memory."""
-        return max(0, self._settings.memory_bytes_max - self._held_bytes) // 4
+        """The recommended maximum response size: a quarter of the free memory, up to a limit."""
+        free_bytes = max(0, self._settings.memory_bytes_max - self._held_bytes)
+        return min(free_bytes // 4, self._settings.fetch_bytes_max)
 
     async def sweep(self) -> None:
         """Close idle and stalled connections, until cancelled."""

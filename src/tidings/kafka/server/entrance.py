@@ -9,13 +9,13 @@ import asyncio
 import logging
 import socket
 import ssl
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import Any
 
 from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
-from tidings.kafka.security.authenticator import Authenticator
+from tidings.kafka.security.authenticator import LOGIN_OUTCOMES, Authenticator
 from tidings.kafka.security.certificate_names import distinguished_name
 from tidings.kafka.security.login import Login
 from tidings.kafka.server.authentication import LOGIN_BYTES_MAX, log_in
@@ -113,6 +113,15 @@ class Entrance:
     def turned_away(self) -> int:
         """See `Guests`."""
         return self.complaints.count
+
+    @property
+    def logins(self) -> Mapping[str, int]:
+        """See `Guests`."""
+        authenticators = self._authenticators.values()
+        return {
+            outcome: sum(authenticator.outcomes[outcome] for authenticator in authenticators)
+            for outcome in LOGIN_OUTCOMES
+        }
 
     @property
     def certificate_expires_s(self) -> float | None:

@@ -3,6 +3,7 @@
 - `fetch_sessions` tracks the partitions of incremental Fetch requests.
 - `encoded_topics` caches the encoded topics of Metadata responses.
 - `assignments` holds the partition assignments that an operator chose.
+- `early_joiners` recognizes clients that need an initial rebalance delay.
 - `large_responses` bounds the memory of responses that are being built.
 - `deadlines` times out requests.
 - `refusals` limits how often rejected requests are logged.

@@ -14,12 +14,15 @@ from typing import Any, NamedTuple
 
 _PYTHON_TYPES: Mapping[str, Any] = {
     "bool": bool,
+    "int8": int,
     "int32": int,
     "int64": int,
     "string": str | None,
     "uuid": uuid.UUID | None,
 }
 """The annotation of an added field, by Kafka's type. All added strings are nullable."""
+
+_OPERATIONS = "authorized_operations"
 
 
 class Remove(NamedTuple):
@@ -33,8 +36,8 @@ class Add(NamedTuple):
     """A field that only the derived version has."""
 
     path: str
-    kind: str
-    """Kafka's name of its type."""
+    kind: str | type
+    """Kafka's name of its type, or the class of a nullable structure."""
     default: object
     """Its value if a response leaves it out. The empty tuple makes the field an array."""
     after: str
@@ -47,6 +50,13 @@ class Derivation(NamedTuple):
     base_version: int
     request: Sequence[Add | Remove] = ()
     response: Sequence[Add | Remove] = ()
+
+
+@dataclasses.dataclass(frozen=True)
+class TopologyDescription:
+    """A structure whose fields are omitted, because the broker always sends null (KIP-1331)."""
+
+    __flexible__ = True
 
 
 DERIVATIONS: Mapping[tuple[str, int], Derivation] = {
@@ -109,6 +119,30 @@ DERIVATIONS: Mapping[tuple[str, int], Derivation] = {
     ("delete_groups", 3): Derivation(
         2, response=[Add("results.error_message", "string", None, after="error_code")]
     ),
+    ("streams_group_heartbeat", 1): Derivation(
+        0,
+        response=[
+            Remove("acceptable_recovery_lag"),
+            Add("acceptable_recovery_lag", "int64", -1, after="task_offset_interval"),
+            Add("topology_description_required", "bool", default=False, after="warmup_tasks"),
+        ],
+    ),
+    ("streams_group_describe", 1): Derivation(
+        0,
+        request=[
+            Add(
+                "include_topology_description",
+                "bool",
+                default=False,
+                after="include_authorized_operations",
+            )
+        ],
+        response=[
+            Add("groups.topology_description", TopologyDescription, None, after=_OPERATIONS),
+            Add("groups.topology_description_status", "int8", 0, after=_OPERATIONS),
+            Add("groups.assignor_name", "string", None, after=_OPERATIONS),
+        ],
+    ),
 }
 """By kio's name of the API, and the version."""
 
@@ -149,6 +183,8 @@ def _inherited(
 
 
 def _added(change: Add) -> tuple[str, Any, Any]:
+    if isinstance(change.kind, type):
+        return change.path, change.kind | None, dataclasses.field(default=change.default)
     annotation = _PYTHON_TYPES[change.kind]
     if change.default == ():
         annotation = types.GenericAlias(tuple, (annotation, ...))

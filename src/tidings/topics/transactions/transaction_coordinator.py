@@ -46,7 +46,7 @@ TRIES_MAX = 3
 """The maximum number of attempts when the journal is ahead of this node's state."""
 
 CHECK_INTERVAL_S = 1.0
-"""The interval between checks for timed-out transactions."""
+"""The default interval between checks for timed-out transactions."""
 
 FORGET_INTERVAL_S = 3600.0
 """The interval between checks for unused transactional ids."""
@@ -82,12 +82,14 @@ class TransactionCoordinator:
         clock: Clock,
         *,
         id_expiration_ms: int = ID_EXPIRATION_MS,
+        check_interval_s: float = CHECK_INTERVAL_S,
         is_own: Callable[[str], bool] = lambda _: True,
     ) -> None:
         """Coordinate the transactional ids for which `is_own` is true; by default all."""
         self._log = log
         self._clock = clock
         self._id_expiration_ms = id_expiration_ms
+        self._check_interval_s = check_interval_s
         self._is_own = is_own
         self._time_outs = TransactionTimeouts()
 
@@ -316,7 +318,7 @@ class TransactionCoordinator:
             if loop.time() >= forget_s:
                 await self.forget_idle()
                 forget_s = loop.time() + FORGET_INTERVAL_S
-            await asyncio.sleep(CHECK_INTERVAL_S)
+            await asyncio.sleep(self._check_interval_s)
 
     async def abort_overdue(self) -> None:
         """Abort timed-out transactions. Failures are retried in the next round."""
