@@ -67,6 +67,7 @@ def settings_of(specification) -> dict[str, str]:
     settings = {
         "node_id": properties["node.id"],
         "port": "0",
+        "metrics_port": str(specification["metrics_port"]),
         "listen": ",".join(
             "{name}={protocol}://127.0.0.1:{port}".format(**listener) for listener in listeners
         ),

@@ -54,6 +54,7 @@ public final class BrokerProcess {
     final Cluster cluster;
     final KafkaConfig config;
     final List<Endpoint> listeners = new ArrayList<>();
+    final int metricsPort = nextPort();
     private Socket launcher;
     private BufferedReader output;
     private volatile ProcessHandle process;
@@ -156,6 +157,7 @@ public final class BrokerProcess {
         return Map.of(
                 "cluster", cluster.id,
                 "broker_count", cluster.size(),
+                "metrics_port", metricsPort,
                 "properties", properties,
                 "listeners", listeners.stream().map(this::specification).toList(),
                 "users", jaasUsers());

@@ -12,12 +12,14 @@ import kafka.network.SocketServer;
 import kafka.server.metadata.KRaftMetadataCache;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.internals.Plugin;
+import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.coordinator.group.GroupCoordinator;
 import org.apache.kafka.image.loader.MetadataLoader;
 import org.apache.kafka.metadata.BrokerState;
 import org.apache.kafka.server.authorizer.Authorizer;
 import scala.Option;
+import tidings.BrokerMetrics;
 import tidings.BrokerProcess;
 import tidings.BrokerView;
 import tidings.Cluster;
@@ -29,6 +31,7 @@ public class BrokerServer implements KafkaBroker {
     private final KafkaConfig config;
     private final BrokerProcess process;
     private final BrokerView view;
+    private final BrokerMetrics metrics;
 
     public BrokerServer(SharedServer shared) {
         this.shared = shared;
@@ -38,6 +41,7 @@ public class BrokerServer implements KafkaBroker {
         config = new KafkaConfig(properties, false);
         process = Cluster.of(shared).addBroker(config());
         view = new BrokerView(process);
+        metrics = new BrokerMetrics(process);
         // Tests wait here for a broker to catch up, which Tidings does before any Metadata response.
         shared.loader_$eq(stub(MetadataLoader.class, Map.of("lastAppliedOffset", call -> {
             view.metadata();
@@ -91,6 +95,10 @@ public class BrokerServer implements KafkaBroker {
         return RemoteAuthorizer.plugin(config(), () -> process);
     }
 
+    public Metrics metrics() {
+        return metrics.metrics();
+    }
+
     public SocketServer socketServer() {
         return stub(SocketServer.class, Map.of(
                 "boundPort", call -> boundPort(call.getArgument(0)),
@@ -103,6 +111,7 @@ public class BrokerServer implements KafkaBroker {
                 "clusterId", call -> clusterId(),
                 "metadataCache", call -> metadataCache(),
                 "authorizerPlugin", call -> authorizerPlugin(),
+                "quotas", call -> view.quotas(),
                 "isConsumerGroupProtocolEnabled", call -> true));
     }
 
@@ -130,6 +139,10 @@ public class BrokerServer implements KafkaBroker {
         return stub(LogManager.class, Map.of(
                 "getLog", call -> view.log(call.getArgument(0)),
                 "getLog$default$2", call -> false,
+                "getOrCreateLog", call -> view.log(call.getArgument(0)).get(),
+                "getOrCreateLog$default$2", call -> false,
+                "getOrCreateLog$default$3", call -> false,
+                "getOrCreateLog$default$5", call -> Option.empty(),
                 "liveLogDirs", call -> scala.collection.immutable.Nil$.MODULE$));
     }
 }

@@ -4,29 +4,25 @@ import static tidings.Stubs.stub;
 
 import java.util.Collections;
 import java.util.HashMap;
-import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.stream.Collectors;
 import kafka.cluster.Partition;
+import kafka.server.ClientRequestQuotaManager;
+import kafka.server.QuotaFactory.QuotaManagers;
 import kafka.server.metadata.KRaftMetadataCache;
 import org.apache.kafka.common.DirectoryId;
-import org.apache.kafka.common.IsolationLevel;
 import org.apache.kafka.common.TopicPartition;
-import org.apache.kafka.common.config.ConfigResource;
-import org.apache.kafka.common.message.DescribeConfigsRequestData;
-import org.apache.kafka.common.message.DescribeConfigsRequestData.DescribeConfigsResource;
-import org.apache.kafka.common.message.ListOffsetsRequestData.ListOffsetsPartition;
-import org.apache.kafka.common.message.ListOffsetsRequestData.ListOffsetsTopic;
 import org.apache.kafka.common.message.MetadataResponseData;
 import org.apache.kafka.common.metadata.FeatureLevelRecord;
 import org.apache.kafka.common.metadata.PartitionRecord;
 import org.apache.kafka.common.metadata.RegisterBrokerRecord;
 import org.apache.kafka.common.metadata.TopicRecord;
-import org.apache.kafka.common.requests.DescribeConfigsRequest;
-import org.apache.kafka.common.requests.DescribeConfigsResponse;
-import org.apache.kafka.common.requests.ListOffsetsRequest;
-import org.apache.kafka.common.requests.ListOffsetsResponse;
+import org.apache.kafka.common.metrics.Quota;
+import org.apache.kafka.common.quota.ClientQuotaFilter;
+import org.apache.kafka.common.requests.DescribeClientQuotasRequest;
+import org.apache.kafka.common.requests.DescribeClientQuotasResponse;
 import org.apache.kafka.common.requests.MetadataRequest;
 import org.apache.kafka.common.requests.MetadataResponse;
 import org.apache.kafka.image.MetadataDelta;
@@ -35,7 +31,7 @@ import org.apache.kafka.image.MetadataProvenance;
 import org.apache.kafka.metadata.LeaderAndIsr;
 import org.apache.kafka.server.common.KRaftVersion;
 import org.apache.kafka.server.common.MetadataVersion;
-import org.apache.kafka.storage.internals.log.LogConfig;
+import org.apache.kafka.server.quota.ClientQuotaManager;
 import org.apache.kafka.storage.internals.log.UnifiedLog;
 import scala.Option;
 
@@ -101,28 +97,26 @@ public final class BrokerView {
 
     public Option<UnifiedLog> log(TopicPartition name) {
         if (partition(name).isEmpty()) return Option.empty();
-        return Option.apply(stub(UnifiedLog.class, Map.of(
-                "logStartOffset", call -> offset(name, ListOffsetsRequest.EARLIEST_TIMESTAMP),
-                "logEndOffset", call -> offset(name, ListOffsetsRequest.LATEST_TIMESTAMP),
-                "highWatermark", call -> offset(name, ListOffsetsRequest.LATEST_TIMESTAMP),
-                "config", call -> topicConfig(name.topic()))));
+        return Option.apply(new PartitionView(broker, name, metadata().topics().find(name.topic()).topicId()).log());
     }
 
-    private long offset(TopicPartition name, long timestamp) {
-        ListOffsetsTopic topic = new ListOffsetsTopic().setName(name.topic());
-        topic.partitions().add(new ListOffsetsPartition().setPartitionIndex(name.partition()).setTimestamp(timestamp));
-        ListOffsetsResponse response = broker.send(ListOffsetsRequest.Builder
-                .forConsumer(false, IsolationLevel.READ_UNCOMMITTED).setTargetTimes(List.of(topic)).build());
-        return response.topics().get(0).partitions().get(0).offset();
+    /** The quotas of client ids: their own, or else the default. */
+    public QuotaManagers quotas() {
+        return new QuotaManagers(
+                quota(ClientQuotaManager.class, "consumer_byte_rate"),
+                quota(ClientQuotaManager.class, "producer_byte_rate"),
+                quota(ClientRequestQuotaManager.class, "request_percentage"),
+                null, null, null, null, Optional.empty());
     }
 
-    private LogConfig topicConfig(String topic) {
-        DescribeConfigsRequestData request = new DescribeConfigsRequestData();
-        request.resources().add(new DescribeConfigsResource()
-                .setResourceType(ConfigResource.Type.TOPIC.id()).setResourceName(topic).setConfigurationKeys(null));
-        DescribeConfigsResponse response = broker.send(new DescribeConfigsRequest.Builder(request).build());
-        Map<String, String> values = new HashMap<>();
-        response.data().results().get(0).configs().forEach(config -> values.put(config.name(), config.value()));
-        return new LogConfig(values);
+    private <T> T quota(Class<T> manager, String key) {
+        return stub(manager, Map.of("quota", call -> {
+            DescribeClientQuotasResponse response = broker.send(new DescribeClientQuotasRequest.Builder(ClientQuotaFilter.all()).build());
+            Map<String, Double> byClientId = new HashMap<>();
+            response.data().entries().forEach(entry -> entry.values().stream()
+                    .filter(value -> value.key().equals(key))
+                    .forEach(value -> byClientId.put(entry.entity().get(0).entityName(), value.value())));
+            return Quota.upperBound(byClientId.getOrDefault(call.<String>getArgument(1), byClientId.get(null)));
+        }));
     }
 }

@@ -4,6 +4,7 @@ import java.time.Duration;
 import kafka.log.LogManager;
 import kafka.network.SocketServer;
 import org.apache.kafka.common.internals.Plugin;
+import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.coordinator.group.GroupCoordinator;
 import org.apache.kafka.metadata.BrokerState;
@@ -37,6 +38,8 @@ public interface KafkaBroker {
     MetadataCache metadataCache();
 
     Option<Plugin<Authorizer>> authorizerPlugin();
+
+    Metrics metrics();
 
     SocketServer socketServer();
 
