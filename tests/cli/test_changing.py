@@ -129,13 +129,21 @@ def test_offset_file_is_read_as_spreadsheets_save_it(run: Run, kafka: RunningBro
     assert committed(run) == [7, 3]
 
 
-def test_group_is_created_only_on_request(run: Run, kafka: RunningBroker) -> None:
+def test_misspelled_group_is_created_only_on_request(run: Run, kafka: RunningBroker) -> None:
     commit(kafka, 5, 2)
     command = ["groups", "reset", "raeders", "--topic", "news", "--to", "earliest", "--yes"]
     assert "Did you mean readers?" in run(*command, status=1).stderr
     assert "raeders" not in run("groups", "list").stdout
     run(*command, "--create")
     assert committed(run, "raeders") == [0, 0]
+
+
+@pytest.mark.parametrize("group", ["billing", "readers-v2", "readers2"])
+def test_offsets_can_be_set_before_a_group_exists(run, kafka, group) -> None:
+    commit(kafka, 5, 2)
+    result = run("groups", "reset", group, "--topic", "news", "--to", "latest", "--yes")
+    assert f"group {group} does not exist" in result.stderr
+    assert committed(run, group) == [10, 4]
 
 
 def test_epoch_seconds_are_not_taken_for_an_offset(run: Run, kafka: RunningBroker) -> None:

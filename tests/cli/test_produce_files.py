@@ -73,6 +73,31 @@ def test_rows_become_records_with_a_key_field(run, kafka, write) -> None:
     assert stored(kafka, "piped") == expected
 
 
+@pytest.mark.parametrize("name", ["events.json", "events.jsonl"])
+@pytest.mark.parametrize("lines", [['{"a": 1}'], ['{"a": 1}', '{"b": 2.0}'], ["[1, 2]", "[3]"]])
+def test_json_lines_are_sent_unchanged_with_a_constant_key(run, kafka, write, name, lines) -> None:
+    file = write(name, "\n".join(lines) + "\n")
+    result = run("produce", "orders", "--file", file, "--key", "tenant-7")
+    assert "'tenant-7' is the key of every record" in result.stderr
+    assert stored(kafka) == [(b"tenant-7", line.encode()) for line in lines]
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        ["--key", "ordre_id"],
+        ["--key", "id"],
+        ["--key", "customer.idd"],
+        ["--key", "late"],
+        ["--key", "tenant-7", "--format", "jsonl"],
+    ],
+)
+def test_key_that_may_mean_a_field_is_never_a_constant(run, write, options) -> None:
+    file = write("orders.jsonl", '{"order_id": 1, "customer": {"id": 2}}\n{"late": 3}\n')
+    result = run("produce", "orders", "--file", file, *options, status=1)
+    assert "Nothing was sent: line 1: there is no field" in result.stderr
+
+
 def test_file_is_sent_whole_or_as_lines_on_request(run, kafka, write) -> None:
     file = write("orders.csv", "a\rb\n")
     run("produce", "orders", "--file", file, "--format", "whole", "--key", "k")

@@ -3,7 +3,7 @@
 import csv
 import io
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from difflib import get_close_matches
 from typing import BinaryIO, NamedTuple
@@ -33,6 +33,10 @@ _SAMPLE_LINES = 100
 _COLUMNS = ["topic", "partition", "offset"]
 _INTEGER = re.compile(r"[0-9]{1,19}")
 _SHIFT = re.compile(r"[+-][0-9]{1,18}")
+_VERSION_SUFFIX = re.compile(r"[-_.]?v?[0-9]+$")
+
+_TYPO_SIMILARITY = 0.75
+"""The `difflib` ratio from which a name counts as a typo: one wrong letter in four."""
 
 
 class Shift(NamedTuple):
@@ -94,7 +98,9 @@ def _target(context: click.Context, parameter: click.Parameter, text: str | None
     type=click.File("rb"),
     help="Read the offsets from a CSV file with topic,partition,offset, as --export prints it.",
 )
-@click.option("--create", is_flag=True, help="Create the group if it does not exist.")
+@click.option(
+    "--create", is_flag=True, help="Create the group even if its name resembles an existing one."
+)
 @click.option("--export", is_flag=True, help="Print the new offsets as CSV, and change nothing.")
 @click.option("--dry-run", is_flag=True, help="Show the changes without making them.")
 @click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
@@ -117,7 +123,8 @@ def reset(
 ) -> None:
     """Reset the committed offsets of GROUP. The group must have no active members.
 
-    The command shows the old and new offset of each partition, and asks for confirmation.
+    The command shows the old and new offset of each partition, and asks for confirmation. A group
+    that does not exist is created with a warning, unless its name looks like a typo.
     """
     if (target is None) == (file is None):
         raise click.UsageError("Specify either --to or --from-file.")
@@ -134,7 +141,7 @@ def reset(
     async def act(cluster: Cluster) -> None:
         described = await admin.describe_group(cluster, group)
         if described.state == "Dead" and not create:
-            raise await _unknown_group(cluster, group)
+            _check_new_group(group, await admin.groups(cluster))
         if described.members and not (export or dry_run):
             raise click.ClickException(
                 f"Cannot reset group {group} while it is active. Stop its members first: "
@@ -165,10 +172,19 @@ def reset(
     ask(broker, act)
 
 
-async def _unknown_group(cluster: Cluster, group: str) -> click.ClickException:
-    similar = get_close_matches(group, await admin.groups(cluster), 1)
-    hint = f" Did you mean {similar[0]}?" if similar else ""
-    return click.ClickException(f"Group {group} does not exist.{hint} Add --create to create it.")
+def _check_new_group(group: str, existing: Iterable[str]) -> None:
+    """Warn that a group does not exist, or fail if it looks like a typo of an existing one.
+
+    A name that differs only in a trailing number, such as `billing-v2`, is not a typo.
+    """
+    stem = _VERSION_SUFFIX.sub("", group)
+    others = {name.lower(): name for name in existing if _VERSION_SUFFIX.sub("", name) != stem}
+    if similar := get_close_matches(group.lower(), others, 1, _TYPO_SIMILARITY):
+        raise click.ClickException(
+            f"Group {group} does not exist. Did you mean {others[similar[0]]}? Add --create to "
+            "create it."
+        )
+    warn(f"group {group} does not exist. Setting its offsets creates it.")
 
 
 async def _offsets(

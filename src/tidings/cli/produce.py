@@ -19,7 +19,6 @@ from tidings.cli.produce_input import (
     WHOLE,
     Input,
     InputSettings,
-    format_of,
 )
 from tidings.cli.settings.values import InputFile, Value, Word
 from tidings.client.cluster import Cluster
@@ -234,9 +233,7 @@ def produce(
             encoders = Encoders(*(choice.encoder(schemas) for choice in choices))
         with ExitStack() as cleanup:
             try:
-                settings = InputSettings(
-                    chosen_format or format_of(source), key, key_separator, rows, encoders
-                )
+                settings = InputSettings(chosen_format, key, key_separator, rows, encoders)
                 records = Input(source, settings, cleanup)
                 survey = _survey(records)
                 loader = await destination.open(cluster, records, survey, compression)

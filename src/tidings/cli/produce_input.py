@@ -4,7 +4,7 @@ import os
 import shutil
 import stat
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import replace
 from typing import BinaryIO, NamedTuple, cast
@@ -13,9 +13,9 @@ from tidings.client.file_loader import Encoders, Outgoing, in_chunks, open_file,
 from tidings.client.record_lines import NULL, bytes_of, read_record
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import read_lines, split_line
-from tidings.inputs.rows.formats import ROW_FORMATS, check_no_csv_options, detect_format
+from tidings.inputs.rows.formats import ROW_FORMATS, check_no_csv_options, detect_format, open_rows
 from tidings.inputs.rows.json_rows import json_line
-from tidings.inputs.rows.model import RowOptions
+from tidings.inputs.rows.model import Row, RowOptions, resembles_field
 
 LINES, WHOLE = "lines", "whole"
 FORMATS = (LINES, *ROW_FORMATS, WHOLE)
@@ -33,7 +33,8 @@ _ParseLine = Callable[[int, bytes], Outgoing | None]
 class InputSettings(NamedTuple):
     """The options that determine how input becomes records."""
 
-    format: str
+    format: str | None
+    """None to detect it."""
     key: str | None
     """A field name for the row formats, and the key itself for the others."""
     key_separator: bytes | None
@@ -41,7 +42,7 @@ class InputSettings(NamedTuple):
     encoders: Encoders
 
 
-def format_of(source: BinaryIO) -> str:
+def _format_of(source: BinaryIO) -> str:
     """Detect the input format from the file name and magic bytes.
 
     Raises:
@@ -66,32 +67,49 @@ class Input:
         """
         self._source = source
         self._settings = settings
+        self._format = settings.format or _format_of(source)
+        self._key_field = settings.key
         self._encoders = settings.encoders
         self._start = source.tell() if _is_regular(source) else None
         self._rows = None
         self.blank_lines = 0
-        if settings.format != "csv":
+        self.notes: list[str] = []
+        """Messages that tell the user how the input was interpreted."""
+        if self._format != "csv":
             check_no_csv_options(settings.rows)
-        if settings.format in (LINES, RECORDS, "jsonl"):
-            return
+        if self._format not in (LINES, RECORDS, "jsonl"):
+            self._open_file(cleanup)
+        if settings.format is None and self._format in ("json", "jsonl"):
+            self._detect_constant_key()
+
+    def _open_file(self, cleanup: ExitStack) -> None:
+        source = self._source
         if self._start != 0:
             self._source = cast("BinaryIO", cleanup.enter_context(tempfile.TemporaryFile()))  # noqa: SIM115
             shutil.copyfileobj(source, self._source)
             self._start = 0
-        if settings.format != WHOLE:
-            value = self._encoders.value
-            options = replace(settings.rows, schema_types=value.field_types() if value else {})
-            self._rows = open_file(self._source, settings.format, options)
+        if self._format != WHOLE:
+            types = self._encoders.value.field_types() if self._encoders.value else {}
+            options = replace(self._settings.rows, schema_types=types)
+            self._rows = open_file(self._source, self._format, options)
+            self.notes += self._rows.notes
+
+    def _detect_constant_key(self) -> None:
+        """Take `--key` for the key itself, as for lines, if it cannot mean a field of any row."""
+        key = self._key_field
+        if key is None or self._start != 0:
+            return
+        rows = self._rows or open_rows(self._source, self._format, self._settings.rows)
+        if not any(resembles_field(row.document, key) for row in rows.rows()):
+            self._key_field = None
+            self.notes.append(
+                f"Warning: no row has a field {key!r}, so {key!r} is the key of every record."
+            )
 
     @property
     def is_repeatable(self) -> bool:
         """Whether `chunks` can be called more than once."""
         return self._start is not None
-
-    @property
-    def notes(self) -> Sequence[str]:
-        """Messages that tell the user how the input was interpreted."""
-        return self._rows.notes if self._rows else ()
 
     @property
     def unit(self) -> str:
@@ -107,12 +125,11 @@ class Input:
         if self._start is not None:
             self._source.seek(self._start)
         if self._rows is not None:
-            key, rows = self._settings.key, self._rows.rows()
-            return in_chunks(record_of_row(row, self.unit, key, self._encoders) for row in rows)
-        if self._settings.format == WHOLE:
+            return in_chunks(map(self._row_record, self._rows.rows()))
+        if self._format == WHOLE:
             return iter([[self._whole()]])
         parsers = {LINES: self._plain_line, RECORDS: self._record_line, "jsonl": self._json_line}
-        return self._line_chunks(parsers[self._settings.format])
+        return self._line_chunks(parsers[self._format])
 
     def _line_chunks(self, parse: _ParseLine) -> Iterator[list[Outgoing]]:
         self.blank_lines = 0
@@ -131,7 +148,13 @@ class Input:
     def _json_line(self, number: int, line: bytes) -> Outgoing | None:
         if not line.strip():
             return None
-        return record_of_row(json_line(number, line), "line", self._settings.key, self._encoders)
+        return self._row_record(json_line(number, line))
+
+    def _row_record(self, row: Row) -> Outgoing:
+        record = record_of_row(row, self.unit, self._key_field, self._encoders)
+        if self._key_field == self._settings.key:
+            return record
+        return record._replace(key=self._encoders.text_key_bytes(self._constant_key()))
 
     def _record_line(self, number: int, line: bytes) -> Outgoing | None:
         if not line.strip():

@@ -6,7 +6,7 @@ from typing import BinaryIO
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.rows.delimited import open_delimited
-from tidings.inputs.rows.json_rows import open_json, open_json_lines
+from tidings.inputs.rows.json_rows import open_json, open_json_lines, starts_with_json_lines
 from tidings.inputs.rows.model import RowFile, RowOptions
 
 ROW_FORMATS = ("csv", "json", "jsonl", "parquet")
@@ -19,6 +19,7 @@ _BY_SUFFIX = {
 }
 
 _PARQUET = b"PAR1"
+_SAMPLE_BYTES = 1024 * 1024
 
 _UNSUPPORTED = {
     b"PK\x03\x04": "a ZIP archive or a workbook. Unpack it, or save the sheet as CSV",
@@ -41,10 +42,15 @@ def detect_format(name: str, file: BinaryIO) -> str | None:
     file.seek(max(file.seek(0, os.SEEK_END) - len(_PARQUET), 0))
     is_parquet = start == file.read() == _PARQUET
     file.seek(position)
+    sample = file.read(_SAMPLE_BYTES)
+    file.seek(position)
     for magic, description in _UNSUPPORTED.items():
         if start.startswith(magic):
             raise InvalidRequest(f"the file is {description}.")
-    return "parquet" if is_parquet else _BY_SUFFIX.get(PurePath(name).suffix.lower())
+    by_name = _BY_SUFFIX.get(PurePath(name).suffix.lower())
+    if by_name == "json" and starts_with_json_lines(sample):
+        return "jsonl"
+    return "parquet" if is_parquet else by_name
 
 
 def open_rows(file: BinaryIO, row_format: str, options: RowOptions) -> RowFile:

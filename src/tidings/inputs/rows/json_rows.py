@@ -2,7 +2,9 @@
 
 import json
 import re
+from codecs import BOM_UTF8
 from collections.abc import Iterator
+from itertools import islice
 from typing import BinaryIO, NoReturn
 
 import msgspec
@@ -16,6 +18,7 @@ JSON_BYTES_MAX = 512 * 1024 * 1024
 """The maximum size of a JSON file, which is loaded into memory. JSON Lines have no limit."""
 
 _SPACE = re.compile(r"[ \t\n]*")
+_LINE = re.compile(rb"\S[^\r\n]*")
 _SHOWN_BYTES = 80
 
 
@@ -28,6 +31,15 @@ def open_json_lines(file: BinaryIO, encoding: str | None) -> RowFile:
             yield from (json_line(number, line) for number, line in lines if line.strip())
 
     return RowFile(rows)
+
+
+def starts_with_json_lines(sample: bytes) -> bool:
+    """Whether each of the first two non-blank lines is a complete JSON document."""
+    lines = [line[0] for line in islice(_LINE.finditer(sample.removeprefix(BOM_UTF8)), 2)]
+    try:
+        return len([msgspec.json.decode(line, type=msgspec.Raw) for line in lines]) > 1
+    except (ValueError, RecursionError):
+        return False
 
 
 def json_line(number: int, line: bytes) -> Row:
@@ -93,7 +105,7 @@ class _Documents:
     def rows(self) -> Iterator[Row]:
         while self._skip_space() < len(self._text):
             if not self._accept("["):
-                yield self._row()
+                yield self._row(is_item=False)
             elif not self._accept("]"):
                 yield self._row()
                 while self._accept(","):
@@ -101,12 +113,14 @@ class _Documents:
                 if not self._accept("]"):
                     self._fail(self._line, "expected ',' or ']'")
 
-    def _row(self) -> Row:
+    def _row(self, *, is_item: bool = True) -> Row:
+        """Read the next document. One that is a line of its own is not reformatted."""
         start, line = self._skip_space(), self._line
         try:
             self._advance(self._decoder.raw_decode(self._text, start)[1])
             document = self._text[start : self._position].encode()
-            return Row(line, msgspec.json.format(document, indent=-1))
+            compact = msgspec.json.format(document, indent=-1)
+            return Row(line, compact if is_item or b"\n" in document else document)
         except json.JSONDecodeError as error:
             self._fail(error.lineno, f"{error.msg} (column {error.colno})")
         except (ValueError, RecursionError) as error:
