@@ -31,7 +31,7 @@ from tidings.protocol.security.acls import (
     document,
 )
 from tidings.protocol.security.principal import Client
-from tidings.services.iceberg.addresses import name_in, origin_tag
+from tidings.services.iceberg.addresses import BROKER_ONLY, name_in, origin_tag
 from tidings.services.iceberg.catalog.application import catalog_application
 from tidings.services.iceberg.catalog.objects import READS_MAX
 from tidings.services.iceberg.status import table_status
@@ -64,13 +64,13 @@ class Answer(NamedTuple):
 class Catalog:
     """The catalog of a broker, asked by its clients."""
 
-    def __init__(self, broker: Broker) -> None:
+    def __init__(self, broker: Broker, store: tuple[str, str]) -> None:
         self.broker = broker
 
         async def is_user(user: User, _address: str) -> bool:
             return user.password == f"{user.name}'s"
 
-        application = catalog_application(broker, "s3://tidings/", "")
+        application = catalog_application(broker, *store)
         self._guarded = Guard(application, is_user, knows_logins=True)
 
     async def ask(
@@ -163,7 +163,7 @@ def reads(user: str) -> dict[str, bytes | None]:
 
 
 @asynccontextmanager
-async def serving() -> AsyncIterator[Catalog]:
+async def serving(store: tuple[str, str] = ("s3://tidings/", "")) -> AsyncIterator[Catalog]:
     """Serve the table `orders`, which alice may read, and another one."""
     order, blobs = MemoryOrderStore(is_exclusive=True), MemoryBlobStore()
     clock = SimClock(asyncio.get_running_loop().time)
@@ -181,9 +181,10 @@ async def serving() -> AsyncIterator[Catalog]:
                 reserved_name(topic_id, origin): msgspec.msgpack.encode(ReservedFiles(0, [0, 1])),
             }
             await log.save_documents({**names, **reads("alice")})
-            await blobs.put(f"table/{origin}/0", json.dumps(METADATA).encode())
+            metadata = METADATA | {"location": f"{store[0]}table"}
+            await blobs.put(f"table/{origin}/0", json.dumps(metadata).encode())
             await blobs.put(f"table/{origin}/1", CONTENT)
-        yield Catalog(broker)
+        yield Catalog(broker, store)
         running.cancel()
 
 
@@ -282,11 +283,24 @@ async def test_tables_that_share_a_folder_get_keys_for_distinct_prefixes() -> No
 
 @on_virtual_time
 async def test_metadata_file_has_the_name_that_the_specification_requires() -> None:
-    async with serving() as catalog:
+    async with serving(BROKER_ONLY) as catalog:
         address = (await catalog.ask(TABLE, authorization=basic("alice"))).json["metadata-location"]
         assert re.fullmatch(r"s3://tidings/table/.*/00007-[0-9a-f-]{36}\.metadata\.json", address)
         file = await catalog.file(await catalog.keys("alice"), address.removeprefix("s3:/"))
         assert file.json == METADATA
+
+
+@on_virtual_time
+async def test_reader_with_its_own_credentials_gets_a_metadata_file_that_is_in_s3() -> None:
+    async with serving(addresses_in("s3://bucket/logs")) as catalog:
+        login = {"authorization": basic("alice")}
+        own = (await catalog.ask(TABLE, **login)).json["metadata-location"]
+        assert re.fullmatch(r"s3://bucket/logs/\w+/table/a1/0\.avro", own)
+        vended = await catalog.ask(TABLE, x_iceberg_access_delegation="vended-credentials", **login)
+        assert vended.json["metadata-location"].endswith(".metadata.json")
+        for address in (own, vended.json["metadata-location"]):
+            file = await catalog.file(await catalog.keys("alice"), address.removeprefix("s3:/"))
+            assert file.json["last-sequence-number"] == 7
 
 
 @on_virtual_time

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import Producer
+from pyiceberg.catalog import load_catalog
 from table_broker import duckdb_reader, running_broker
 
 pytestmark = pytest.mark.real
@@ -38,5 +39,7 @@ def test_released_table_grows_joins_and_gets_integers(tmp_path: Path) -> None:
         broker.wait_for_rows("orders", 1201)
         broker.wait_for_rows("payments", 1)
         assert connection.sql(JOIN).fetchall() == [(1201, 12, total, "DOUBLE", 2)]
+        table = load_catalog("tidings", uri=broker.catalog).load_table("topics.orders")
+        assert table.properties["gc.enabled"] == "false"
         broker.run("tables", "rebuild", "orders", "--types=value.n:long")
         assert connection.sql(JOIN).fetchall() == [(1201, 12, total, "BIGINT", 2)]

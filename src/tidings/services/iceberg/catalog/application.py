@@ -79,7 +79,8 @@ def catalog_application(
             # namespace.
             raise no_table(name)
         endpoint = str(request.base_url).rstrip("/")
-        return await tables.load(client, name, endpoint)
+        wants_credentials = "X-Iceberg-Access-Delegation" in request.headers
+        return await tables.load(client, name, endpoint, wants_credentials=wants_credentials)
 
     async def loaded(request: Request) -> Response:
         return _found(request, await load(request))

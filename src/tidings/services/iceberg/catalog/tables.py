@@ -11,7 +11,7 @@ from tidings.core.table_documents import TABLES, reserved_name
 from tidings.kafka.broker import Broker
 from tidings.kafka.security.rights import READ_TOPIC
 from tidings.protocol.security.principal import Client
-from tidings.services.iceberg.addresses import Addresses, origin_tag
+from tidings.services.iceberg.addresses import BROKER_ONLY, Addresses, origin_tag
 from tidings.services.iceberg.catalog.keys import Keys, TableKey
 from tidings.services.iceberg.table import known_table, read_newest
 from tidings.types import Json
@@ -99,8 +99,13 @@ class Tables:
         known = known_table(self._broker.log, name, topic.topic_id)
         return None if known.document is None else topic.topic_id
 
-    async def load(self, client: Client, name: str, endpoint: str) -> LoadedTable:
+    async def load(
+        self, client: Client, name: str, endpoint: str, *, wants_credentials: bool
+    ) -> LoadedTable:
         """Return a table's metadata, and the config for reading its files from this broker.
+
+        A reader that does not request credentials may use its own on the S3 store, as Snowflake
+        does. So it gets the metadata file's real address, which the broker serves too.
 
         Raises:
             Refused: There is no such table, or the client may not read it.
@@ -116,13 +121,17 @@ class Tables:
         if table.document is None or table.base is None:
             raise no_table(name)
         metadata = msgspec.Raw(table.base)
+        location = self._store.address(table.document.metadata)
         if self._is_direct:
-            return LoadedTable(self._store.address(table.document.metadata), metadata, {}, [])
+            return LoadedTable(location, metadata, {}, [])
         summary = msgspec.json.decode(table.base, type=_Summary)
         addresses = self._store.at(summary.location)
         config = await self._access(client, name, topic_id, endpoint)
+        if wants_credentials or addresses != self._store or self._store == BROKER_ONLY:
+            version = summary.last_sequence_number
+            location = addresses.metadata_address(table.document.metadata, version)
         return LoadedTable(
-            addresses.metadata_address(table.document.metadata, summary.last_sequence_number),
+            location,
             metadata,
             config,
             [Credential(prefix, config) for prefix in self._prefixes(addresses, topic_id)],

@@ -150,6 +150,8 @@ class Metadata:
         log = [entry for entry in self._fields["snapshot-log"] if entry["snapshot-id"] in ids]
         log.append({"snapshot-id": snapshot_id, "timestamp-ms": now_ms})
         schemas = {entry["schema-id"]: None for entry in kept}
+        # Tables can share a location, where an engine would take the others' files for orphans.
+        self.properties["gc.enabled"] = "false"
         self._fields |= {
             "last-sequence-number": snapshot["sequence-number"],
             "last-updated-ms": now_ms,
