@@ -22,6 +22,7 @@ from tidings.core.table_documents import FOLDER as TABLE_BLOBS
 from tidings.core.table_documents import reserved_files
 from tidings.engine.read.index_pages import PageKey, decode_stored_page, page_blob
 from tidings.errors import Conflict, Corrupt
+from tidings.maintenance.copy.salvage import first_live_offset, read_intact_page, salvage
 from tidings.maintenance.copy.stores import ReadableBlobs, with_retries
 from tidings.ports import BlobStore
 from tidings.types import Offset, TopicPartition
@@ -77,6 +78,7 @@ class BlobCopier:
         self._is_verified: dict[str, bool] = {}
         # Verified blobs that are in no list yet.
         self._unlisted: list[str] = []
+        self._salvaged: dict[str, None] = {}
         self._listing = asyncio.Lock()
         self.list_count = 0
         self._sections: dict[PageKey, list[_Section]] = {}
@@ -130,6 +132,9 @@ class BlobCopier:
             list(dict.fromkeys(_blobs_outside_pages(state))),
             lambda name: self._copy(source, name, failures),
         )
+        for name in list(failures):
+            if await self._salvage(source, state, name):
+                del failures[name]
         # Most reserved names of table files are never used, so a missing one is not a failure.
         await _for_each(list(reserved_files(state)), lambda name: self._copy(source, name, {}))
         await self._store_list()
@@ -153,8 +158,8 @@ class BlobCopier:
         self, source: ReadableBlobs, key: PageKey, failures: Failures
     ) -> list[_Section]:
         """Copy the blob that holds a page; return the page's sections."""
-        number, document = key
-        name = document.name if document else page_blob(number)
+        _, document = key
+        name = _blob_of(key)
         data = await self._copy(source, name, failures)
         if key in self._sections:
             return self._sections[key]
@@ -164,11 +169,13 @@ class BlobCopier:
                 raise Conflict(
                     f"blob {name} was deleted from the destination. Copy to an empty destination"
                 )
-        if data is None:
-            return []
-        if document is not None:
+        if data is not None and document is not None:
             data = data[document.position : document.position + document.size_bytes]
-        page = decode_stored_page(data, name)
+        page = (
+            await read_intact_page(source, key) if data is None else decode_stored_page(data, name)
+        )
+        if page is None:
+            return []
         self._sections[key] = [_Section.of(page.number, part) for part in page.sections]
         return self._sections[key]
 
@@ -176,15 +183,32 @@ class BlobCopier:
         self, source: ReadableBlobs, state: State, section: _Section, failures: Failures
     ) -> None:
         """Copy the blobs of a section, unless all its records are deleted."""
-        topic = state.topics.get(section.partition.topic)
-        partition = state.partitions.get(section.partition)
-        if topic is None or partition is None or section.page < topic.created_page:
-            return
-        if all(offset < partition.dead_offset for offset in section.last_offsets.values()):
+        start = first_live_offset(state, section.partition, section.page)
+        if start is None or all(offset < start for offset in section.last_offsets.values()):
             return
         for name, last_offset in section.last_offsets.items():
-            is_readable = last_offset >= partition.dead_offset
-            await self._copy(source, name, failures if is_readable else {})
+            await self._copy(source, name, failures if last_offset >= start else {})
+
+    async def _salvage(self, source: ReadableBlobs, state: State, name: str) -> bool:
+        """Copy an unreadable blob if the state needs only undamaged parts; return whether it did.
+
+        The blob never counts as verified, so each round checks it against its own state.
+        """
+        pages = [key for key in _live_pages(state) if self._refers_to(key, name)]
+        data = await salvage(source, state, name, pages)
+        if data is not None:
+            await self._store(name, data)
+            self._is_verified[name] = False
+            self._salvaged[name] = None
+        elif name in self._salvaged:
+            # Its zeros must never be read as records.
+            await self._delete(name)
+        return data is not None
+
+    def _refers_to(self, key: PageKey, name: str) -> bool:
+        """Whether a page is stored in a blob, or has records in it."""
+        sections = self._sections.get(key, ())
+        return name == _blob_of(key) or any(name in section.last_offsets for section in sections)
 
     async def _copy(self, source: ReadableBlobs, name: str, failures: Failures) -> bytes | None:
         """Copy and verify a blob; return its bytes, or None if already copied or unreadable."""
@@ -199,6 +223,17 @@ class BlobCopier:
         if data is None:
             failures[name] = f"blob {name} is missing"
             return None
+        await self._store(name, data)
+        self._is_verified[name] = True
+        self._unlisted.append(name)
+        self.count += 1
+        self.size_bytes += len(data)
+        if len(self._unlisted) >= LIST_NAMES_MAX:
+            await self._store_list()
+        return data
+
+    async def _store(self, name: str, data: bytes) -> None:
+        """Write a blob unless the destination has it, and compare the stored bytes."""
         stored = None
         if name in self._is_verified:
             stored = await with_retries(self._destination.get, name)
@@ -210,13 +245,6 @@ class BlobCopier:
                 f"blob {name} differs between source and destination, which holds part of another "
                 "copy. Copy to an empty destination"
             )
-        self._is_verified[name] = True
-        self._unlisted.append(name)
-        self.count += 1
-        self.size_bytes += len(data)
-        if len(self._unlisted) >= LIST_NAMES_MAX:
-            await self._store_list()
-        return data
 
     async def _store_list(self) -> None:
         """Store the names of the blobs that were copied since the last list."""
@@ -273,6 +301,11 @@ async def _for_each(items: Sequence[T], action: Callable[[T], Awaitable[object]]
                 tasks.create_task(work())
     except ExceptionGroup as group:
         raise group.exceptions[0] from None
+
+
+def _blob_of(key: PageKey) -> str:
+    number, document = key
+    return document.name if document else page_blob(number)
 
 
 def _live_pages(state: State) -> Iterator[PageKey]:

@@ -15,6 +15,7 @@ from tidings.maintenance.copy.stores import ReadOnlyStores, WritableStores
 from tidings.ports import Trimmed
 from tidings.storage.identity import SECRET_BYTES, Identity
 from tidings.stores.files.blob_files import BlobFiles
+from tidings.stores.files.reader import Salvaged
 from tidings.stores.folder import (
     BLOBS_FOLDER,
     IDENTITY_FILE,
@@ -80,8 +81,15 @@ class FolderView:
 
     async def get(self, name: str) -> bytes | None:
         """See `BlobStore`."""
+        return await self._read_files(lambda: self._get(name))
+
+    async def salvage(self, name: str) -> Salvaged | None:
+        """See `SalvageableBlobs`."""
+        return await self._read_files(lambda: self._files.salvage(name))
+
+    async def _read_files(self, function: Callable[[], T]) -> T:
         try:
-            return await self._threads.call(lambda: self._get(name))
+            return await self._threads.call(function)
         except OSError as error:
             raise Unavailable(f"cannot read the data folder: {error}") from error
 
@@ -127,7 +135,7 @@ class FolderSource:
                         self._report(f"Waiting, because {holder}. Stop that process.")
                         has_reported = True
                     await asyncio.sleep(LOCK_INTERVAL_S)
-            yield WritableStores(folder.order, folder.blobs)
+            yield WritableStores(folder.order, self.stores.blobs)
 
 
 @asynccontextmanager

@@ -4,11 +4,12 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
-from typing import NamedTuple, ParamSpec, Protocol, TypeVar
+from typing import NamedTuple, ParamSpec, Protocol, TypeVar, runtime_checkable
 
 from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import AccessDenied, LoadableOrderStore, OrderStore, SearchableBlobStore, Trimmed
 from tidings.storage.identity import Identity
+from tidings.stores.files.reader import Salvaged
 from tidings.types import Slot
 
 logger = logging.getLogger(__name__)
@@ -39,6 +40,18 @@ class ReadableBlobs(Protocol):
 
     async def get(self, name: str) -> bytes | None:
         """See `BlobStore`."""
+
+
+@runtime_checkable
+class SalvageableBlobs(Protocol):
+    """A source that can tell which parts of a blob are damaged."""
+
+    async def salvage(self, name: str) -> Salvaged | None:
+        """Return the undamaged blocks of a blob, or None if it does not exist.
+
+        Raises:
+            Corrupt: No part of it can be trusted.
+        """
 
 
 class ReadOnlyStores(NamedTuple):

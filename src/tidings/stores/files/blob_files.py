@@ -14,17 +14,28 @@ two digits select one of 256 subfolders, which keeps each subfolder small.
 
 import contextlib
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from hashlib import sha256
 from itertools import count
 from pathlib import Path
+from typing import TypeVar
 
 from tidings.errors import Corrupt
-from tidings.stores.files.layout import encode_header
+from tidings.stores.files.layout import Header, encode_header
 from tidings.stores.files.packs import Packs, numbered
-from tidings.stores.files.reader import Place, check_blob, read_data, read_header
+from tidings.stores.files.reader import (
+    Place,
+    Salvaged,
+    check_blob,
+    read_data,
+    read_header,
+    salvage_data,
+)
 from tidings.stores.files.system_calls import CREATE, READ, open_file, remove, sync_folder
 from tidings.stores.files.writer import write_blob
+
+T = TypeVar("T")
 
 
 class BlobFiles:
@@ -117,7 +128,7 @@ class BlobFiles:
             Corrupt: The bytes fail their checksum.
             OSError: They cannot be read.
         """
-        return self._read(name, 0, None)
+        return self._read(name, read_data)
 
     def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
         """Return a verified range of a blob, or None if the blob does not exist.
@@ -126,16 +137,25 @@ class BlobFiles:
             Corrupt: The bytes fail their checksum.
             OSError: They cannot be read.
         """
-        return self._read(name, position, size_bytes)
+        return self._read(name, partial(read_data, first=position, size_bytes=size_bytes))
 
-    def _read(self, name: str, first: int, size_bytes: int | None) -> bytes | None:
+    def salvage(self, name: str) -> Salvaged | None:
+        """Return the undamaged blocks of a blob, or None if it does not exist.
+
+        Raises:
+            Corrupt: Its header is damaged.
+            OSError: It cannot be read.
+        """
+        return self._read(name, salvage_data)
+
+    def _read(self, name: str, read: Callable[[int, int, Header], T]) -> T | None:
         try:
-            return self._read_once(name, first, size_bytes)
+            return self._read_once(name, read)
         except Corrupt:
             # If the blob was deleted during the read, its header is marked by now (D5).
-            return self._read_once(name, first, size_bytes)
+            return self._read_once(name, read)
 
-    def _read_once(self, name: str, first: int, size_bytes: int | None) -> bytes | None:
+    def _read_once(self, name: str, read: Callable[[int, int, Header], T]) -> T | None:
         found = self._open(name)
         if found is None:
             return None
@@ -146,7 +166,7 @@ class BlobFiles:
                 raise Corrupt(f"blob {name} is damaged: blob {header.name} is in its place")
             if header.is_deleted:
                 return None
-            return read_data(file, position, header, first, size_bytes)
+            return read(file, position, header)
         finally:
             os.close(file)
 

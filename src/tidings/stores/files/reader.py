@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tidings.errors import Corrupt
-from tidings.stores.files.layout import Header, decode_header, header_bytes
+from tidings.stores.files.layout import BLOCK_BYTES, Header, decode_header, header_bytes
 from tidings.stores.files.system_calls import READ, open_file, read_at
 
 FIRST_READ_BYTES = 4096
@@ -35,6 +35,14 @@ def header_at(file: int, position: int) -> Header | None:
     if size > len(start):
         start = read_at(file, size, position)
     return decode_header(start[:size])
+
+
+class Salvaged(NamedTuple):
+    """The readable parts of a blob."""
+
+    data: bytes
+    """The blob, with zeros in place of the damaged blocks."""
+    damaged: list[range]
 
 
 def read_header(file: int, position: int, what: str) -> Header:
@@ -73,6 +81,22 @@ def read_data(
     if start == first and len(data) == wanted:
         return data
     return data[first - start : first - start + wanted] if data else b""
+
+
+def salvage_data(file: int, position: int, header: Header) -> Salvaged:
+    """Read the blob at `position` block by block, skipping damaged blocks.
+
+    Raises:
+        OSError: The data cannot be read.
+    """
+    data, damaged = bytearray(header.data_bytes), []
+    for start in range(0, header.data_bytes, BLOCK_BYTES):
+        block = range(*header.blocks(start, 1))
+        try:
+            data[start : block.stop] = read_data(file, position, header, start, len(block))
+        except Corrupt:
+            damaged.append(block)
+    return Salvaged(bytes(data), damaged)
 
 
 def check_blob(place: Place) -> str:

@@ -1,0 +1,88 @@
+"""Salvages a damaged blob whose damage affects only deleted records.
+
+A blob holds records of many partitions, so deleting the lost ones does not always free it. Only a
+data folder has a checksum for each block, which shows where the damage is.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from tidings.core.entry import InBlob
+from tidings.core.pages import IndexEntry, Page
+from tidings.core.state import State
+from tidings.engine.read.index_pages import PageKey, decode_stored_page, page_blob
+from tidings.errors import Corrupt
+from tidings.maintenance.copy.stores import ReadableBlobs, SalvageableBlobs, with_retries
+from tidings.stores.files.reader import Salvaged
+from tidings.types import Offset, TopicPartition
+
+
+def first_live_offset(state: State, name: TopicPartition, page: int) -> Offset | None:
+    """Return the offset from which a partition's section is still read; None if it was deleted."""
+    topic, partition = state.topics.get(name.topic), state.partitions.get(name)
+    if topic is None or partition is None or page < topic.created_page:
+        return None
+    return partition.dead_offset
+
+
+async def read_intact_page(source: ReadableBlobs, key: PageKey) -> Page | None:
+    """Return a page from a blob that may be damaged elsewhere; None if the page is unreadable."""
+    number, document = key
+    name = document.name if document else page_blob(number)
+    blob = await _read(source, name)
+    if blob is None or (_is_damaged(blob, document) if document else blob.damaged):
+        return None
+    start, size_bytes = (
+        (document.position, document.size_bytes) if document else (0, len(blob.data))
+    )
+    return decode_stored_page(blob.data[start : start + size_bytes], name)
+
+
+async def salvage(
+    source: ReadableBlobs, state: State, name: str, pages: Iterable[PageKey]
+) -> bytes | None:
+    """Return a blob with zeros for its damaged blocks; None if the state needs any of them.
+
+    `pages` are the live pages that are stored in the blob or have records in it.
+    """
+    blob = await _read(source, name)
+    if blob is None:
+        return None
+    needed: list[InBlob] = []
+    for key in pages:
+        if (page := await read_intact_page(source, key)) is None:
+            return None
+        for part in page.sections:
+            if (start := first_live_offset(state, part.partition, page.number)) is not None:
+                needed += _ranges(part.section.entries, start, name)
+    for partition in state.partitions.values():
+        start = partition.log_start_offset
+        needed += _ranges(partition.entries, start, name)
+        for extent in partition.extents:
+            if extent.document.name == name and extent.last_offset >= start:
+                if (page := await read_intact_page(source, (-1, extent.document))) is None:
+                    return None
+                for part in page.sections:
+                    needed += _ranges(part.section.entries, start, name)
+    return None if any(_is_damaged(blob, where) for where in needed) else blob.data
+
+
+async def _read(source: ReadableBlobs, name: str) -> Salvaged | None:
+    if not isinstance(source, SalvageableBlobs):
+        return None
+    try:
+        return await with_retries(source.salvage, name)
+    except Corrupt:
+        return None
+
+
+def _ranges(entries: Iterable[IndexEntry], start: Offset, name: str) -> Iterator[InBlob]:
+    """Yield the ranges of a blob that hold batches from an offset on."""
+    for entry in entries:
+        where = entry.where
+        if isinstance(where, InBlob) and where.name == name and entry.last_offset >= start:
+            yield where
+
+
+def _is_damaged(blob: Salvaged, where: InBlob) -> bool:
+    end = where.position + where.size_bytes
+    return any(block.start < end and where.position < block.stop for block in blob.damaged)
