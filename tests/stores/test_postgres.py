@@ -479,7 +479,7 @@ def test_postgres_on_storage_that_is_trusted_may_leave_out_syncs() -> None:
 
 
 @pytest.mark.parametrize("setting", ["synchronous_commit", "fsync"])
-def test_postgres_refuses_appends_once_its_settings_are_unsafe(setting: str) -> None:
+def test_postgres_refuses_writes_once_its_settings_are_unsafe(setting: str) -> None:
     async def main(server: databases.Server) -> None:
         async with postgres_stores(server.address, 1) as (stores,):
             assert await stores.order.append(Slot(0), b"a") == Appended()
@@ -496,6 +496,7 @@ def test_postgres_refuses_appends_once_its_settings_are_unsafe(setting: str) -> 
                     await stores.blobs.put(f"{number}", b"data")
                     await stores.blobs.delete(f"{number}")
 
+            assert await stores.order.swap_cell("cell", None, b"old")
             await ask(server, f"ALTER SYSTEM SET {setting} = off")
             await ask(server, "SELECT pg_reload_conf()")
             with pytest.raises(Unavailable, match="would lose"):
@@ -503,6 +504,12 @@ def test_postgres_refuses_appends_once_its_settings_are_unsafe(setting: str) -> 
             with pytest.raises(Unavailable, match="would lose"):
                 await put_on()
             end = next(slots) - 1
+            for name, old in (("cell", b"old"), ("other", None)):
+                with pytest.raises(Unavailable, match="would lose"):
+                    await stores.order.swap_cell(name, old, b"new")
+            with pytest.raises(Unavailable, match="would lose"):
+                await stores.order.load(Slot(end), [b"b"])
+            assert await ask(server, "SELECT value FROM tidings.cell") == [b"old"]
             assert await read(stores.order) == [b"a"] * end
             assert await ask(server, "SELECT name FROM tidings.blob") == ["x"]
             await ask(server, f"ALTER SYSTEM RESET {setting}")

@@ -72,11 +72,16 @@ _LACKS = """(
 )"""
 """The names of the required blobs that are missing; null if none is missing."""
 
+_IS_SAFE = IS_SAFE.format(trusted="$4::boolean")
+
+_OUTCOME = f"SELECT EXISTS (SELECT FROM changed) AS is_changed, {_IS_SAFE} AS is_safe"  # noqa: S608
+"""The result of a write in the WITH clause `changed`."""
+
 _APPEND = f"""
 WITH head AS (
   UPDATE tidings.journal SET end_slot = end_slot + 1
   WHERE name = $1 AND end_slot = $2 AND {_FOLLOWS}
-    AND {IS_SAFE.format(trusted="$4::boolean")} AND {_LACKS} IS NULL
+    AND {_IS_SAFE} AND {_LACKS} IS NULL
   RETURNING end_slot
 ), filled AS (
   INSERT INTO tidings.slot (journal, slot, entry) SELECT $1, $2, $3 FROM head
@@ -86,7 +91,7 @@ SELECT
   (SELECT count(pg_notify('{CHANNEL}', slot || ' ' || $1)) FROM filled) AS filled,
   below, end_slot, {_FOLLOWS} AS follows,
   (SELECT entry FROM tidings.slot WHERE journal = $1 AND slot = $2) AS held,
-  {IS_SAFE.format(trusted="$4::boolean")} AS is_safe, {_LACKS} AS lacks
+  {_IS_SAFE} AS is_safe, {_LACKS} AS lacks
 FROM tidings.journal WHERE name = $1
 """  # noqa: S608 -- no value of a caller's is in it
 """The main query sees the tables as they were before the WITH clause changed them."""
@@ -97,13 +102,15 @@ WITH head AS (
   SET below = CASE WHEN end_slot >= $2 THEN below ELSE $2 END,
     end_slot = $2 + cardinality($3::bytea[])
   WHERE name = $1 AND end_slot < $2 + cardinality($3::bytea[])
-    AND {IS_SAFE.format(trusted="$4::boolean")}
+    AND {_IS_SAFE}
   RETURNING name
+), changed AS (
+  INSERT INTO tidings.slot (journal, slot, entry)
+  SELECT head.name, $2 + place - 1, entry
+  FROM head, unnest($3::bytea[]) WITH ORDINALITY AS each (entry, place)
+  ON CONFLICT DO NOTHING RETURNING slot
 )
-INSERT INTO tidings.slot (journal, slot, entry)
-SELECT head.name, $2 + place - 1, entry
-FROM head, unnest($3::bytea[]) WITH ORDINALITY AS each (entry, place)
-ON CONFLICT DO NOTHING
+{_OUTCOME}
 """  # noqa: S608 -- no value of a caller's is in it
 
 _READ = """
@@ -130,12 +137,20 @@ RETURNING slot
 """
 
 _READ_CELL = "SELECT value FROM tidings.cell WHERE journal = $1 AND name = $2"
-_CREATE_CELL = """
-INSERT INTO tidings.cell VALUES ($1, $2, $3) ON CONFLICT DO NOTHING RETURNING name
+_CREATE_CELL = f"""
+WITH changed AS (
+  INSERT INTO tidings.cell SELECT $1::text, $2::text, $3::bytea WHERE {_IS_SAFE}
+  ON CONFLICT DO NOTHING RETURNING name
+)
+{_OUTCOME}
 """
-_SWAP_CELL = """
-UPDATE tidings.cell SET value = $3 WHERE journal = $1 AND name = $2 AND value = $4 RETURNING name
-"""
+_SWAP_CELL = f"""
+WITH changed AS (
+  UPDATE tidings.cell SET value = $3
+  WHERE journal = $1 AND name = $2 AND value = $5 AND {_IS_SAFE} RETURNING name
+)
+{_OUTCOME}
+"""  # noqa: S608 -- no value of a caller's is in it
 
 _END = "SELECT end_slot FROM tidings.journal WHERE name = $1"
 
@@ -251,7 +266,9 @@ class PostgresOrderStore:
     async def load(self, start: Slot, entries: Sequence[bytes]) -> None:
         """See `LoadableOrderStore`."""
         values = (self._journal, start, entries, self._connections.trusts_storage)
-        await self._connections.change(lambda session: session.fetch(_LOAD, *values))
+        (row,) = await self._connections.change(lambda session: session.fetch(_LOAD, *values))
+        if not row["is_safe"]:
+            raise Unavailable(UNSAFE)
 
     async def read_cell(self, name: str) -> bytes | None:
         """See `OrderStore`."""
@@ -263,10 +280,11 @@ class PostgresOrderStore:
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         """See `OrderStore`."""
         query, held = (_CREATE_CELL, ()) if old is None else (_SWAP_CELL, (old,))
-        rows = await self._connections.write(
-            lambda session: session.fetch(query, self._journal, name, new, *held)
-        )
-        return len(rows) == 1
+        values = (self._journal, name, new, self._connections.trusts_storage, *held)
+        (row,) = await self._connections.write(lambda session: session.fetch(query, *values))
+        if not row["is_safe"]:
+            raise Unavailable(UNSAFE)
+        return bool(row["is_changed"])
 
     def _lost_journal(self) -> Corrupt:
         return Corrupt(f"the database has lost the row of the journal {self._journal!r}")

@@ -71,7 +71,7 @@ IS_SAFE = """(
 )"""
 """An SQL condition for durable commits; `{trusted}` is whether the storage is trusted.
 
-Settings may change at any time, so every statement that writes slots or blobs checks it.
+Settings may change at any time, so every statement that writes slots, cells or blobs checks it.
 """
 
 UNSAFE = "PostgreSQL now runs with settings that would lose acknowledged writes"
