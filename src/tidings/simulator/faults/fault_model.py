@@ -124,10 +124,10 @@ class FaultModel:
         delay_s = self._delay_s(rng)
         if self._failing is not None and self._fails():
             return Fate(delay_s if self._takes_effect else None, is_answered=False, crash=None)
-        if not self._chances:
-            return Fate(delay_s, is_answered=True, crash=None)
         if self.is_slow:
             delay_s = SLOW_FACTOR * (delay_s + 0.01)
+        if not self._chances:
+            return Fate(delay_s, is_answered=True, crash=None)
         if self._strikes(rng, "crash-before-call"):
             return Fate(None, is_answered=False, crash="crash-before-call")
         if self._strikes(rng, "crash-after-call"):
