@@ -278,7 +278,8 @@ async def test_tables_that_share_a_folder_get_keys_for_distinct_prefixes() -> No
             table = (await catalog.ask(path, authorization=basic("admin"))).json
             tag = origin_tag(catalog.broker.log.state.topics[topic].topic_id)
             prefixes = [credential["prefix"] for credential in table["storage-credentials"]]
-            assert prefixes == [f"s3://tidings/table/{tag}", f"s3://tidings/table/{origin}/"]
+            own = (tag, f"metadata/{tag}", f"{origin}/")
+            assert prefixes == [f"s3://tidings/table/{prefix}" for prefix in own]
 
 
 @on_virtual_time

@@ -1,4 +1,4 @@
-"""A table that two brokers on PostgreSQL can write, one of which is killed."""
+"""Tables on the shared stores of a cluster."""
 
 import contextlib
 import json
@@ -16,6 +16,7 @@ from members import member
 from obtaining import obtained
 from ports import free_port
 from pyiceberg.catalog import load_catalog
+from table_broker import TableBroker, duckdb_reader
 
 from tidings.kafka.cluster.preferences import preferred
 
@@ -90,3 +91,28 @@ def test_table_goes_on_with_each_record_once_when_its_writer_is_killed() -> None
         table = load_catalog("tidings", uri=catalog).load_table("topics.orders")
         ids = [value["id"] for value in table.scan().to_arrow()["value"].to_pylist()]
         assert sorted(ids) == list(range(3 * RECORDS))
+
+
+@contextlib.contextmanager
+def broker_on_s3() -> Iterator[TableBroker]:
+    with contextlib.ExitStack() as stack:
+        order = databases.postgres_url(stack.enter_context(databases.postgres()).address)
+        blobs = databases.s3_url(stack.enter_context(databases.s3()).address)
+        port = free_port()
+        options = ["--order", order, "--blobs", blobs, "--tables-port", str(port)]
+        broker = member(stack, [*options, "--no-console", "--no-schema-registry"])
+        broker.start()
+        yield TableBroker(None, broker.address, f"http://127.0.0.1:{port}", "")
+
+
+def test_duckdb_joins_two_tables_that_share_a_location_in_s3() -> None:
+    with obtained(broker_on_s3) as broker, duckdb_reader(broker.catalog) as connection:
+        producer = Producer({"bootstrap.servers": broker.address})
+        for topic in ("orders", "payments"):
+            producer.produce(topic, b'{"id": 7}')
+            producer.flush()
+            broker.alter(topic, "table.enable=true")
+        for topic in ("orders", "payments"):
+            broker.wait_for_rows(topic, 1)
+        tables = "tidings.topics.orders JOIN tidings.topics.payments USING (value)"
+        assert connection.sql(f"SELECT value.id FROM {tables}").fetchall() == [(7,)]

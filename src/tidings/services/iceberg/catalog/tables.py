@@ -149,8 +149,13 @@ class Tables:
         folders = dict.fromkeys((addresses.location, self._store.location))
         if len(untagged) > PREFIXES_MAX:
             return [f"{folder}/" for folder in folders]
+        if topic_id.hex() in addresses.prefix:
+            own = [f"{addresses.location}/"]
+        else:
+            # There must be two: DuckDB applies a single credential to the whole shared location.
+            own = [f"{addresses.location}/{tag}", f"{addresses.location}/metadata/{tag}"]
         return [
-            f"{addresses.location}/{'' if topic_id.hex() in addresses.prefix else tag}",
+            *own,
             *(f"{folder}/{origin}/" for origin in untagged for folder in folders),
         ]
 
