@@ -5,6 +5,7 @@ killed, loses its power, or meets a disk that fails; at a moment that only the s
 """
 
 from collections.abc import Awaitable
+from contextlib import closing, nullcontext
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from random import Random
@@ -16,6 +17,7 @@ from real_loop import run_real
 
 from tidings.errors import Corrupt, Indeterminate, Unavailable
 from tidings.ports import Trimmed, Unsettled
+from tidings.stores.direct_writes import DirectWrites
 from tidings.stores.sqlite import SqliteOrderStore, store
 from tidings.types import Slot
 
@@ -159,6 +161,9 @@ def test_what_was_acknowledged_outlives_any_end_of_any_life(
     monkeypatch.setattr(store, "WAL_BYTES_MAX", 400_000)
     monkeypatch.setattr(store, "RECHECK_DELAYS_S", ())
     rng = Random(seed)
+    # With odd seeds, appends run on the loop's thread whenever the writer thread is idle.
+    monkeypatch.setattr(DirectWrites, "is_disk_fast", True)
+    direct_writes = DirectWrites() if seed % 2 else None
 
     async def main() -> None:
         promised = Promised()
@@ -167,7 +172,9 @@ def test_what_was_acknowledged_outlives_any_end_of_any_life(
         kept.mkdir()
         for _ in range(LIVES):
             with lossy_disk(seen, kept) as disk:
-                order = SqliteOrderStore(seen / "journal.sqlite", vfs=NAME)
+                order = SqliteOrderStore(
+                    seen / "journal.sqlite", vfs=NAME, direct_writes=direct_writes
+                )
                 await check(order, promised)
                 life = Life(disk, promised, rng)
                 await life.live(order)
@@ -176,4 +183,5 @@ def test_what_was_acknowledged_outlives_any_end_of_any_life(
                 await order.close()
             seen, kept = seen.with_name(f"{seen.name}+"), kept.with_name(f"{kept.name}+")
 
-    run_real(main())
+    with closing(direct_writes) if direct_writes else nullcontext():
+        run_real(main())

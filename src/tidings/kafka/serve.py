@@ -158,7 +158,10 @@ async def _serve_place(
             await going(storage, settings)
         return
     if isinstance(place, Path):
-        async with open_folder(place, random.Random()) as folder, asyncio.TaskGroup() as tasks:
+        async with (
+            open_folder(place, random.Random(), owns_process=True) as folder,
+            asyncio.TaskGroup() as tasks,
+        ):
             watching = tasks.create_task(_stop_when_wanted(place, stop))
             await going(folder, settings)
             watching.cancel()

@@ -9,5 +9,6 @@ A produce request ends in an order store's `append`. A large one first calls a b
 - `maelstrom_kv` has both on Maelstrom's key-value services.
 - `transfer` records that a journal is being copied, or has moved.
 - `steps` reads many slots with several requests.
-- `threads` runs blocking calls outside the event loop.
+- `threads` runs blocking calls outside the event loop, and `direct_writes` decides when a write
+  may stay on it.
 """

@@ -19,6 +19,7 @@ import msgspec
 
 from tidings.core.blob_numbers import DATA_BLOBS
 from tidings.errors import Corrupt, InvalidRequest, Unavailable
+from tidings.stores.direct_writes import DirectWrites
 from tidings.stores.files import FileBlobStore
 from tidings.stores.files.blob_files import BlobFiles
 from tidings.stores.files.system_calls import sync, sync_folder
@@ -55,10 +56,13 @@ class Folder:
 
 
 @asynccontextmanager
-async def open_folder(path: Path, rng: Random) -> AsyncIterator[Folder]:
+async def open_folder(
+    path: Path, rng: Random, *, owns_process: bool = False
+) -> AsyncIterator[Folder]:
     """Open or create a data folder, and close it on exit; `rng` generates a new cluster id.
 
     Opening blocks the event loop for a few milliseconds, so call this before serving requests.
+    A caller that `owns_process` allows what `tidings.stores.direct_writes` describes.
 
     Raises:
         Unavailable: Another process has it open, or it cannot be used; the message says which.
@@ -66,21 +70,28 @@ async def open_folder(path: Path, rng: Random) -> AsyncIterator[Folder]:
         InvalidRequest: The folder belongs to another program.
         Corrupt: The folder is damaged, or was written by a later version.
     """
-    async with open_any_folder(path, rng) as folder:
+    async with open_any_folder(path, rng, owns_process=owns_process) as folder:
         refuse_moved(await folder.order.read_cell(CELL))
         yield folder
 
 
 @asynccontextmanager
-async def open_any_folder(path: Path, rng: Random) -> AsyncIterator[Folder]:
+async def open_any_folder(
+    path: Path, rng: Random, *, owns_process: bool = False
+) -> AsyncIterator[Folder]:
     """Like `open_folder`, but also opens a folder whose data has moved.
 
     Raises:
         Unavailable, InvalidRequest, Corrupt: See `open_folder`.
     """
     async with contextlib.AsyncExitStack() as stack:
+        direct_writes = (
+            stack.enter_context(contextlib.closing(DirectWrites())) if owns_process else None
+        )
         try:
-            folder = _open(path, lambda: _read_or_make_identity(path, rng).cluster_id, stack)
+            folder = _open(
+                path, lambda: _read_or_make_identity(path, rng).cluster_id, stack, direct_writes
+            )
         except InUse as error:
             # Only a copy creates the journal before the identity, and it has to finish.
             if (path / JOURNAL_FILE).exists() and not (path / IDENTITY_FILE).exists():
@@ -125,13 +136,18 @@ def finish_folder(folder: Folder) -> None:
     _write_identity(folder.path, folder.cluster_id)
 
 
-def _open(path: Path, identify: Callable[[], str], stack: contextlib.AsyncExitStack) -> Folder:
+def _open(
+    path: Path,
+    identify: Callable[[], str],
+    stack: contextlib.AsyncExitStack,
+    direct_writes: DirectWrites | None = None,
+) -> Folder:
     """Open all parts. `stack` closes them in reverse order, so the lock is released last."""
     try:
         stack.enter_context(locked(path))
         cluster_id = identify()
         _check_journal_is_there(path)
-        order = SqliteOrderStore(path / JOURNAL_FILE)
+        order = SqliteOrderStore(path / JOURNAL_FILE, direct_writes=direct_writes)
         stack.push_async_callback(order.close)
         blobs = FileBlobStore(path / BLOBS_FOLDER, DATA_BLOBS)
         stack.push_async_callback(blobs.close)

@@ -44,6 +44,8 @@ class Threads:
         self._waiting: dict[asyncio.Future[Any], float] = {}
         # One timer for all calls, because a timer per call would double the overhead.
         self._watch: asyncio.TimerHandle | None = None
+        # The calls that are queued, running, or followed by `afterwards`. Threads remove them.
+        self._unfinished: set[asyncio.Future[Any]] = set()
         self._is_closed = False
         self._ended = [self._loop.create_future() for _ in range(count)]
         for number, ended in enumerate(self._ended):
@@ -65,6 +67,7 @@ class Threads:
         if (count := len(self._waiting)) >= WAITING_MAX:
             raise Unavailable(f"{count} calls are already waiting for the disk; try again later")
         answer: asyncio.Future[T] = self._loop.create_future()
+        self._unfinished.add(answer)
         self._waiting[answer] = end_s = self._loop.time() + TIMEOUT_S
         if self._watch is None:
             self._watch = self._loop.call_at(end_s, self._give_up)
@@ -75,6 +78,18 @@ class Threads:
             # An exception references this frame, and the future references the exception. The cycle
             # would keep the call's data alive until the next garbage collection.
             del answer, function
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether the threads have nothing to do. If so, the loop may use their data."""
+        return not (self._unfinished or self._is_closed)
+
+    def wake(self) -> None:
+        """Have a thread call `afterwards`, without waiting for it. The threads must be idle."""
+        answer = self._loop.create_future()
+        answer.cancel()
+        self._unfinished.add(answer)
+        self._calls.put((lambda: None, answer))
 
     async def close(self) -> bool:
         """Finish waiting calls, then end the threads; return whether all ended in time."""
@@ -107,9 +122,10 @@ class Threads:
     def _work(self, ended: asyncio.Future[None]) -> None:
         while (call := self._calls.get()) is not None:
             self._carry_out(*call)
+            self._clean_up()
+            self._unfinished.remove(call[1])
             # Otherwise the call and its data would stay in memory until the next call.
             del call
-            self._clean_up()
         self._tell(_end, ended)
 
     def _clean_up(self) -> None:
@@ -144,7 +160,7 @@ class Threads:
 
     def _settle(self, answer: asyncio.Future[T], result: T, failure: Exception | None) -> None:
         """Return an outcome to the caller."""
-        del self._waiting[answer]
+        self._waiting.pop(answer, None)
         if answer.done():
             return
         if failure is None:

@@ -1,7 +1,9 @@
 """The order store in one SQLite file, for a process with exclusive use of the data folder.
 
 One thread owns the write connection and runs all checkpoints of the write-ahead log (WAL); another
-owns the read connection. Each change is one transaction, which is durable when the call returns:
+owns the read connection. With `direct_writes`, the event loop's thread borrows the write connection
+for small appends while its thread is idle. Each change is one transaction, which is durable when the
+call returns:
 
     Q1  A slot is filled only at the end of the journal and not below the boundary; the statement
         that fills it checks both.
@@ -20,6 +22,7 @@ import logging
 import shutil
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -35,6 +38,7 @@ from tidings.ports import (
     Trimmed,
     Unsettled,
 )
+from tidings.stores.direct_writes import DirectWrites
 from tidings.stores.sqlite import wal
 from tidings.stores.sqlite.connection import (
     WAL_BYTES_MAX,
@@ -68,6 +72,9 @@ INLINE_BYTES_MAX = 64 * 1024
 
 See docs/decisions/0010.
 """
+
+DIRECT_BYTES_MAX = 32 * 1024
+"""Larger entries always go to the writer thread, so that the loop can read the next ones."""
 
 TRIM_STEP_SLOTS = 256
 """Rows deleted per transaction, so that appends can run between the transactions."""
@@ -103,17 +110,20 @@ class SqliteOrderStore:
     can_trim = True
     is_exclusive = True
 
-    def __init__(self, path: Path, *, vfs: str | None = None) -> None:
+    def __init__(
+        self, path: Path, *, vfs: str | None = None, direct_writes: DirectWrites | None = None
+    ) -> None:
         """Open or create the file; blocks for a few milliseconds.
 
         The caller must ensure that no other process has the file open. `vfs` overrides SQLite's
-        default VFS.
+        default VFS. With `direct_writes`, appends may block the event loop while the disk is fast.
 
         Raises:
             Corrupt: The file is damaged, or is not a Tidings file.
             Unavailable: The file cannot be opened, or this SQLite version can damage files.
         """
         self._path, self._vfs = path, vfs
+        self._direct_writes = direct_writes
         # Why writes are disabled; empty if they are allowed.
         self._broken = ""
         try:
@@ -146,10 +156,21 @@ class SqliteOrderStore:
         """See `OrderStore`."""
         if len(entry) > ENTRY_BYTES_MAX:
             raise InvalidRequest(f"an entry has {len(entry)} bytes; the limit is {ENTRY_BYTES_MAX}")
+        write = partial(
+            self._guarded, partial(self._append, slot, entry), partial(self._held, slot)
+        )
+        direct_writes = self._direct_writes
         try:
-            return await self._write(lambda: self._append(slot, entry), lambda: self._held(slot))
+            if direct_writes is None or len(entry) > DIRECT_BYTES_MAX:
+                return await self._writer.call(write)
+            if not (direct_writes.is_disk_fast and self._writer.is_idle):
+                return await self._writer.call(partial(direct_writes.timed, write))
+            outcome = direct_writes.watched(write)
         except Indeterminate as error:
             return Unsettled(str(error))
+        if self._wal_bytes > self._wal_room_bytes or self._wal_bytes >= WAL_BYTES_MAX:
+            self._writer.wake()
+        return outcome
 
     async def room(self) -> Room:
         """See `RoomyOrderStore`."""
@@ -206,7 +227,7 @@ class SqliteOrderStore:
         """Run a transaction; after an error, `outcome` returns its result if it committed."""
         return self._writer.call(lambda: self._guarded(function, outcome))
 
-    # On the writer's thread ---------------------------------------------------------------------
+    # With the write connection ------------------------------------------------------------------
 
     def _guarded(self, function: Callable[[], T], outcome: Callable[[], T | None]) -> T:
         if self._broken:
