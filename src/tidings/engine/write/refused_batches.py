@@ -94,7 +94,11 @@ class RefusedBatches:
 
     def hold_back(self, operations: Sequence[Operation]) -> dict[int, Refused]:
         """Return the results of batches that must stay out of the next submission, by position."""
-        partitions = self._journal.state.partitions
+        state = self._journal.state
+        topic_ids = {operation.topic_id for operation in operations if type(operation) is Append}
+        if not self._refusals and topic_ids <= state.topic_ids.keys():
+            return {}
+        partitions = state.partitions
         known_since_ms = self._clock.now_ms() - KNOWN_MS_MAX
         held_back: dict[int, Refused] = {}
         # Once one batch passes, the fold checks the order of those behind it.

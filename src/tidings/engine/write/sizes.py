@@ -1,6 +1,7 @@
 """The sizes of operations: in the queue, and in an entry with or without their records."""
 
-from collections.abc import Iterable
+from collections.abc import Sequence
+from operator import attrgetter
 
 import msgspec
 
@@ -14,6 +15,8 @@ ENVELOPE_BYTES = 256
 
 ALL_IN_BLOB = -1
 """An inline limit that moves every batch into a blob."""
+
+_TOPIC, _TRANSACTION = attrgetter("partition.topic"), attrgetter("transaction")
 
 
 class Sizes(msgspec.Struct, frozen=True, gc=False):
@@ -29,27 +32,29 @@ class Sizes(msgspec.Struct, frozen=True, gc=False):
     """Whether any batch is too large for an entry."""
 
 
-def sizes_of(operations: Iterable[Operation], inline_bytes_max: int) -> Sizes:
+def sizes_of(operations: Sequence[Operation], inline_bytes_max: int) -> Sizes:
     """Return the sizes of operations. Batches above `inline_bytes_max` go into a blob."""
-    total = batches = batch_bytes = large_batches = large_bytes = 0
-    for operation in operations:
-        if type(operation) is not Append or type(operation.payload) is not Inline:
-            total += operation_size(operation)
-            continue
-        data_bytes, topic = len(operation.payload.data), operation.partition[0]
-        if operation.transaction is None and topic.isascii():
-            # The same as below, without three calls for each batch.
-            total += OPERATION_BYTES + len(topic) + data_bytes
-        else:
-            total += operation_size(operation)
-        batches += 1
-        batch_bytes += data_bytes
-        if data_bytes > inline_bytes_max:
-            large_batches += 1
-            large_bytes += data_bytes
+    appends = [operation for operation in operations if type(operation) is Append]
+    batch_sizes = [len(append.payload.data) for append in appends if type(append.payload) is Inline]
+    batch_bytes = sum(batch_sizes)
+    topics = "".join(map(_TOPIC, appends))
+    if (
+        len(batch_sizes) == len(operations)
+        and topics.isascii()
+        and not any(map(_TRANSACTION, appends))
+    ):
+        # The same as below, without three calls for each batch.
+        total = len(operations) * OPERATION_BYTES + len(topics) + batch_bytes
+    else:
+        total = sum(map(operation_size, operations))
+    large_sizes = (
+        [size for size in batch_sizes if size > inline_bytes_max]
+        if batch_bytes > inline_bytes_max
+        else []
+    )
     return Sizes(
         total,
-        total - large_bytes + large_batches * BLOB_PLACE_BYTES,
-        total - batch_bytes + batches * BLOB_PLACE_BYTES,
-        large_batches > 0,
+        total - sum(large_sizes) + len(large_sizes) * BLOB_PLACE_BYTES,
+        total - batch_bytes + len(batch_sizes) * BLOB_PLACE_BYTES,
+        bool(large_sizes),
     )

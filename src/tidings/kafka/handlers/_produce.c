@@ -44,6 +44,27 @@ static Py_ssize_t batches_max;
 #define AS_VARIABLE(name) static PyObject *name_##name;
 NAMES(AS_VARIABLE)
 
+/* Calling ------------------------------------------------------------------------------------- */
+
+/* Call with new references, and release them; NULL if one of them is. A format string would take
+ * longer than most of these calls. */
+#define CALL(function, ...) \
+    call_with(function, (PyObject *[ARGUMENTS_MAX]){__VA_ARGS__}, sizeof((PyObject *[]){__VA_ARGS__}) / sizeof(PyObject *))
+#define ARGUMENTS_MAX 6
+
+static inline PyObject *call_with(PyObject *function, PyObject **args, size_t count)
+{
+    bool is_complete = true;
+    for (size_t i = 0; i < count; i++)
+        is_complete &= args[i] != NULL;
+    PyObject *result = is_complete
+        ? PyObject_CallFunctionObjArgs(function, args[0], args[1], args[2], args[3], args[4], args[5], NULL)
+        : NULL;
+    for (size_t i = 0; i < count; i++)
+        Py_XDECREF(args[i]);
+    return result;
+}
+
 /* Reading ------------------------------------------------------------------------------------- */
 
 typedef struct {
@@ -55,9 +76,15 @@ typedef struct {
 static inline int64_t number_at(const uint8_t *at, int bytes)
 {
     uint64_t value = at[0] & 0x80 ? UINT64_MAX : 0;
+#pragma GCC unroll 8
     for (int i = 0; i < bytes; i++)
         value = value << 8 | at[i];
     return (int64_t)value;
+}
+
+static inline PyObject *integer_at(const uint8_t *at, int bytes)
+{
+    return PyLong_FromLongLong(number_at(at, bytes));
 }
 
 /* Advance by so many bytes; return where they begin, or NULL if they are not there. */
@@ -131,9 +158,8 @@ static bool has_right_checksum(const uint8_t *batch, int64_t size)
 /* Whether the records are valid, numbered from 0, and have the header's highest timestamp. */
 static bool has_valid_records(const uint8_t *batch, PyObject *data, PyObject *limits)
 {
-    PyObject *walked = PyObject_CallFunction(walk_records, "OiLLO", data, HEADER_BYTES,
-        (long long)number_at(batch + RECORD_COUNT, 4), (long long)number_at(batch + BASE_TIMESTAMP, 8),
-        limits);
+    PyObject *walked = CALL(walk_records, Py_NewRef(data), PyLong_FromLong(HEADER_BYTES),
+        integer_at(batch + RECORD_COUNT, 4), integer_at(batch + BASE_TIMESTAMP, 8), Py_NewRef(limits));
     bool is_valid = walked != NULL && PyTuple_GetItem(walked, 2) == Py_None
         && PyTuple_GetItem(walked, 1) == Py_True
         && PyLong_AsLongLong(PyTuple_GetItem(walked, 0)) == number_at(batch + MAX_TIMESTAMP, 8);
@@ -156,27 +182,25 @@ static bool has_plain_header(const uint8_t *batch, int64_t size)
 
 static PyObject *plain_append(const uint8_t *batch, PyObject *name, PyObject *data, PyObject *topic_id)
 {
-    long long producer_id = number_at(batch + PRODUCER_ID, 8);
-    PyObject *stamp = producer_id < 0
+    PyObject *stamp = number_at(batch + PRODUCER_ID, 8) < 0
         ? Py_NewRef(Py_None)
-        : PyObject_CallFunction(ProducerStamp, "LLL", producer_id,
-              (long long)number_at(batch + PRODUCER_EPOCH, 2), (long long)number_at(batch + BASE_SEQUENCE, 4));
+        : CALL(ProducerStamp, integer_at(batch + PRODUCER_ID, 8), integer_at(batch + PRODUCER_EPOCH, 2),
+              integer_at(batch + BASE_SEQUENCE, 4));
     PyObject *payload = stamp == NULL ? NULL : PyObject_CallFunctionObjArgs(Inline, data, NULL);
-    PyObject *append = payload == NULL
-        ? NULL
-        : PyObject_CallFunction(Append, "OLOOLO", name, (long long)number_at(batch + RECORD_COUNT, 4),
-              payload, stamp, (long long)number_at(batch + MAX_TIMESTAMP, 8), topic_id);
-    Py_XDECREF(stamp);
-    Py_XDECREF(payload);
-    return append;
+    return CALL(Append, Py_NewRef(name), integer_at(batch + RECORD_COUNT, 4), payload, stamp,
+        integer_at(batch + MAX_TIMESTAMP, 8), Py_NewRef(topic_id));
 }
 
 /* Create a `TopicPartition` without calling Python code. */
 static PyObject *partition_name(PyObject *topic, long long index)
 {
     newfunc create = (newfunc)PyType_GetSlot(&PyTuple_Type, Py_tp_new);
-    PyObject *arguments = Py_BuildValue("((OL))", topic, index);
+    PyObject *number = PyLong_FromLongLong(index);
+    PyObject *pair = number == NULL ? NULL : PyTuple_Pack(2, topic, number);
+    PyObject *arguments = pair == NULL ? NULL : PyTuple_Pack(1, pair);
     PyObject *name = arguments == NULL ? NULL : create((PyTypeObject *)TopicPartition, arguments, NULL);
+    Py_XDECREF(number);
+    Py_XDECREF(pair);
     Py_XDECREF(arguments);
     return name;
 }
@@ -250,9 +274,8 @@ static PyObject *read_request(Reader *in, PyObject *plans)
     while (is_usual && topics--)
         is_usual = read_topic(in, plans, transactional_id, appends, &has_producer);
     if (is_usual && has_no_tags(in))
-        request = PyObject_CallFunction(UsualProduce, "iLOLOO", in->version,
-            (long long)number_at(header + 4, 4), client_id, (long long)number_at(options + 2, 4),
-            has_producer ? Py_True : Py_False, appends);
+        request = CALL(UsualProduce, PyLong_FromLong(in->version), integer_at(header + 4, 4), Py_NewRef(client_id),
+            integer_at(options + 2, 4), PyBool_FromLong(has_producer), Py_NewRef(appends));
     Py_XDECREF(client_id);
     Py_XDECREF(transactional_id);
     Py_XDECREF(appends);

@@ -59,6 +59,7 @@ UNKNOWN_HOST = "unknown"
 
 _PRODUCE = API_OF_KEY[PRODUCE_KEY]
 _PRODUCE_PREFIX = PRODUCE_KEY.to_bytes(2)
+_API_KEY = slice(SIZE_BYTES, SIZE_BYTES + 2)
 
 
 class State(IntEnum):
@@ -187,7 +188,7 @@ class Connection(asyncio.Protocol):
         """See `asyncio.Protocol`."""
         # The usual case, in half the time: an idle connection gets one small Produce request.
         if (
-            data.startswith(_PRODUCE_PREFIX, SIZE_BYTES)
+            data[_API_KEY] == _PRODUCE_PREFIX
             and not (self._state or self._slots or self._waiting or self._unsent_bytes)
             and self._silence is None
             and (frame := self._frames.single_frame(data))
@@ -492,10 +493,10 @@ class Connection(asyncio.Protocol):
         slots = self._slots
         while slots and (buffers := slots[0].buffers) is not None:
             size_bytes = slots.popleft().size_bytes
-            if buffers and self._state < State.CUT:
+            if buffers and (not self._state or self._state < State.CUT):
                 self._send(buffers)
             self._release(size_bytes)
-            if isinstance(buffers, Throttled):
+            if type(buffers) is Throttled:
                 self._be_silent(buffers.silence_s)
         if self._waiting or self._state:
             self.go_on()

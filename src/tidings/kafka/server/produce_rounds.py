@@ -111,6 +111,8 @@ class _Acceptor(msgspec.Struct, frozen=True):
 class _Plans(dict[str | bytes, TopicPlan | None]):
     """One client's topic plans for the current turn, computed on first use."""
 
+    __slots__ = ("_acceptor", "has_quotas")
+
     def __init__(self, broker: Broker, peer: Peer, room: Room) -> None:
         self._acceptor = _Acceptor(broker, peer.client, room, broker.clock.now_ms())
         self.has_quotas = has_quotas(broker, peer)
@@ -184,19 +186,18 @@ class ProduceRounds:
             broker is self._broker or self._begin_turn(broker)
         ):
             return False
-        now_s = broker.holds.now_s
-        begun_s = now_s()
         plans = self._plans.get(peer.client)
         if plans is None:
             plans = self._plans[peer.client] = _Plans(broker, peer, self._room)
+        # A request that may need a blob stays alone, or the others would wait for that blob.
+        is_large = size_bytes > self._inline_bytes_max
+        begun_s = broker.holds.now_s() if is_large or plans.has_quotas else 0.0
         try:
             request = produce_codec.read(frame, plans)
         except TooSlowForLoop:
             return False
         if request is None:
             return False
-        # A request that may need a blob stays alone, or the others would wait for that blob.
-        is_large = size_bytes > self._inline_bytes_max
         current = self._round
         if (
             current is None
@@ -205,20 +206,17 @@ class ProduceRounds:
             or request.has_producer is not current.has_producer
         ):
             self.end_round()
-            current = self._round = _Round(request, begun_s)
+            current = self._round = _Round(request, broker.holds.now_s())
         charging = None
         if plans.has_quotas:
-            charging = _charging(broker, peer, request, size_bytes, now_s() - begun_s)
+            charging = _charging(broker, peer, request, size_bytes, broker.holds.now_s() - begun_s)
         current.members.append((request, requester, ticket, charging))
         current.appends += request.appends
         current.size_bytes += size_bytes
         if is_large:
-            broker.holds.note(_PRODUCE.module, now_s() - begun_s)
-        if (
-            is_large
-            or current.size_bytes > ROUND_BYTES_MAX
-            or len(current.appends) >= ROUND_BATCHES_MAX
-        ):
+            broker.holds.note(_PRODUCE.module, broker.holds.now_s() - begun_s)
+            self.end_round()
+        elif current.size_bytes > ROUND_BYTES_MAX or len(current.appends) >= ROUND_BATCHES_MAX:
             self.end_round()
         return True
 

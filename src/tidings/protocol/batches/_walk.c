@@ -131,15 +131,26 @@ static PyObject *listed(const Faults *faults)
     return list;
 }
 
-static PyObject *walk_records(PyObject *module, PyObject *args)
+/* Convert an argument; false after an error. A format string would take longer than a small batch. */
+static inline bool parse_integer(PyObject *argument, long long *value)
+{
+    return (*value = PyLong_AsLongLong(argument)) != -1 || !PyErr_Occurred();
+}
+
+static PyObject *walk_records(PyObject *module, PyObject *const *args, Py_ssize_t arg_count)
 {
     Py_buffer data;
-    Py_ssize_t start, count, place = 0;
-    long long base_ms, oldest_ms, newest_allowed_ms;
+    Py_ssize_t place = 0;
+    long long start, count, base_ms, oldest_ms, newest_allowed_ms;
     int needs_keys;
     (void)module;
-    if (!PyArg_ParseTuple(args, "y*nnL(LLp)", &data, &start, &count, &base_ms, &oldest_ms,
-            &newest_allowed_ms, &needs_keys))
+    if (arg_count != 5 || !PyTuple_Check(args[4]) || PyTuple_Size(args[4]) != 3)
+        return PyErr_Format(PyExc_TypeError, "expected (data, start, count, base_ms, limits)");
+    if (!parse_integer(args[1], &start) || !parse_integer(args[2], &count) || !parse_integer(args[3], &base_ms)
+        || !parse_integer(PyTuple_GetItem(args[4], 0), &oldest_ms)
+        || !parse_integer(PyTuple_GetItem(args[4], 1), &newest_allowed_ms)
+        || (needs_keys = PyObject_IsTrue(PyTuple_GetItem(args[4], 2))) < 0
+        || PyObject_GetBuffer(args[0], &data, PyBUF_SIMPLE) != 0)
         return NULL;
     if (start < 0 || start > data.len) {
         PyBuffer_Release(&data);
@@ -173,10 +184,12 @@ static PyObject *walk_records(PyObject *module, PyObject *args)
         PyEval_RestoreThread(thread);
     PyBuffer_Release(&data);
     PyObject *is_numbered_too = is_numbered ? Py_True : Py_False;
-    if (!faults.count)
-        return Py_BuildValue("LOO", (long long)newest_ms, is_numbered_too, Py_None);
-    PyObject *list = listed(&faults);
-    return list == NULL ? NULL : Py_BuildValue("LON", (long long)newest_ms, is_numbered_too, list);
+    PyObject *list = faults.count ? listed(&faults) : Py_NewRef(Py_None);
+    PyObject *newest = list == NULL ? NULL : PyLong_FromLongLong(newest_ms);
+    PyObject *walked = newest == NULL ? NULL : PyTuple_Pack(3, newest, is_numbered_too, list);
+    Py_XDECREF(list);
+    Py_XDECREF(newest);
+    return walked;
 }
 
 /* The records of a batch whose keys compaction examines. */
@@ -463,7 +476,7 @@ static PyObject *fill_columns(PyObject *module, PyObject *args)
 static PyMethodDef methods[] = {
     {"fill_columns", fill_columns, METH_VARARGS, "See tables/batches.py."},
     {"decode_records", decode_records, METH_VARARGS, "See records.py."},
-    {"walk_records", walk_records, METH_VARARGS, "See walk.py."},
+    {"walk_records", (PyCFunction)(void (*)(void))walk_records, METH_FASTCALL, "See walk.py."},
     {"note_keys", note_keys, METH_VARARGS, "See keys.py."},
     {"newest_records", newest_records, METH_VARARGS, "See keys.py."},
     {NULL, NULL, 0, NULL},
