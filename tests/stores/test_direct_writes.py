@@ -108,12 +108,12 @@ def test_append_waits_for_a_busy_writer_thread(tmp_path):
     async def test(timed):
         await timed.count_indirect_appends()
         released = threading.Event()
-        busy = asyncio.create_task(timed.order._writer.call(released.wait))
-        append = asyncio.create_task(timed.order.append(Slot(len(timed.entries)), b"later"))
-        await asyncio.sleep(0)
-        was_done = append.done()
-        released.set()
-        await asyncio.gather(busy, append)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(timed.order._writer.call(released.wait))
+            append = tasks.create_task(timed.order.append(Slot(len(timed.entries)), b"later"))
+            await asyncio.sleep(0)
+            was_done = append.done()
+            released.set()
         timed.entries.append(b"later")
         assert not was_done
 

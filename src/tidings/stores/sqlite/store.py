@@ -2,8 +2,8 @@
 
 One thread owns the write connection and runs all checkpoints of the write-ahead log (WAL); another
 owns the read connection. With `direct_writes`, the event loop's thread borrows the write connection
-for small appends while its thread is idle. Each change is one transaction, which is durable when the
-call returns:
+for small appends while its thread is idle. Each change is one transaction, which is durable when
+the call returns:
 
     Q1  A slot is filled only at the end of the journal and not below the boundary; the statement
         that fills it checks both.
