@@ -173,3 +173,22 @@ def test_member_limit_of_a_group_type_overrides_the_general_one(settings, code) 
             assert (await beat(broker, member_id="m2")).error_code is code
 
     run(test())
+
+
+@once
+async def test_synonyms_name_the_broker_config_only_if_it_was_set() -> None:
+    async def synonyms(broker: Broker, name: str) -> list[tuple[str, str, int]]:
+        resource = {"resource_type": GROUP, "resource_name": "g", "configuration_keys": [name]}
+        response = await call(
+            broker, "describe_configs", 4, resources=[resource], include_synonyms=True
+        )
+        (config,) = response.results[0].configs
+        return [(synonym.name, synonym.value, synonym.source) for synonym in config.synonyms]
+
+    async with serving(group_consumer_session_timeout_ms=9_000) as broker:
+        assert await synonyms(broker, HEARTBEAT) == [(HEARTBEAT, "5000", 5)]
+        configs: dict[str, Any] = {"heartbeat.interval.ms": "700", "session.timeout.ms": "8000"}
+        await alter(broker, **configs)
+        assert await synonyms(broker, HEARTBEAT) == [(HEARTBEAT, "700", 8)]
+        both = [(SESSION, "8000", 8), (f"group.{SESSION}", "9000", 4)]
+        assert await synonyms(broker, SESSION) == both
