@@ -41,7 +41,9 @@ def _operations(text: str) -> tuple[Operation, ...]:
     return tuple(_OPERATIONS[name] for name in names)
 
 
-_OPERATIONS = {word(each): each for each in Operation if each is not Operation.ANY}
+_OPERATIONS = {
+    word(operation): operation for operation in Operation if operation is not Operation.ANY
+}
 
 
 def _host(text: str) -> str:
@@ -151,8 +153,8 @@ def add(
 ) -> None:
     """Allow or deny operations on resources for a user."""
     resources = _resources(topic, group, transactional_id, cluster=cluster)
-    rules = [(Permission.ALLOW, one) for one in allow or ()]
-    rules += [(Permission.DENY, one) for one in deny or ()]
+    rules = [(Permission.ALLOW, operation) for operation in allow or ()]
+    rules += [(Permission.DENY, operation) for operation in deny or ()]
     if not resources:
         raise click.UsageError(
             "Specify a resource: --topic, --group, --transactional-id or --cluster."
@@ -172,15 +174,15 @@ def add(
     ask(broker, act)
 
 
-def _check_operations(kinds: Sequence[ResourceType], wanted: Iterable[Operation]) -> None:
+def _check_operations(kinds: Sequence[ResourceType], operations: Iterable[Operation]) -> None:
     """Raise UsageError for an operation that applies to none of the resource types."""
-    known = operations_on(*kinds)
-    for operation in wanted:
-        if operation not in known:
+    applicable = operations_on(*kinds)
+    for operation in operations:
+        if operation not in applicable:
             named = " or ".join(dict.fromkeys(word(kind) for kind in kinds))
             raise click.UsageError(
                 f"The operation {word(operation)} does not apply to a {named}. Use "
-                f"{', '.join(map(word, known))}."
+                f"{', '.join(map(word, applicable))}."
             )
 
 
@@ -222,8 +224,8 @@ def remove(
     ask(broker, act)
 
 
-def _say(found: Iterable[Acl], *, as_json: bool) -> None:
-    rows = [_row(acl) for acl in found]
+def _say(entries: Iterable[Acl], *, as_json: bool) -> None:
+    rows = [_row(acl) for acl in entries]
     if as_json:
         say_json(rows)
     else:

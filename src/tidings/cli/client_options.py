@@ -67,10 +67,10 @@ def json_option(command: _Command) -> _Command:
 def ask(brokers: Brokers, act: Callable[[Cluster], Awaitable[None]]) -> None:
     """Connect to a cluster and run `act`. On failure, exit with status 1 and a message."""
     security = security_settings()
-    found = bootstrap_addresses(brokers)
+    addresses = bootstrap_addresses(brokers)
 
     async def main() -> None:
-        async with join(*found, security=security) as cluster:
+        async with join(*addresses, security=security) as cluster:
             await act(cluster)
 
     carry_out(main())
@@ -85,10 +85,12 @@ def carry_out(work: Coroutine[object, object, None]) -> None:
     except (TidingsError, BrokerRefused) as error:
         raise click.ClickException(str(error)) from error
     except BaseExceptionGroup as group:
-        known, unknown = group.split((TidingsError, BrokerRefused))
-        if known is None or unknown is not None:
+        expected, unknown = group.split((TidingsError, BrokerRefused))
+        if expected is None or unknown is not None:
             raise
-        raise click.ClickException("; ".join(str(error) for error in known.exceptions)) from group
+        raise click.ClickException(
+            "; ".join(str(error) for error in expected.exceptions)
+        ) from group
 
 
 def pairs(

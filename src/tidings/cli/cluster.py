@@ -35,15 +35,15 @@ def cluster(*, url: str, as_json: bool) -> None:
     URL is the metrics URL or HOST:PORT of a Tidings broker that was started with --metrics-port.
     """
     try:
-        found = cluster_state(url, security_settings())
+        state = cluster_state(url, security_settings())
     except TidingsError as error:
         raise click.ClickException(str(error)) from error
     if as_json:
-        say_json(_document(found))
+        say_json(_document(state))
         return
-    say_table(_TITLES, [_row(broker, len(found.brokers)) for broker in found.brokers])
+    say_table(_TITLES, [_row(broker, len(state.brokers)) for broker in state.brokers])
     say("")
-    say(_checkpoint(found))
+    say(_checkpoint(state))
 
 
 def _row(broker: BrokerState, count: int) -> list[object]:
@@ -64,22 +64,22 @@ def _row(broker: BrokerState, count: int) -> list[object]:
     return ["-" if cell is None else cell for cell in cells]
 
 
-def _checkpoint(found: ClusterState) -> str:
+def _checkpoint(state: ClusterState) -> str:
     age = ""
-    if found.checkpoint_at_s is not None:
+    if state.checkpoint_at_s is not None:
         age = (
-            f", written {max(SystemClock().now_ms() / 1000 - found.checkpoint_at_s, 0):,.0f} s ago"
+            f", written {max(SystemClock().now_ms() / 1000 - state.checkpoint_at_s, 0):,.0f} s ago"
         )
     return (
-        f"newest checkpoint: slot {found.checkpoint_slot:,}{age}; "
-        f"{found.slots_since_checkpoint:,} slots since"
+        f"newest checkpoint: slot {state.checkpoint_slot:,}{age}; "
+        f"{state.slots_since_checkpoint:,} slots since"
     )
 
 
-def _document(found: ClusterState) -> Json:
+def _document(state: ClusterState) -> Json:
     return {
-        "brokers": [{**broker._asdict()} for broker in found.brokers],
-        "checkpoint_slot": found.checkpoint_slot,
-        "slots_since_checkpoint": found.slots_since_checkpoint,
-        "checkpoint_at_s": found.checkpoint_at_s,
+        "brokers": [{**broker._asdict()} for broker in state.brokers],
+        "checkpoint_slot": state.checkpoint_slot,
+        "slots_since_checkpoint": state.slots_since_checkpoint,
+        "checkpoint_at_s": state.checkpoint_at_s,
     }

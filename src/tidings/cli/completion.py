@@ -51,10 +51,10 @@ def _complete_with(
             if is_password_missing():
                 return []
             try:
-                found = asyncio.run(_ask(context, names))
+                candidates = asyncio.run(_ask(context, names))
             except (TidingsError, BrokerRefused, click.ClickException, TimeoutError, OSError):
                 return []  # completion cannot display errors
-        return [name for name in found if name.startswith(begun)]
+        return [name for name in candidates if name.startswith(begun)]
 
     return complete
 

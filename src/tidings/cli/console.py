@@ -72,7 +72,7 @@ def console(
     """
     security = security_settings()
     broker = bootstrap_addresses(broker)
-    address = ", ".join(write_address(*each) for each in broker)
+    address = ", ".join(write_address(*bootstrap) for bootstrap in broker)
 
     async def reach_brokers(_visitor: object = None) -> Cluster:
         return await reach(*broker, security=security)

@@ -275,9 +275,9 @@ class _Reader:
         """Read each topic in turn, up to the stop offsets recorded at startup."""
         for cursor in cursors:
             while self._remaining != 0 and (
-                wanted := {n: at for n, at in cursor.positions.items() if at < cursor.stops[n]}
+                remaining := {n: at for n, at in cursor.positions.items() if at < cursor.stops[n]}
             ):
-                await self._poll(cursor, wanted, cursor.stops, MAX_WAIT_MS)
+                await self._poll(cursor, remaining, cursor.stops, MAX_WAIT_MS)
             if self._remaining != 0:
                 _report_open_transactions(cursor)
 
@@ -301,7 +301,7 @@ class _Reader:
     async def _poll(
         self,
         cursor: _Cursor,
-        wanted: Mapping[int, int],
+        positions: Mapping[int, int],
         stops: Mapping[int, int] | None,
         wait_ms: int,
     ) -> None:
@@ -309,7 +309,7 @@ class _Reader:
             self._cluster,
             cursor.topic,
             cursor.leaders,
-            wanted,
+            positions,
             committed=self._only_committed,
             max_wait_ms=wait_ms,
         ):
@@ -318,7 +318,7 @@ class _Reader:
                 end_of(fetched.data) if stops is None else min(end_of(fetched.data), stops[number])
             )
             for record in records_of(*fetched):
-                if wanted[number] <= record.offset < end:
+                if positions[number] <= record.offset < end:
                     await self._process(cursor, record)
                     if self._remaining == 0:
                         return

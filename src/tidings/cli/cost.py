@@ -81,14 +81,14 @@ def _price_list(context: click.Context, parameter: click.Parameter, file: Path |
 
 def _read_prices(file: Path) -> PriceList:
     values = tomllib.loads(decode_text(file.read_bytes()))
-    about = str(values.pop(_ABOUT_KEY, f"those of {file}"))
+    description = str(values.pop(_ABOUT_KEY, f"those of {file}"))
     for name, value in values.items():
         if name not in _NAMES:
             names = ", ".join(_NAMES)
             raise click.BadParameter(f"Unknown price {name} in {file}. Valid names: {names}.")
         if type(value) not in (int, float):
             raise click.BadParameter(f"{name} in {file} is not a dollar amount.")
-    return PriceList(about, {name: _dollars(value) for name, value in values.items()})
+    return PriceList(description, {name: _dollars(value) for name, value in values.items()})
 
 
 def _dollars(value: str | float) -> float:
@@ -208,15 +208,15 @@ def cost(
 
 
 def _asked(traffic: Traffic, limits: Limits) -> dict[str, float]:
-    asked = calls(traffic, limits)
+    rates = calls(traffic, limits)
     million = MONTH_S / 1e6
     return {
-        "order store: writes, million": asked.order_writes * million,
-        "order store: reads, million": asked.order_reads * million,
-        "order store: records, GB": asked.order_bytes * MONTH_S / 1e9,
-        "blob store: PUT, million": asked.puts * million,
-        "blob store: GET, million": asked.gets * million,
-        "blob store: DELETE, million": asked.objects * million,
+        "order store: writes, million": rates.order_writes * million,
+        "order store: reads, million": rates.order_reads * million,
+        "order store: records, GB": rates.order_bytes * MONTH_S / 1e9,
+        "blob store: PUT, million": rates.puts * million,
+        "blob store: GET, million": rates.gets * million,
+        "blob store: DELETE, million": rates.objects * million,
     }
 
 

@@ -30,11 +30,11 @@ def list_groups(*, broker: Brokers, as_json: bool) -> None:
             for group, kind in (await admin.groups(cluster)).items()
         ]
         if as_json:
-            say_json([one._asdict() for one in infos])
+            say_json([info._asdict() for info in infos])
         else:
             say_table(
                 ("GROUP", "STATE", "MEMBERS", "TYPE"),
-                [(one.group, one.state, len(one.members), one.type) for one in infos],
+                [(info.group, info.state, len(info.members), info.type) for info in infos],
             )
 
     ask(broker, act)

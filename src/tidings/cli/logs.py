@@ -71,12 +71,12 @@ def logs(form: str, level: str) -> Iterator[None]:
     """Log to stderr within the block: from `level` for Tidings, from WARNING for other packages."""
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(FORMATS[form]())
-    root, ours = logging.getLogger(), logging.getLogger("tidings")
-    before = ours.level
+    root, tidings_logger = logging.getLogger(), logging.getLogger("tidings")
+    before = tidings_logger.level
     root.addHandler(handler)
-    ours.setLevel(level.upper())
+    tidings_logger.setLevel(level.upper())
     try:
         yield
     finally:
-        ours.setLevel(before)
+        tidings_logger.setLevel(before)
         root.removeHandler(handler)

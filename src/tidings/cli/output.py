@@ -66,14 +66,14 @@ def say_json(value: Json) -> None:
 
 def say_table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Print a table with right-aligned numbers. The header is printed even without rows."""
-    found = list(rows)
+    row_list = list(rows)
     lines = [
         [visible(title) for title in titles],
-        *([visible(str(cell)) for cell in row] for row in found),
+        *([visible(str(cell)) for cell in row] for row in row_list),
     ]
     widths = [max(len(line[place]) for line in lines) for place in range(len(titles))]
     is_number = [
-        bool(found) and all(isinstance(row[place], int) for row in found)
+        bool(row_list) and all(isinstance(row[place], int) for row in row_list)
         for place in range(len(titles))
     ]
     for line in lines:

@@ -99,8 +99,8 @@ async def _at_time(
     if time_ms < 0:
         # Kafka cannot look up times before 1970: negative timestamps have special meanings.
         return await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
-    found = await admin.offsets(cluster, topic, leaders, time_ms)
-    return {n: ends[n] if offset < 0 else offset for n, offset in found.items()}
+    offsets = await admin.offsets(cluster, topic, leaders, time_ms)
+    return {n: ends[n] if offset < 0 else offset for n, offset in offsets.items()}
 
 
 async def _at(

@@ -48,9 +48,9 @@ def read_format(text: str) -> Formatter:
     template = os.fsencode(text)
     for token in _TOKEN.finditer(template):
         if token[1] is not None and token[1] not in _FIELDS:
-            known = " ".join(f"%{letter.decode()}" for letter in _FIELDS)
+            valid_fields = " ".join(f"%{letter.decode()}" for letter in _FIELDS)
             unknown = token[0].decode(errors="replace")
-            raise InvalidRequest(f"Unknown field {unknown}. Valid fields: {known}.")
+            raise InvalidRequest(f"Unknown field {unknown}. Valid fields: {valid_fields}.")
 
     def format_record(topic: str, record: ConsumedRecord, key: bytes, value: bytes) -> bytes:
         def expand(token: re.Match[bytes]) -> bytes:

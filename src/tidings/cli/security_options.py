@@ -153,24 +153,24 @@ def bootstrap_addresses(given: Sequence[Address]) -> Sequence[Address]:
         raise click.UsageError(str(error)) from error
 
 
-def _security(told: dict[str, object]) -> ClientSecurity:
-    file = told.get("command_config")
+def _security(options: dict[str, object]) -> ClientSecurity:
+    file = options.get("command_config")
     if isinstance(file, Path):
-        others = [f"--{name.replace('_', '-')}" for name in told if name != "command_config"]
+        others = [f"--{name.replace('_', '-')}" for name in options if name != "command_config"]
         if others:
             raise click.UsageError(f"--command-config and {others[0]} cannot be combined.")
         return security_of_file(file)
-    authorities, certificate = told.get("ca_file"), told.get("certificate")
+    authorities, certificate = options.get("ca_file"), options.get("certificate")
     assert authorities is None or isinstance(authorities, Path), "guaranteed by the option's type"
     assert certificate is None or isinstance(certificate, Path), "guaranteed by the option's type"
-    is_encrypted = bool(told.get("tls") or authorities or certificate)
+    is_encrypted = bool(options.get("tls") or authorities or certificate)
     return ClientSecurity(
-        client_context(authorities, certificate) if is_encrypted else None, _login(told)
+        client_context(authorities, certificate) if is_encrypted else None, _login(options)
     )
 
 
-def _login(told: dict[str, object]) -> ClientLogin | None:
-    token, user, mechanism = (told.get(name) for name in ("token_file", "user", "mechanism"))
+def _login(options: dict[str, object]) -> ClientLogin | None:
+    token, user, mechanism = (options.get(name) for name in ("token_file", "user", "mechanism"))
     if isinstance(token, Path):
         if user is not None:
             raise click.UsageError("--user and --token-file cannot be combined.")

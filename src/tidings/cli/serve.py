@@ -88,10 +88,12 @@ def serve(context: click.Context, /, *, config: Path | None, **values: object) -
     except TidingsError as error:
         raise click.ClickException(str(error)) from error
     except BaseExceptionGroup as group:
-        known, unknown = group.split(TidingsError)
-        if known is None or unknown is not None:
+        expected, unknown = group.split(TidingsError)
+        if expected is None or unknown is not None:
             raise
-        raise click.ClickException(f"The broker had to stop: {_reasons(known, place)}") from group
+        raise click.ClickException(
+            f"The broker had to stop: {_reasons(expected, place)}"
+        ) from group
 
 
 def _trouble(values: dict[str, object], place: object) -> broker.Between | None:

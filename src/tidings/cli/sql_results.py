@@ -145,8 +145,8 @@ def _progress(session: Session) -> Iterator[None]:
         show_progress("")
 
 
-def _count(count: int, thing: str) -> str:
-    return f"{count:,} {thing}{'s' * (count != 1)}"
+def _count(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'s' * (count != 1)}"
 
 
 def _report(session: Session, rows: str, took_s: float) -> None:

@@ -58,7 +58,7 @@ _WORDS = [
 ]
 
 
-async def run_shell(session: Session, answer: Callable[[str], Awaitable[None]]) -> None:
+async def run_shell(session: Session, run_query: Callable[[str], Awaitable[None]]) -> None:
     """Run queries until the user presses Ctrl-D."""
     say("Enter DuckDB SQL. Tab completes topics and fields; Ctrl-D exits.")
     prompt: PromptSession[str] = PromptSession(
@@ -78,12 +78,12 @@ async def run_shell(session: Session, answer: Callable[[str], Awaitable[None]]) 
         if query.lower().rstrip(";") in _EXIT_COMMANDS:
             return
         if query:
-            await until_interrupted(_attempt(answer, query))
+            await until_interrupted(_attempt(run_query, query))
 
 
-async def _attempt(answer: Callable[[str], Awaitable[None]], query: str) -> None:
+async def _attempt(run_query: Callable[[str], Awaitable[None]], query: str) -> None:
     try:
-        await answer(query)
+        await run_query(query)
     except (TidingsError, BrokerRefused) as error:
         say(f"Error: {error}", err=True)
 

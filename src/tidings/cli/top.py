@@ -90,8 +90,8 @@ def screen(url: str, seen: Overview) -> list[str]:
         f"{'GROUP':<24} {'TOPIC':<24} {'LAG':>10} {'CHANGE/s':>10}",
     ]
     lines += [
-        f"{_name(one.group)} {_name(one.topic)} {one.lag:>10,} {one.change_per_s:>+10,.0f}"
-        for one in seen.lags
+        f"{_name(lag.group)} {_name(lag.topic)} {lag.lag:>10,} {lag.change_per_s:>+10,.0f}"
+        for lag in seen.lags
     ]
     return lines
 
@@ -101,9 +101,10 @@ def _table(title: str, calls: list[Calls]) -> list[str]:
     return [
         f"{title:<24} {'PER SECOND':>12} {'P50':>10} {'P99':>10}",
         *(
-            f"{_name(one.name)} {one.per_s:>12,.1f} {_time(one.p50_s):>10} {_time(one.p99_s):>10}"
-            for one in calls
-            if one.per_s
+            f"{_name(call.name)} {call.per_s:>12,.1f} {_time(call.p50_s):>10} "
+            f"{_time(call.p99_s):>10}"
+            for call in calls
+            if call.per_s
         ),
     ]
 

@@ -22,10 +22,10 @@ def configs_with_units(
     context: click.Context, parameter: click.Parameter, texts: tuple[str, ...]
 ) -> Mapping[str, str]:
     """Return configs with values such as `7d` and `1GiB` converted to plain numbers."""
-    given = pairs(context, parameter, texts)
-    found = {name.strip(): value.strip() for name, value in given.items()}
+    raw_configs = pairs(context, parameter, texts)
+    configs = {name.strip(): value.strip() for name, value in raw_configs.items()}
     try:
-        return {name: plain_config(name, value) for name, value in found.items()}
+        return {name: plain_config(name, value) for name, value in configs.items()}
     except InvalidRequest as error:
         raise click.BadParameter(str(error)) from error
 

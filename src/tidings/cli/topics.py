@@ -31,11 +31,11 @@ def list_topics(*, broker: Brokers, as_json: bool) -> None:
     """List the topics with their partition counts."""
 
     async def act(cluster: Cluster) -> None:
-        found = await admin.topics(cluster)
+        counts = await admin.topics(cluster)
         if as_json:
-            say_json([{"topic": name, "partitions": count} for name, count in found.items()])
+            say_json([{"topic": name, "partitions": count} for name, count in counts.items()])
         else:
-            say_table(("TOPIC", "PARTITIONS"), found.items())
+            say_table(("TOPIC", "PARTITIONS"), counts.items())
 
     ask(broker, act)
 
@@ -48,25 +48,28 @@ def describe(*, topic: str, broker: Brokers, as_json: bool) -> None:
     """Show the partitions and configs of TOPIC."""
 
     async def act(cluster: Cluster) -> None:
-        found = await admin.describe_topic(cluster, topic)
+        described = await admin.describe_topic(cluster, topic)
         configs = await admin.topic_configs(cluster, topic)
-        records = await _records(cluster, topic, found)
+        records = await _records(cluster, topic, described)
         if as_json:
-            partitions = [{**one._asdict(), "records": records[one.partition]} for one in found]
+            partitions = [
+                {**partition._asdict(), "records": records[partition.partition]}
+                for partition in described
+            ]
             say_json({"topic": topic, "configs": configs, "partitions": partitions})
             return
         say_table(
             ("PARTITION", "LEADER", "REPLICAS", "FIRST", "END", "RECORDS"),
             [
                 (
-                    one.partition,
-                    one.leader,
-                    ",".join(map(str, one.replicas)),
-                    one.log_start_offset,
-                    one.end_offset,
-                    records[one.partition],
+                    partition.partition,
+                    partition.leader,
+                    ",".join(map(str, partition.replicas)),
+                    partition.log_start_offset,
+                    partition.end_offset,
+                    records[partition.partition],
                 )
-                for one in found
+                for partition in described
             ],
         )
         if configs is None:
@@ -79,13 +82,13 @@ def describe(*, topic: str, broker: Brokers, as_json: bool) -> None:
 
 
 async def _records(
-    cluster: Cluster, topic: str, found: Sequence[admin.Partition]
+    cluster: Cluster, topic: str, partitions: Sequence[admin.Partition]
 ) -> dict[int, int]:
     """Return how many records each partition has."""
     described = [await summary(cluster, topic)]
     sizes = await sizes_of(cluster, described)
-    starts = {(topic, one.partition): one.log_start_offset for one in found}
-    ends = {(topic, one.partition): one.end_offset for one in found}
+    starts = {(topic, partition.partition): partition.log_start_offset for partition in partitions}
+    ends = {(topic, partition.partition): partition.end_offset for partition in partitions}
     counted = await RecordCounts().count(cluster, described, starts, ends, sizes or {})
     return {number: count for (_, number), count in counted.items()}
 

@@ -22,12 +22,12 @@ def list_transactions(*, broker: Brokers, as_json: bool) -> None:
     """List transactional ids with their producer and the state of their last transaction."""
 
     async def act(cluster: Cluster) -> None:
-        found = await client.transactional_ids(cluster)
+        infos = await client.transactional_ids(cluster)
         if as_json:
             names = ("transactional_id", "producer_id", "state")
-            say_json([dict(zip(names, one, strict=True)) for one in found])
+            say_json([dict(zip(names, transaction, strict=True)) for transaction in infos])
         else:
-            say_table(("TRANSACTIONAL ID", "PRODUCER ID", "STATE"), found)
+            say_table(("TRANSACTIONAL ID", "PRODUCER ID", "STATE"), infos)
 
     ask(broker, act)
 
@@ -40,15 +40,15 @@ def describe(*, transactional_id: str, broker: Brokers, as_json: bool) -> None:
     """Show the producer of a TRANSACTIONAL_ID and the partitions of its open transaction."""
 
     async def act(cluster: Cluster) -> None:
-        found = await client.describe(cluster, transactional_id)
+        transaction = await client.describe(cluster, transactional_id)
         if as_json:
-            say_json(found._asdict())
+            say_json(transaction._asdict())
             return
         say(
-            f"{transactional_id}: {found.state}, producer {found.producer_id}, "
-            f"epoch {found.epoch}, timeout {found.timeout_ms} ms"
+            f"{transactional_id}: {transaction.state}, producer {transaction.producer_id}, "
+            f"epoch {transaction.epoch}, timeout {transaction.timeout_ms} ms"
         )
-        say_table(("TOPIC", "PARTITION"), found.partitions)
+        say_table(("TOPIC", "PARTITION"), transaction.partitions)
 
     ask(broker, act)
 

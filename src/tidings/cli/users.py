@@ -49,10 +49,10 @@ def list_users(*, broker: Brokers, as_json: bool) -> None:
 def _password(file: Path | None, name: str) -> str:
     """Read the password from a file, or prompt for it."""
     if file is None:
-        asked: str = click.prompt(
+        entered: str = click.prompt(
             f"New password for {name}", hide_input=True, confirmation_prompt=True, err=True
         )
-        return asked
+        return entered
     try:
         password = decode_text(file.read_bytes()).rstrip("\r\n")
     except (OSError, UnicodeDecodeError) as error:

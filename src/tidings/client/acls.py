@@ -39,13 +39,13 @@ def operations_on(*kinds: ResourceType) -> list[Operation]:
     ]
 
 
-async def acls(cluster: Cluster, wanted: AclFilter) -> list[Acl]:
+async def acls(cluster: Cluster, acl_filter: AclFilter) -> list[Acl]:
     """Return the ACLs that a filter matches, sorted.
 
     Raises:
         BrokerRefused: ACLs are disabled, or the client is not authorized.
     """
-    response = await cluster.first.ask("describe_acls", **_filter(wanted))
+    response = await cluster.first.ask("describe_acls", **_filter(acl_filter))
     check("ACLs", response.error_code, response.error_message)
     return sorted(_acl(resource, acl) for resource in response.resources for acl in resource.acls)
 
@@ -68,8 +68,8 @@ async def add_acls(cluster: Cluster, added: Sequence[Acl]) -> None:
         }
         for acl in added
     ]
-    answer = await cluster.first.ask("create_acls", creations=creations)
-    for acl, result in zip(added, answer.results, strict=True):
+    response = await cluster.first.ask("create_acls", creations=creations)
+    for acl, result in zip(added, response.results, strict=True):
         check(f"an ACL for {acl.resource_name}", result.error_code, result.error_message)
 
 
@@ -79,20 +79,20 @@ async def remove_acls(cluster: Cluster, unwanted: AclFilter) -> list[Acl]:
     Raises:
         BrokerRefused: The broker rejected the request.
     """
-    (answer,) = (await cluster.first.ask("delete_acls", filters=[_filter(unwanted)])).filter_results
-    check("ACLs", answer.error_code, answer.error_message)
-    return sorted(_acl(acl, acl) for acl in answer.matching_acls)
+    (result,) = (await cluster.first.ask("delete_acls", filters=[_filter(unwanted)])).filter_results
+    check("ACLs", result.error_code, result.error_message)
+    return sorted(_acl(acl, acl) for acl in result.matching_acls)
 
 
-def _filter(wanted: AclFilter) -> dict[str, object]:
+def _filter(acl_filter: AclFilter) -> dict[str, object]:
     return {
-        "resource_type_filter": wanted.resource_type,
-        "resource_name_filter": wanted.resource_name,
-        "pattern_type_filter": wanted.pattern_type,
-        "principal_filter": wanted.principal,
-        "host_filter": wanted.host,
-        "operation": wanted.operation,
-        "permission_type": wanted.permission,
+        "resource_type_filter": acl_filter.resource_type,
+        "resource_name_filter": acl_filter.resource_name,
+        "pattern_type_filter": acl_filter.pattern_type,
+        "principal_filter": acl_filter.principal,
+        "host_filter": acl_filter.host,
+        "operation": acl_filter.operation,
+        "permission_type": acl_filter.permission,
     }
 
 

@@ -76,8 +76,11 @@ async def describe_topic(cluster: Cluster, topic: str) -> list[Partition]:
         BrokerRefused: There is no such topic.
     """
     leaders = await cluster.leaders(topic)
-    (found,) = (await cluster.metadata([topic])).topics
-    replicas = {one.partition_index: list(one.replica_nodes) for one in found.partitions}
+    (metadata,) = (await cluster.metadata([topic])).topics
+    replicas = {
+        partition.partition_index: list(partition.replica_nodes)
+        for partition in metadata.partitions
+    }
     starts = await offsets(cluster, topic, leaders, EARLIEST)
     ends = await offsets(cluster, topic, leaders, LATEST)
     return [
@@ -89,12 +92,12 @@ async def describe_topic(cluster: Cluster, topic: str) -> list[Partition]:
 async def topic_configs(cluster: Cluster, topic: str) -> dict[str, str] | None:
     """Return a topic's config overrides, or None if the user may not see them."""
     resource = {"resource_type": _TOPIC, "resource_name": topic, "configuration_keys": None}
-    (found,) = (await cluster.first.ask("describe_configs", resources=[resource])).results
-    if found.error_code == ErrorCode.topic_authorization_failed:
+    (result,) = (await cluster.first.ask("describe_configs", resources=[resource])).results
+    if result.error_code == ErrorCode.topic_authorization_failed:
         return None
-    check(f"topic {topic}", found.error_code, found.error_message)
+    check(f"topic {topic}", result.error_code, result.error_message)
     return {
-        config.name: config.value for config in found.configs if config.config_source == _SET_HERE
+        config.name: config.value for config in result.configs if config.config_source == _SET_HERE
     }
 
 
@@ -124,11 +127,11 @@ async def create_topic(
         "configs": [{"name": name, "value": value} for name, value in configs.items()],
     }
     controller = await cluster.controller()
-    answers = await controller.ask(
+    response = await controller.ask(
         "create_topics", topics=[request], timeout=TIMEOUT_MS, validate_only=is_try
     )
-    (answer,) = answers.topics
-    check(f"topic {topic}", answer.error_code, answer.error_message)
+    (result,) = response.topics
+    check(f"topic {topic}", result.error_code, result.error_message)
 
 
 async def delete_topic(cluster: Cluster, topic: str, topic_id: UUID | None = None) -> None:
@@ -141,11 +144,11 @@ async def delete_topic(cluster: Cluster, topic: str, topic_id: UUID | None = Non
     """
     controller = await cluster.controller()
     named = {"name": topic if topic_id is None else None, "topic_id": topic_id}
-    answers = await controller.ask(
+    response = await controller.ask(
         "delete_topics", topic_names=[topic], topics=[named], timeout=TIMEOUT_MS
     )
-    (answer,) = answers.responses
-    check(f"topic {topic}", answer.error_code)
+    (result,) = response.responses
+    check(f"topic {topic}", result.error_code)
 
 
 async def offsets(
@@ -169,13 +172,13 @@ async def offsets(
             if its_leader == leader
         ]
         connection = await cluster.broker(leader)
-        answer = await connection.ask(
+        response = await connection.ask(
             "list_offsets",
             replica_id=-1,
             isolation_level=int(committed),
             topics=[{"name": topic, "partitions": requested}],
         )
-        for partition in answer.topics[0].partitions:
+        for partition in response.topics[0].partitions:
             check(f"partition {partition.partition_index} of {topic}", partition.error_code)
             by_partition[partition.partition_index] = partition.offset
     return dict(sorted(by_partition.items()))
@@ -187,9 +190,9 @@ async def groups(cluster: Cluster) -> dict[str, str]:
     async def find() -> dict[str, str]:
         types: dict[str, str] = {}
         for connection in await cluster.brokers():
-            answer = await connection.ask("list_groups", states_filter=[], types_filter=[])
-            check("groups", answer.error_code)
-            for group in answer.groups:
+            response = await connection.ask("list_groups", states_filter=[], types_filter=[])
+            check("groups", response.error_code)
+            for group in response.groups:
                 types[group.group_id] = getattr(group, "group_type", CLASSIC).lower()
         return types
 
@@ -209,22 +212,25 @@ async def describe_group(cluster: Cluster, group: str, kind: str = "") -> GroupI
 
     async def find() -> GroupInfo:
         coordinator = await cluster.coordinator(group)
-        for known, module in _DESCRIBED_BY.items():
-            if kind in ("", known) and coordinator.serves(module):
-                (found,) = (await coordinator.ask(module, group_ids=[group])).groups
-                if ErrorCode(found.error_code) is not ErrorCode.group_id_not_found:
-                    check(f"group {group}", found.error_code)
-                    return _group_info(group, found, known)
-        (found,) = (await coordinator.ask("describe_groups", groups=[group])).groups
-        check(f"group {group}", found.error_code)
-        return _group_info(group, found, CLASSIC)
+        for described_type, module in _DESCRIBED_BY.items():
+            if kind in ("", described_type) and coordinator.serves(module):
+                (description,) = (await coordinator.ask(module, group_ids=[group])).groups
+                if ErrorCode(description.error_code) is not ErrorCode.group_id_not_found:
+                    check(f"group {group}", description.error_code)
+                    return _group_info(group, description, described_type)
+        (description,) = (await coordinator.ask("describe_groups", groups=[group])).groups
+        check(f"group {group}", description.error_code)
+        return _group_info(group, description, CLASSIC)
 
     return await patiently(find, _RETRIABLE)
 
 
-def _group_info(group: str, found: Entity, kind: str) -> GroupInfo:
-    members = [f"{one.client_id}@{one.client_host.removeprefix('/')}" for one in found.members]
-    return GroupInfo(group, found.group_state, sorted(members), kind)
+def _group_info(group: str, description: Entity, kind: str) -> GroupInfo:
+    members = [
+        f"{member.client_id}@{member.client_host.removeprefix('/')}"
+        for member in description.members
+    ]
+    return GroupInfo(group, description.group_state, sorted(members), kind)
 
 
 async def committed(
@@ -238,28 +244,32 @@ async def commits(
     cluster: Cluster, group: str, topics: Mapping[str, Sequence[int]] | None = None
 ) -> dict[tuple[str, int], tuple[int, str]]:
     """Like `committed`, with the metadata of each offset."""
-    wanted = (
+    requested = (
         None
         if topics is None
-        else [{"name": name, "partition_indexes": list(found)} for name, found in topics.items()]
+        else [
+            {"name": name, "partition_indexes": list(numbers)} for name, numbers in topics.items()
+        ]
     )
 
     async def find() -> dict[tuple[str, int], tuple[int, str]]:
         coordinator = await cluster.coordinator(group)
-        answer = await coordinator.ask("offset_fetch", group_id=group, topics=wanted)
-        check(f"group {group}", getattr(answer, "error_code", 0))
-        found: dict[tuple[str, int], tuple[int, str]] = {}
-        for topic in answer.topics:
+        response = await coordinator.ask("offset_fetch", group_id=group, topics=requested)
+        check(f"group {group}", getattr(response, "error_code", 0))
+        by_partition: dict[tuple[str, int], tuple[int, str]] = {}
+        for topic in response.topics:
             for partition in topic.partitions:
                 check(f"group {group}", partition.error_code)
-                found[topic.name, partition.partition_index] = (
+                by_partition[topic.name, partition.partition_index] = (
                     partition.committed_offset,
                     partition.metadata or "",
                 )
-        return found
+        return by_partition
 
-    found = await patiently(find, _RETRIABLE)
-    return {place: commit for place, commit in sorted(found.items()) if commit[0] >= 0}
+    committed_by_partition = await patiently(find, _RETRIABLE)
+    return {
+        place: commit for place, commit in sorted(committed_by_partition.items()) if commit[0] >= 0
+    }
 
 
 async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int, int]) -> None:
@@ -275,14 +285,14 @@ async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int,
 
     async def tell() -> None:
         coordinator = await cluster.coordinator(group)
-        answer = await coordinator.ask(
+        response = await coordinator.ask(
             "offset_commit",
             group_id=group,
             generation_id_or_member_epoch=-1,
             member_id="",
             topics=[{"name": topic, "partitions": partitions}],
         )
-        for partition in answer.topics[0].partitions:
+        for partition in response.topics[0].partitions:
             check(f"group {group}", partition.error_code)
 
     await patiently(tell, _RETRIABLE)
@@ -293,12 +303,12 @@ async def share_lags(cluster: Cluster, group: str) -> list[Lag]:
 
     async def find() -> list[Lag]:
         coordinator = await cluster.coordinator(group)
-        wanted = [{"group_id": group, "topics": None}]
-        answer = await coordinator.ask("describe_share_group_offsets", groups=wanted)
-        (found,) = answer.groups
-        check(f"group {group}", found.error_code)
+        requested = [{"group_id": group, "topics": None}]
+        response = await coordinator.ask("describe_share_group_offsets", groups=requested)
+        (result,) = response.groups
+        check(f"group {group}", result.error_code)
         lags = []
-        for topic in found.topics:
+        for topic in result.topics:
             leaders = await cluster.leaders(topic.topic_name)
             ends = await offsets(cluster, topic.topic_name, leaders, LATEST)
             for partition in topic.partitions:
@@ -319,7 +329,7 @@ async def delete_group(cluster: Cluster, group: str) -> None:
 
     async def tell() -> None:
         coordinator = await cluster.coordinator(group)
-        (answer,) = (await coordinator.ask("delete_groups", groups_names=[group])).results
-        check(f"group {group}", answer.error_code)
+        (result,) = (await coordinator.ask("delete_groups", groups_names=[group])).results
+        check(f"group {group}", result.error_code)
 
     await patiently(tell, _RETRIABLE)

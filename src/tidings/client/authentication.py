@@ -40,24 +40,24 @@ async def log_in(connection: RequestSender, login: ClientLogin, *, is_encrypted:
         Unavailable: The broker disconnected, or cannot prove that it knows the password.
     """
     mechanism = login.mechanism or SCRAMS[0]
-    answer = await connection.ask("sasl_handshake", mechanism=mechanism)
-    if answer.error_code == ErrorCode.unsupported_sasl_mechanism and login.mechanism is None:
+    response = await connection.ask("sasl_handshake", mechanism=mechanism)
+    if response.error_code == ErrorCode.unsupported_sasl_mechanism and login.mechanism is None:
         # Apache Kafka closes the connection at this point. Tidings and others let the client retry.
-        mechanism = _best(connection.address, answer.mechanisms, is_encrypted=is_encrypted)
-        answer = await connection.ask("sasl_handshake", mechanism=mechanism)
-    if answer.error_code == ErrorCode.unsupported_sasl_mechanism:
+        mechanism = _best(connection.address, response.mechanisms, is_encrypted=is_encrypted)
+        response = await connection.ask("sasl_handshake", mechanism=mechanism)
+    if response.error_code == ErrorCode.unsupported_sasl_mechanism:
         raise InvalidRequest(
             f"{connection.address} does not support {mechanism}, only "
-            f"{', '.join(answer.mechanisms)}"
+            f"{', '.join(response.mechanisms)}"
         )
-    check(f"login at {connection.address}", answer.error_code)
+    check(f"login at {connection.address}", response.error_code)
 
     async def send(message: bytes) -> bytes:
-        answer = await connection.ask("sasl_authenticate", auth_bytes=message)
-        if answer.error_code != ErrorCode.none:
+        reply = await connection.ask("sasl_authenticate", auth_bytes=message)
+        if reply.error_code != ErrorCode.none:
             what = f"login of {login.user or 'the owner of the token'} at {connection.address}"
-            raise BrokerRefused(what, answer.error_code, answer.error_message)
-        return bytes(answer.auth_bytes)
+            raise BrokerRefused(what, reply.error_code, reply.error_message)
+        return bytes(reply.auth_bytes)
 
     match mechanism:
         case "PLAIN":
@@ -70,8 +70,8 @@ async def log_in(connection: RequestSender, login: ClientLogin, *, is_encrypted:
 
 def _best(address: str, offered: Sequence[str], *, is_encrypted: bool) -> str:
     """Return the mechanism to use, never one that sends the password unencrypted."""
-    wanted = (*SCRAMS, PLAIN) if is_encrypted else SCRAMS
-    best = next((mechanism for mechanism in wanted if mechanism in offered), None)
+    preferred = (*SCRAMS, PLAIN) if is_encrypted else SCRAMS
+    best = next((mechanism for mechanism in preferred if mechanism in offered), None)
     if best is None:
         raise InvalidRequest(
             f"{address} offers {', '.join(offered)}. Choose one with --mechanism, or use TLS."
@@ -97,11 +97,11 @@ async def _by_scram(
     salted = salted_password(scram, login.secret, salt, iterations)
     keys = credential(scram, salted, salt, iterations)
     final = b"c=biws,r=" + whole_nonce
-    said = b",".join((bare, first, final))
+    auth_message = b",".join((bare, first, final))
     client_key = hmac.digest(salted, b"Client Key", scram.digest)
-    signature = hmac.digest(keys.stored_key, said, scram.digest)
-    proof = bytes(one ^ other for one, other in zip(client_key, signature, strict=True))
+    signature = hmac.digest(keys.stored_key, auth_message, scram.digest)
+    proof = bytes(byte ^ other for byte, other in zip(client_key, signature, strict=True))
     last = await send(final + b",p=" + base64.b64encode(proof))
-    expected = b"v=" + base64.b64encode(hmac.digest(keys.server_key, said, scram.digest))
+    expected = b"v=" + base64.b64encode(hmac.digest(keys.server_key, auth_message, scram.digest))
     if not hmac.compare_digest(last.partition(b",")[0], expected):
         raise Unavailable("the broker's SCRAM signature is invalid, so it may be an impostor")

@@ -30,17 +30,17 @@ async def may_read(cluster: Cluster, topic: str) -> bool:
     Raises:
         Unavailable: A broker did not respond.
     """
-    found = await cluster.first.ask(
+    response = await cluster.first.ask(
         "metadata",
         topics=[{"name": topic}],
         allow_auto_topic_creation=False,
         include_topic_authorized_operations=True,
     )
-    (described,) = found.topics
+    (described,) = response.topics
     if described.error_code:
         return False
     return _has(getattr(described, "topic_authorized_operations", _NOT_REPORTED), Operation.READ)
 
 
-def _has(operations: int, wanted: Operation) -> bool:
-    return operations == _NOT_REPORTED or bool(operations >> wanted & 1)
+def _has(operations: int, operation: Operation) -> bool:
+    return operations == _NOT_REPORTED or bool(operations >> operation & 1)

@@ -68,16 +68,19 @@ def cluster_state(url: str, security: ClientSecurity = OPEN) -> ClusterState:
     with ThreadPoolExecutor(CONCURRENT_REQUESTS_MAX) as threads:
         scheme = "https" if url.startswith("https:") or security.tls is not None else "http"
         urls = [broker["metrics"] and f"{scheme}://{broker['metrics']}" for broker in brokers]
-        answers = list(threads.map(partial(_ask, security), urls))
-    pages = [answer.page for answer in answers if answer.page is not None]
+        responses = list(threads.map(partial(_ask, security), urls))
+    pages = [response.page for response in responses if response.page is not None]
     foremost = max((_slot(page, "tidings_journal_next_slot") for page in pages), default=0)
     checkpoint = max((_slot(page, "tidings_checkpoint_slot") for page in pages), default=0)
-    made = [value for page in pages if (value := _checkpoint_at_s(page)) is not None]
+    checkpoint_times = [value for page in pages if (value := _checkpoint_at_s(page)) is not None]
     return ClusterState(
-        [_state(labels, answer, foremost) for labels, answer in zip(brokers, answers, strict=True)],
+        [
+            _state(labels, response, foremost)
+            for labels, response in zip(brokers, responses, strict=True)
+        ],
         checkpoint,
         foremost - checkpoint,
-        max(made, default=None),
+        max(checkpoint_times, default=None),
     )
 
 
@@ -98,9 +101,9 @@ def _ask(security: ClientSecurity, metrics: str) -> _Response:
     return _Response(page, None if ready.is_ok else ready.text.strip())
 
 
-def _state(labels: Mapping[str, str], answer: _Response, foremost: int) -> BrokerState:
-    named = int(labels["broker"]), labels["address"], labels["rack"], answer.trouble
-    page = answer.page
+def _state(labels: Mapping[str, str], response: _Response, foremost: int) -> BrokerState:
+    named = int(labels["broker"]), labels["address"], labels["rack"], response.trouble
+    page = response.page
     if page is None:
         return BrokerState(*named)
     next_slot = _slot(page, "tidings_journal_next_slot")

@@ -42,10 +42,10 @@ class CheckedCoordinator:
             BrokerRefused: The local broker refused part of the request. Nothing was done.
             Unavailable, InvalidRequest: See `Connection.ask`.
         """
-        answer = await self._own.ask(module, **values)
-        codes = [code for code in _error_codes(answer) if code != ErrorCode.none]
+        response = await self._own.ask(module, **values)
+        codes = [code for code in _error_codes(response) if code != ErrorCode.none]
         if ErrorCode.not_coordinator not in codes:
-            return answer
+            return response
         for code in codes:
             if code != ErrorCode.not_coordinator:
                 check(self._called, code)
@@ -56,14 +56,14 @@ class CheckedCoordinator:
         return self._own.serves(module)
 
 
-def _error_codes(answer: object) -> Iterator[int]:
+def _error_codes(response: object) -> Iterator[int]:
     """Return all error codes in a response, at any depth."""
-    if isinstance(answer, tuple):
-        for item in answer:
+    if isinstance(response, tuple):
+        for item in response:
             yield from _error_codes(item)
-    elif isinstance(answer, msgspec.Struct):
-        for name in answer.__struct_fields__:
-            value = getattr(answer, name)
+    elif isinstance(response, msgspec.Struct):
+        for name in response.__struct_fields__:
+            value = getattr(response, name)
             if name == "error_code":
                 yield value
             else:

@@ -56,7 +56,9 @@ class Cluster:
         """
         named = None if topics is None else [{"name": name} for name in topics]
         response = await self.first.ask("metadata", topics=named, allow_auto_topic_creation=creates)
-        self._brokers = {one.node_id: Broker(one.host, one.port) for one in response.brokers}
+        self._brokers = {
+            broker.node_id: Broker(broker.host, broker.port) for broker in response.brokers
+        }
         return response
 
     async def leaders(
@@ -71,11 +73,11 @@ class Cluster:
         """
 
         async def find() -> dict[int, int]:
-            (found,) = (await self.metadata([topic], creates=creates)).topics
-            check(f"topic {topic}", found.error_code)
-            for one in found.partitions:
+            (topic_metadata,) = (await self.metadata([topic], creates=creates)).topics
+            check(f"topic {topic}", topic_metadata.error_code)
+            for one in topic_metadata.partitions:
                 check(f"partition {one.partition_index} of {topic}", one.error_code)
-            return {one.partition_index: one.leader_id for one in found.partitions}
+            return {one.partition_index: one.leader_id for one in topic_metadata.partitions}
 
         waits_for = [ErrorCode.leader_not_available]
         if creates:
@@ -146,9 +148,9 @@ class Cluster:
             connection.close()
 
 
-async def patiently(ask: Callable[[], Awaitable[T]], passing: Iterable[ErrorCode]) -> T:
-    """Retry while the broker returns one of the transient errors in `passing`."""
-    codes = list(passing)
+async def patiently(ask: Callable[[], Awaitable[T]], retriable: Iterable[ErrorCode]) -> T:
+    """Retry while the broker returns one of the transient errors in `retriable`."""
+    codes = list(retriable)
     loop = asyncio.get_running_loop()
     until_s = loop.time() + RETRY_TIMEOUT_S
     while True:

@@ -50,11 +50,11 @@ async def describe_configs(
         Unavailable: The broker did not respond.
     """
     resource = {"resource_type": owner, "resource_name": name, "configuration_keys": None}
-    answer = await (at or cluster.first).ask(
+    response = await (at or cluster.first).ask(
         "describe_configs", resources=[resource], include_synonyms=True
     )
-    (found,) = answer.results
-    check(_called(owner, name), found.error_code, found.error_message)
+    (result,) = response.results
+    check(_called(owner, name), result.error_code, result.error_message)
     sources = _SET_HERE[owner]
     return sorted(
         Config(
@@ -62,10 +62,13 @@ async def describe_configs(
             config.value,
             config.config_source in sources,
             config.read_only,
-            next((one.value for one in config.synonyms if one.source not in sources), None),
+            next(
+                (synonym.value for synonym in config.synonyms if synonym.source not in sources),
+                None,
+            ),
             config.is_sensitive,
         )
-        for config in found.configs
+        for config in result.configs
     )
 
 
@@ -84,11 +87,11 @@ async def change_configs(
     ]
     resource = {"resource_type": owner, "resource_name": name, "configs": configs}
     connection = await cluster.controller()
-    answer = await connection.ask(
+    response = await connection.ask(
         "incremental_alter_configs", resources=[resource], validate_only=False
     )
-    (found,) = answer.responses
-    check(_called(owner, name), found.error_code, found.error_message)
+    (result,) = response.responses
+    check(_called(owner, name), result.error_code, result.error_message)
 
 
 def _called(owner: Owner, name: str) -> str:

@@ -49,15 +49,15 @@ async def consume(
         Unavailable: A broker did not respond.
     """
     while True:
-        wanted = {
+        remaining = {
             number: offset
             for number, offset in positions.items()
             if ends is None or offset < ends[number]
         }
-        if not wanted:
+        if not remaining:
             return
         for number, data, aborted in await fetch(
-            cluster, topic, leaders, wanted, committed=committed
+            cluster, topic, leaders, remaining, committed=committed
         ):
             for record in records_of(number, data, aborted):
                 is_wanted = ends is None or record.offset < ends[number]
@@ -91,7 +91,7 @@ async def fetch(
     cluster: Cluster,
     topic: str,
     leaders: Mapping[int, int],
-    wanted: Mapping[int, int],
+    positions: Mapping[int, int],
     *,
     committed: bool = False,
     partition_bytes: int = PARTITION_BYTES_MAX,
@@ -99,7 +99,7 @@ async def fetch(
 ) -> list[Fetched]:
     """Fetch from all leaders concurrently."""
     by_leader: dict[int, list[dict[str, int]]] = {}
-    for number, offset in wanted.items():
+    for number, offset in positions.items():
         by_leader.setdefault(leaders[number], []).append(
             {
                 "partition": number,
@@ -109,7 +109,7 @@ async def fetch(
             }
         )
     async with asyncio.TaskGroup() as tasks:
-        asked = [
+        fetches = [
             tasks.create_task(
                 _fetch_from(
                     cluster,
@@ -122,14 +122,14 @@ async def fetch(
             )
             for leader, partitions in by_leader.items()
         ]
-    return [fetched for task in asked for fetched in task.result()]
+    return [fetched for task in fetches for fetched in task.result()]
 
 
 async def fetch_marked(
     cluster: Cluster,
     topic: str,
     leaders: Mapping[int, int],
-    wanted: Mapping[int, int],
+    positions: Mapping[int, int],
     *,
     partition_bytes: int = PARTITION_BYTES_MAX,
     max_wait_ms: int = 0,
@@ -139,7 +139,7 @@ async def fetch_marked(
         cluster,
         topic,
         leaders,
-        wanted,
+        positions,
         committed=True,
         partition_bytes=partition_bytes,
         max_wait_ms=max_wait_ms,
@@ -147,7 +147,7 @@ async def fetch_marked(
     # Committed records end before the first open transaction.
     marked = [Marked(*fetched) for fetched in committed if fetched.data]
     empty = {
-        fetched.partition: wanted[fetched.partition] for fetched in committed if not fetched.data
+        fetched.partition: positions[fetched.partition] for fetched in committed if not fetched.data
     }
     if not empty:
         return marked
@@ -157,18 +157,22 @@ async def fetch_marked(
     return marked + [Marked(*fetched, is_open=True) for fetched in others]
 
 
-async def _fetch_from(cluster: Cluster, leader: int, topic: str, **wanted: object) -> list[Fetched]:
+async def _fetch_from(cluster: Cluster, leader: int, topic: str, **fields: object) -> list[Fetched]:
     connection = await cluster.broker(leader)
-    answer = await connection.ask(
+    reply = await connection.ask(
         "fetch",
         replica_id=-1,
         min_bytes=1,
         max_bytes=FETCH_BYTES_MAX,
         session_epoch=-1,
-        **wanted,
+        **fields,
     )
-    check("Fetch", getattr(answer, "error_code", 0))
-    return [_found(topic, one) for response in answer.responses for one in response.partitions]
+    check("Fetch", getattr(reply, "error_code", 0))
+    return [
+        _found(topic, partition)
+        for response in reply.responses
+        for partition in response.partitions
+    ]
 
 
 def _found(topic: str, partition: Entity) -> Fetched:
@@ -176,7 +180,8 @@ def _found(topic: str, partition: Entity) -> Fetched:
     check(f"partition {number} of {topic}", partition.error_code)
     data = bytes(partition.records or b"")
     transactions = [
-        (one.first_offset, one.producer_id) for one in partition.aborted_transactions or ()
+        (transaction.first_offset, transaction.producer_id)
+        for transaction in partition.aborted_transactions or ()
     ]
     return Fetched(number, data, aborted_batches(data, transactions) if transactions else ())
 

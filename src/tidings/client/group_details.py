@@ -83,9 +83,9 @@ async def listed_groups(cluster: Cluster) -> list[ListedGroup]:
     async def find() -> list[ListedGroup]:
         by_name: dict[str, ListedGroup] = {}
         for connection in await cluster.brokers():
-            answer = await connection.ask("list_groups", states_filter=[], types_filter=[])
-            check("groups", answer.error_code)
-            for group in answer.groups:
+            response = await connection.ask("list_groups", states_filter=[], types_filter=[])
+            check("groups", response.error_code)
+            for group in response.groups:
                 state = getattr(group, "group_state", "")
                 kind = getattr(group, "group_type", "").lower()
                 by_name[group.group_id] = ListedGroup(group.group_id, state, kind)
@@ -103,48 +103,51 @@ async def group_details(cluster: Cluster, group: str) -> GroupDetails:
 
     async def find() -> GroupDetails:
         coordinator = await cluster.coordinator(group)
-        answer = await coordinator.ask("describe_groups", groups=[group])
-        (found,) = answer.groups
-        if found.error_code == ErrorCode.group_id_not_found or found.group_state == "Dead":
+        response = await coordinator.ask("describe_groups", groups=[group])
+        (description,) = response.groups
+        if (
+            description.error_code == ErrorCode.group_id_not_found
+            or description.group_state == "Dead"
+        ):
             # It may also use the new protocol, which this API does not describe.
             if coordinator.serves("consumer_group_describe"):
                 return await _details_of_new_protocol(coordinator, group)
             raise _missing(group)
-        check(f"group {group}", found.error_code)
+        check(f"group {group}", description.error_code)
         members = [
             Member(
-                one.client_id,
-                one.client_host.removeprefix("/"),
-                getattr(one, "group_instance_id", None),
-                assigned(one.member_assignment),
+                member.client_id,
+                member.client_host.removeprefix("/"),
+                getattr(member, "group_instance_id", None),
+                assigned(member.member_assignment),
             )
-            for one in found.members
+            for member in description.members
         ]
-        return GroupDetails(group, found.group_state, members)
+        return GroupDetails(group, description.group_state, members)
 
     return await patiently(find, _RETRIABLE)
 
 
 async def _details_of_new_protocol(coordinator: Coordinator, group: str) -> GroupDetails:
-    answer = await coordinator.ask("consumer_group_describe", group_ids=[group])
-    (found,) = answer.groups
-    if found.error_code == ErrorCode.group_id_not_found:
+    response = await coordinator.ask("consumer_group_describe", group_ids=[group])
+    (description,) = response.groups
+    if description.error_code == ErrorCode.group_id_not_found:
         raise _missing(group)
-    check(f"group {group}", found.error_code, found.error_message)
+    check(f"group {group}", description.error_code, description.error_message)
     members = [
         Member(
-            one.client_id,
-            one.client_host.removeprefix("/"),
-            one.instance_id,
+            member.client_id,
+            member.client_host.removeprefix("/"),
+            member.instance_id,
             [
                 (topic.topic_name, number)
-                for topic in one.assignment.topic_partitions
+                for topic in member.assignment.topic_partitions
                 for number in topic.partitions
             ],
         )
-        for one in found.members
+        for member in description.members
     ]
-    return GroupDetails(group, found.group_state, members)
+    return GroupDetails(group, description.group_state, members)
 
 
 def _missing(group: str) -> BrokerRefused:
@@ -244,11 +247,11 @@ async def forget_topic(cluster: Cluster, group: str, topic: str, numbers: Iterab
     async def tell() -> None:
         coordinator = await cluster.coordinator(group)
         partitions = [{"partition_index": number} for number in numbers]
-        answer = await coordinator.ask(
+        response = await coordinator.ask(
             "offset_delete", group_id=group, topics=[{"name": topic, "partitions": partitions}]
         )
-        check(f"group {group}", answer.error_code)
-        for partition in answer.topics[0].partitions:
+        check(f"group {group}", response.error_code)
+        for partition in response.topics[0].partitions:
             check(f"topic {topic}", partition.error_code)
 
     await patiently(tell, _RETRIABLE)

@@ -171,7 +171,7 @@ class GroupReader:
     async def _beat(self) -> None:
         coordinator = await self._cluster.coordinator(self._group)
         says_owned = self._says_owned
-        answer = await coordinator.ask(
+        response = await coordinator.ask(
             "consumer_group_heartbeat",
             group_id=self._group,
             member_id=self._member_id,
@@ -181,12 +181,12 @@ class GroupReader:
             subscribed_topic_regex=self._pattern if self._says_all else None,
             topic_partitions=await self._owned() if says_owned else None,
         )
-        check(f"group {self._group}", answer.error_code, answer.error_message)
-        self._epoch = answer.member_epoch
+        check(f"group {self._group}", response.error_code, response.error_message)
+        self._epoch = response.member_epoch
         self._says_all = self._says_owned = False
-        if answer.assignment is not None:
+        if response.assignment is not None:
             await self._take(
-                {topic.topic_id: topic.partitions for topic in answer.assignment.topic_partitions}
+                {topic.topic_id: topic.partitions for topic in response.assignment.topic_partitions}
             )
 
     async def _owned(self) -> list[dict[str, object]]:
@@ -270,20 +270,20 @@ class GroupReader:
         poll = Poll()
         by_topic = _by_topic(self.positions)
         for topic, numbers in by_topic.items():
-            wanted = {number: self.positions[topic, number] for number in numbers}
+            offsets = {number: self.positions[topic, number] for number in numbers}
             topic_wait_ms = 0 if poll.records else wait_ms // len(by_topic)
-            for fetched in await self._fetched(topic, wanted, topic_wait_ms):
-                await poll.add(topic, fetched, wanted[fetched.partition], bytes_max)
+            for fetched in await self._fetched(topic, offsets, topic_wait_ms):
+                await poll.add(topic, fetched, offsets[fetched.partition], bytes_max)
                 if poll.is_full:
                     return poll
         return poll
 
-    async def _fetched(self, topic: str, wanted: Mapping[int, int], wait_ms: int) -> list[Fetched]:
+    async def _fetched(self, topic: str, offsets: Mapping[int, int], wait_ms: int) -> list[Fetched]:
         """Fetch from a topic, or reset the positions that are out of range."""
         leaders = await self._cluster.leaders(topic)
         try:
             return await fetch(
-                self._cluster, topic, leaders, wanted, committed=True, max_wait_ms=wait_ms
+                self._cluster, topic, leaders, offsets, committed=True, max_wait_ms=wait_ms
             )
         except* BrokerRefused as refused:
             if any(
@@ -291,7 +291,7 @@ class GroupReader:
                 for error in refused.exceptions
             ):
                 raise
-        places = [(topic, number) for number in wanted]
+        places = [(topic, number) for number in offsets]
         starts = await self._offsets(places, admin.EARLIEST)
         ends = await self._offsets(places, admin.LATEST)
         resets = await self._offsets(places, self._fallback)
@@ -317,7 +317,7 @@ class GroupReader:
         if not by_topic:
             return
         coordinator = await self._cluster.coordinator(self._group)
-        answer = await coordinator.ask(
+        response = await coordinator.ask(
             "offset_commit",
             group_id=self._group,
             generation_id_or_member_epoch=self._epoch if self._is_member else -1,
@@ -326,7 +326,7 @@ class GroupReader:
                 {"name": name, "partitions": partitions} for name, partitions in by_topic.items()
             ],
         )
-        for topic in answer.topics:
+        for topic in response.topics:
             for partition in topic.partitions:
                 check(
                     f"partition {partition.partition_index} of {topic.name}", partition.error_code

@@ -95,12 +95,12 @@ def read_page(url: str, security: ClientSecurity = OPEN) -> Page:
     Raises:
         InvalidRequest, Unavailable: See `ask_page`.
     """
-    answer = ask_page(url, security)
-    if not answer.is_ok:
+    response = ask_page(url, security)
+    if not response.is_ok:
         raise Unavailable(
-            f"no metrics at {without_password(url)}: the response is {answer.text!r:.100}"
+            f"no metrics at {without_password(url)}: the response is {response.text!r:.100}"
         )
-    return parse(answer.text)
+    return parse(response.text)
 
 
 def parse(text: str) -> Page:

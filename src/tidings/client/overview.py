@@ -94,7 +94,7 @@ def _calls(
 ) -> list[Calls]:
     """Return the calls of each kind, the most frequent first."""
     old = _buckets(before, f"{name}_bucket", labels)
-    found = []
+    calls = []
     for kind, buckets in _buckets(after, f"{name}_bucket", labels).items():
         counts = {
             # A restarted broker counts from 0.
@@ -102,10 +102,10 @@ def _calls(
             for bound, count in buckets.items()
         }
         count = max(counts.values(), default=0)
-        found.append(
+        calls.append(
             Calls(" ".join(kind), count / seconds, quantile(counts, 0.5), quantile(counts, 0.99))
         )
-    return sorted(found, key=lambda calls: (-calls.per_s, calls.name))
+    return sorted(calls, key=lambda calls: (-calls.per_s, calls.name))
 
 
 def _buckets(
@@ -125,14 +125,14 @@ def quantile(counts: Mapping[float, float], part: float) -> float | None:
     `counts` are cumulative, and the last bound is infinite.
     """
     steps = [(0.0, 0.0), *sorted(counts.items())]
-    wanted = steps[-1][1] * part
-    if not wanted:
+    rank = steps[-1][1] * part
+    if not rank:
         return None
     for (lower, below), (upper, count) in pairwise(steps):
-        if count >= wanted:
+        if count >= rank:
             if upper == float("inf"):
                 return lower
-            return lower + (upper - lower) * (wanted - below) / (count - below)
+            return lower + (upper - lower) * (rank - below) / (count - below)
     return None
 
 
@@ -143,7 +143,7 @@ def _lags(before: Page, after: Page, seconds: float) -> list[GroupLag]:
         GroupLag(group, topic, int(lag), (lag - old.get((group, topic), lag)) / seconds)
         for (group, topic), lag in _by_group(after.get(name, [])).items()
     ]
-    return sorted(lags, key=lambda one: (-one.lag, one.group, one.topic))[:LAGS_MAX]
+    return sorted(lags, key=lambda lag: (-lag.lag, lag.group, lag.topic))[:LAGS_MAX]
 
 
 def _by_group(samples: list[Sample]) -> dict[tuple[str, str], float]:

@@ -25,14 +25,14 @@ async def quotas(cluster: Cluster) -> list[Quota]:
         BrokerRefused: The user may not see them.
         Unavailable: A broker did not respond.
     """
-    answer = await cluster.first.ask("describe_client_quotas", components=[], strict=False)
-    check("the quotas", answer.error_code, answer.error_message)
+    response = await cluster.first.ask("describe_client_quotas", components=[], strict=False)
+    check("the quotas", response.error_code, response.error_message)
     listed = [
         Quota(
             {part.entity_type: part.entity_name for part in entry.entity},
             {quota.key: quota.value for quota in entry.values},
         )
-        for entry in answer.entries or ()
+        for entry in response.entries or ()
     ]
     return sorted(
         listed, key=lambda quota: [(kind, name or "") for kind, name in quota.clients.items()]
@@ -56,6 +56,6 @@ async def change_quota(
         ],
     }
     connection = await cluster.controller()
-    answer = await connection.ask("alter_client_quotas", entries=[entry], validate_only=False)
-    (result,) = answer.entries
+    response = await connection.ask("alter_client_quotas", entries=[entry], validate_only=False)
+    (result,) = response.entries
     check("the quota", result.error_code, result.error_message)

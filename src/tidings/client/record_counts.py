@@ -61,15 +61,15 @@ class RecordCounts:
         }
         if len(self._known) > PARTITIONS_MAX:
             self._known.clear()
-        wanted: dict[int, dict[str, list[dict[str, int]]]] = {}
+        by_leader: dict[int, dict[str, list[dict[str, int]]]] = {}
         counts: dict[Place, _Counted] = {}
         for place, (topic, leader) in places.items():
             counted = self._counted(topic, place, starts[place], sizes.get(place, 0))
             counts[place] = counted
             if counted.end < ends[place] and 0 < counted.size_bytes <= COUNTED_BYTES_MAX:
-                asked = wanted.setdefault(leader, {}).setdefault(topic.name, [])
-                asked.append(_asked(place[1], counted.end))
-        for leader, by_topic in wanted.items():
+                to_fetch = by_leader.setdefault(leader, {}).setdefault(topic.name, [])
+                to_fetch.append(_asked(place[1], counted.end))
+        for leader, by_topic in by_leader.items():
             if leader >= 0:
                 await _read(cluster, leader, by_topic, counts)
         for place, (topic, _) in places.items():
@@ -80,10 +80,10 @@ class RecordCounts:
 
     def _counted(self, topic: TopicSummary, place: Place, start: int, size_bytes: int) -> _Counted:
         """Return a partition's cached count, or start over if records were deleted since."""
-        known = self._known.get((topic.name, topic.topic_id, place[1]))
-        if known is None or known.start != start or size_bytes < known.size_bytes:
+        cached = self._known.get((topic.name, topic.topic_id, place[1]))
+        if cached is None or cached.start != start or size_bytes < cached.size_bytes:
             return _Counted(start, start, 0, size_bytes)
-        return known._replace(size_bytes=size_bytes)
+        return cached._replace(size_bytes=size_bytes)
 
 
 def _asked(number: int, offset: int) -> dict[str, int]:
@@ -99,11 +99,11 @@ async def _read(
     cluster: Cluster,
     leader: int,
     by_topic: Mapping[str, list[dict[str, int]]],
-    found: dict[Place, _Counted],
+    counts: dict[Place, _Counted],
 ) -> None:
     """Count the batches of one fetch. Partitions that the user may not read are skipped."""
     connection = await cluster.broker(leader)
-    answer = await connection.ask(
+    response = await connection.ask(
         "fetch",
         replica_id=-1,
         max_wait=0,
@@ -111,13 +111,13 @@ async def _read(
         max_bytes=RESPONSE_BYTES_MAX,
         isolation_level=0,
         session_epoch=-1,
-        topics=[{"topic": name, "partitions": asked} for name, asked in by_topic.items()],
+        topics=[{"topic": name, "partitions": requested} for name, requested in by_topic.items()],
     )
-    for topic in answer.responses:
+    for topic in response.responses:
         for partition in topic.partitions:
             if partition.error_code == 0 and partition.records:
                 place = (topic.topic, partition.partition_index)
-                found[place] = _continued(found[place], bytes(partition.records))
+                counts[place] = _continued(counts[place], bytes(partition.records))
 
 
 def _continued(counted: _Counted, data: bytes) -> _Counted:

@@ -113,20 +113,20 @@ def read_client_file(file: Path) -> dict[str, str]:
     return {name: value.strip() for name, value in properties.items()}
 
 
-def _security(told: Mapping[str, str]) -> ClientSecurity:
-    name = told.get("security.protocol", "PLAINTEXT").upper()
+def _security(properties: Mapping[str, str]) -> ClientSecurity:
+    name = properties.get("security.protocol", "PLAINTEXT").upper()
     if name not in list(SecurityProtocol):
         raise InvalidRequest(f"unknown security.protocol {name!r}")
     protocol = SecurityProtocol(name)
     return ClientSecurity(
-        _context(told) if protocol.is_encrypted else None,
-        _login(told) if protocol.has_login else None,
+        _context(properties) if protocol.is_encrypted else None,
+        _login(properties) if protocol.has_login else None,
     )
 
 
-def _context(told: Mapping[str, str]) -> ssl.SSLContext:
+def _context(properties: Mapping[str, str]) -> ssl.SSLContext:
     for store in ("truststore", "keystore"):
-        kind = told.get(f"ssl.{store}.type", "PEM").upper()
+        kind = properties.get(f"ssl.{store}.type", "PEM").upper()
         if kind not in STORE_TYPES:
             raise InvalidRequest(
                 f"ssl.{store}.type={kind} is not supported; the supported types are "
@@ -134,38 +134,39 @@ def _context(told: Mapping[str, str]) -> ssl.SSLContext:
                 "-deststoretype PKCS12."
             )
     chain = ("ssl.keystore.certificate.chain", "ssl.certificate.pem")
-    certificate = _source(told, *chain, "ssl.keystore.location", "ssl.certificate.location")
-    key = _source(told, "ssl.keystore.key", "ssl.key.pem", "ssl.key.location")
+    certificate = _source(properties, *chain, "ssl.keystore.location", "ssl.certificate.location")
+    key = _source(properties, "ssl.keystore.key", "ssl.key.pem", "ssl.key.location")
     if key is not None and certificate is None:
         raise InvalidRequest(f"the private key has no certificate: add {chain[0]}")
     authorities = ("ssl.truststore.certificates", "ssl.ca.pem")
     return client_context(
-        _source(told, *authorities, "ssl.truststore.location", "ssl.ca.location"),
+        _source(properties, *authorities, "ssl.truststore.location", "ssl.ca.location"),
         certificate,
         key,
-        told.get("ssl.key.password") or told.get("ssl.keystore.password"),
-        authorities_password=told.get("ssl.truststore.password"),
-        checks_name=told.get("ssl.endpoint.identification.algorithm", "https") not in ("", "none"),
+        properties.get("ssl.key.password") or properties.get("ssl.keystore.password"),
+        authorities_password=properties.get("ssl.truststore.password"),
+        checks_name=properties.get("ssl.endpoint.identification.algorithm", "https")
+        not in ("", "none"),
     )
 
 
-def _source(told: Mapping[str, str], *names: str) -> PemSource | None:
+def _source(properties: Mapping[str, str], *names: str) -> PemSource | None:
     """Return the file or inline PEM of the first of these properties that is set."""
     for name in names:
-        if value := told.get(name):
+        if value := properties.get(name):
             return read_path(value) if name.endswith("location") else PemText(value, name)
     return None
 
 
-def _login(told: Mapping[str, str]) -> ClientLogin:
-    mechanism = told.get("sasl.mechanism") or told.get("sasl.mechanisms") or "GSSAPI"
+def _login(properties: Mapping[str, str]) -> ClientLogin:
+    mechanism = properties.get("sasl.mechanism") or properties.get("sasl.mechanisms") or "GSSAPI"
     if mechanism not in (PLAIN, *SCRAMS):
         raise InvalidRequest(
             f"sasl.mechanism={mechanism} is not one of {', '.join((PLAIN, *SCRAMS))}"
         )
-    jaas = read_options(told.get("sasl.jaas.config", ""))
-    user = told.get("sasl.username") or jaas.get("username", "")
-    password = told.get("sasl.password") or jaas.get("password", "")
+    jaas = read_options(properties.get("sasl.jaas.config", ""))
+    user = properties.get("sasl.username") or jaas.get("username", "")
+    password = properties.get("sasl.password") or jaas.get("password", "")
     if not user or not password:
         raise InvalidRequest("sasl.jaas.config must have a username and a password")
     return ClientLogin(user, password, mechanism)

@@ -20,18 +20,18 @@ async def share_group_offsets(
         BrokerRefused: There is no such group, or this client is not authorized.
     """
     coordinator = await cluster.coordinator(group)
-    answer = await coordinator.ask(
+    response = await coordinator.ask(
         "describe_share_group_offsets", groups=[{"group_id": group, "topics": None}]
     )
-    (found,) = answer.groups
-    check(f"group {group}", found.error_code, found.error_message)
-    known = {
+    (result,) = response.groups
+    check(f"group {group}", result.error_code, result.error_message)
+    start_offsets = {
         (topic.topic_name, row.partition_index): row.start_offset
-        for topic in found.topics
+        for topic in result.topics
         for row in topic.partitions
         if row.start_offset != NOT_READ_YET
     }
-    return await placed(cluster, sorted(known if places is None else places), known)
+    return await placed(cluster, sorted(start_offsets if places is None else places), start_offsets)
 
 
 async def move_share_group(cluster: Cluster, group: str, offsets: Mapping[Place, int]) -> None:
@@ -44,11 +44,13 @@ async def move_share_group(cluster: Cluster, group: str, offsets: Mapping[Place,
     for (topic, number), offset in offsets.items():
         partition = {"partition_index": number, "start_offset": offset}
         by_topic.setdefault(topic, []).append(partition)
-    topics = [{"topic_name": topic, "partitions": found} for topic, found in by_topic.items()]
+    topics = [
+        {"topic_name": topic, "partitions": partitions} for topic, partitions in by_topic.items()
+    ]
     coordinator = await cluster.coordinator(group)
-    answer = await coordinator.ask("alter_share_group_offsets", group_id=group, topics=topics)
-    check(f"group {group}", answer.error_code, answer.error_message)
-    for topic in answer.responses:
+    response = await coordinator.ask("alter_share_group_offsets", group_id=group, topics=topics)
+    check(f"group {group}", response.error_code, response.error_message)
+    for topic in response.responses:
         for row in topic.partitions:
             what = f"partition {row.partition_index} of {topic.topic_name}"
             check(what, row.error_code, row.error_message)

@@ -135,8 +135,8 @@ class TopicSearch(Generic[T]):
         times = [partition.reached_ms for partition in self._partitions if partition.left]
         if not times or None in times:
             return None
-        known = [time for time in times if time is not None]
-        return max(known) if self._newest_first else min(known)
+        known_times = [time for time in times if time is not None]
+        return max(known_times) if self._newest_first else min(known_times)
 
     def rest(self) -> dict[int, range]:
         """Return the spans from which another search can resume this one."""
@@ -191,16 +191,18 @@ class TopicSearch(Generic[T]):
         if not ready:
             return None
         choose = max if self._newest_first else min
-        return choose(ready, key=lambda each: each.ready[0].timestamp_ms)
+        return choose(ready, key=lambda partition: partition.ready[0].timestamp_ms)
 
-    def _may_precede(self, one: _Partition[T], head: _Partition[T] | None) -> bool:
+    def _may_precede(self, partition: _Partition[T], head: _Partition[T] | None) -> bool:
         """Whether a partition may still have a match that precedes the current head."""
-        if one.ready or not one.left:
+        if partition.ready or not partition.left:
             return False
-        if head is None or one.reached_ms is None:
+        if head is None or partition.reached_ms is None:
             return True
         next_ms = head.ready[0].timestamp_ms
-        return one.reached_ms > next_ms if self._newest_first else one.reached_ms < next_ms
+        return (
+            partition.reached_ms > next_ms if self._newest_first else partition.reached_ms < next_ms
+        )
 
     async def _look(self, partitions: Sequence[_Partition[T]]) -> None:
         """Search the next window of some partitions."""
@@ -218,11 +220,11 @@ class TopicSearch(Generic[T]):
             if not any(result.data for result in fetched):
                 # The rest was deleted since the end offset was read.
                 break
-            for one in fetched:
-                number = one.partition
+            for result in fetched:
+                number = result.partition
                 window = range(positions[number], windows[number].stop)
-                sifted = await _in_thread(partial(_sift, one, window, self._filter))
-                self._fetched_bytes += len(one.data)
+                sifted = await _in_thread(partial(_sift, result, window, self._filter))
+                self._fetched_bytes += len(result.data)
                 self.looked_at += sifted.looked_at
                 self._matched += len(sifted.matches)
                 matches[number] += sifted.matches
@@ -231,28 +233,37 @@ class TopicSearch(Generic[T]):
                 if positions[number] >= window.stop:
                     del positions[number]
         self._passed += sum(len(window) for window in windows.values())
-        for each in partitions:
-            self._take(each, windows[each.number], matches[each.number], times[each.number])
+        for partition in partitions:
+            self._take(
+                partition,
+                windows[partition.number],
+                matches[partition.number],
+                times[partition.number],
+            )
 
     def _next_window(self, left: range) -> range:
         return left[-self._window :] if self._newest_first else left[: self._window]
 
     def _take(
-        self, one: _Partition[T], window: range, matches: list[Match[T]], times: list[int]
+        self, partition: _Partition[T], window: range, matches: list[Match[T]], times: list[int]
     ) -> None:
         if self._newest_first:
             matches.reverse()
         kept = matches[:MATCHES_MAX]
         is_cut = len(kept) < len(matches)
         if self._newest_first:
-            one.left = range(one.left.start, kept[-1].offset if is_cut else window.start)
+            partition.left = range(
+                partition.left.start, kept[-1].offset if is_cut else window.start
+            )
         else:
-            one.left = range(kept[-1].offset + 1 if is_cut else window.stop, one.left.stop)
+            partition.left = range(
+                kept[-1].offset + 1 if is_cut else window.stop, partition.left.stop
+            )
         if is_cut:
-            one.reached_ms = kept[-1].timestamp_ms
+            partition.reached_ms = kept[-1].timestamp_ms
         elif times:
-            one.reached_ms = times[0] if self._newest_first else times[-1]
-        one.ready.extend(kept)
+            partition.reached_ms = times[0] if self._newest_first else times[-1]
+        partition.ready.extend(kept)
 
 
 async def follow(
@@ -274,14 +285,16 @@ async def follow(
     """
     stops = dict.fromkeys(positions, 2**63 - 1) if ends is None else ends
     while True:
-        positions = {each: start for each, start in positions.items() if start < stops[each]}
+        positions = {index: start for index, start in positions.items() if start < stops[index]}
         if not positions:
             return
         matches: list[Match[T]] = []
-        for one in await fetch_marked(cluster, topic, leaders, positions, max_wait_ms=MAX_WAIT_MS):
-            number = one.partition
+        for result in await fetch_marked(
+            cluster, topic, leaders, positions, max_wait_ms=MAX_WAIT_MS
+        ):
+            number = result.partition
             window = range(positions[number], stops[number])
-            sifted = await _in_thread(partial(_sift, one, window, filter_))
+            sifted = await _in_thread(partial(_sift, result, window, filter_))
             positions[number] = max(sifted.end, positions[number])
             matches += sifted.matches
         yield sorted(matches, key=lambda match: match.timestamp_ms)

@@ -80,25 +80,25 @@ async def offsets_of(
     """
     by_leader: dict[int, list[dict[str, object]]] = {}
     for topic in topics:
-        asked: dict[int, list[dict[str, int]]] = {}
+        requests: dict[int, list[dict[str, int]]] = {}
         for number, leader in topic.leaders.items():
             place = {
                 "partition_index": number,
                 "current_leader_epoch": -1,
                 "timestamp": timestamp_ms,
             }
-            asked.setdefault(leader, []).append(place)
-        for leader, partitions in asked.items():
+            requests.setdefault(leader, []).append(place)
+        for leader, partitions in requests.items():
             by_leader.setdefault(leader, []).append({"name": topic.name, "partitions": partitions})
     offsets: dict[Place, int] = {}
-    for leader, wanted in by_leader.items():
+    for leader, requested in by_leader.items():
         if leader < 0:
             continue
         connection = await cluster.broker(leader)
-        answer = await connection.ask(
-            "list_offsets", replica_id=-1, isolation_level=0, topics=wanted
+        response = await connection.ask(
+            "list_offsets", replica_id=-1, isolation_level=0, topics=requested
         )
-        for topic in answer.topics:
+        for topic in response.topics:
             for partition in topic.partitions:
                 if partition.error_code == 0:
                     offsets[topic.name, partition.partition_index] = partition.offset
@@ -116,17 +116,17 @@ async def sizes(
         Unavailable: A broker did not respond.
         BrokerRefused: A broker returned another error.
     """
-    wanted = None
+    requested = None
     if topics is not None:
-        wanted = [{"topic": topic.name, "partitions": list(topic.leaders)} for topic in topics]
+        requested = [{"topic": topic.name, "partitions": list(topic.leaders)} for topic in topics]
     by_partition: dict[Place, int] = {}
     for connection in await cluster.brokers():
-        answer = await connection.ask("describe_log_dirs", topics=wanted)
-        error_code = getattr(answer, "error_code", 0)
+        response = await connection.ask("describe_log_dirs", topics=requested)
+        error_code = getattr(response, "error_code", 0)
         if error_code == ErrorCode.cluster_authorization_failed:
             return None
         check("sizes", error_code)
-        for folder in answer.results:
+        for folder in response.results:
             for topic in folder.topics:
                 for partition in topic.partitions:
                     place = (topic.name, partition.partition_index)
@@ -154,13 +154,13 @@ async def add_partitions(cluster: Cluster, topic: str, count: int) -> None:
     Raises:
         BrokerRefused: There is no such topic, or it already has at least `count` partitions.
     """
-    wanted = {"name": topic, "count": count, "assignments": None}
+    request = {"name": topic, "count": count, "assignments": None}
     connection = await cluster.controller()
-    answer = await connection.ask(
-        "create_partitions", topics=[wanted], timeout=TIMEOUT_MS, validate_only=False
+    response = await connection.ask(
+        "create_partitions", topics=[request], timeout=TIMEOUT_MS, validate_only=False
     )
-    (found,) = answer.results
-    check(f"topic {topic}", found.error_code, found.error_message)
+    (result,) = response.results
+    check(f"topic {topic}", result.error_code, result.error_message)
 
 
 async def delete_all_records(cluster: Cluster, topic: str) -> None:
@@ -186,12 +186,12 @@ async def delete_records(cluster: Cluster, topic: str, before: Mapping[int, int]
     refused: BrokerRefused | None = None
     for leader, partitions in by_leader.items():
         connection = await cluster.broker(leader)
-        answer = await connection.ask(
+        response = await connection.ask(
             "delete_records",
             topics=[{"name": topic, "partitions": partitions}],
             timeout=TIMEOUT_MS,
         )
-        for partition in answer.topics[0].partitions:
+        for partition in response.topics[0].partitions:
             if partition.error_code:
                 what = f"partition {partition.partition_index} of {topic}"
                 refused = refused or BrokerRefused(what, partition.error_code)

@@ -39,11 +39,11 @@ async def transactional_ids(cluster: Cluster) -> list[tuple[str, int, str]]:
     """Return the name, producer id and state of every transactional id."""
     listed = []
     for broker in await cluster.brokers():
-        answer = await broker.ask("list_transactions", state_filters=[], producer_id_filters=[])
-        check("transactions", answer.error_code)
+        response = await broker.ask("list_transactions", state_filters=[], producer_id_filters=[])
+        check("transactions", response.error_code)
         listed += [
-            (one.transactional_id, one.producer_id, one.transaction_state)
-            for one in answer.transaction_states
+            (state.transactional_id, state.producer_id, state.transaction_state)
+            for state in response.transaction_states
         ]
     return sorted(listed)
 
@@ -57,10 +57,10 @@ async def describe(cluster: Cluster, transactional_id: str) -> TransactionInfo:
 
     async def find() -> TransactionInfo:
         coordinator = await cluster.coordinator(transactional_id, is_transaction=True)
-        answer = await coordinator.ask(
+        response = await coordinator.ask(
             "describe_transactions", transactional_ids=[transactional_id]
         )
-        (state,) = answer.transaction_states
+        (state,) = response.transaction_states
         check(f"transactional id {transactional_id}", state.error_code)
         started = state.transaction_start_time
         return TransactionInfo(
@@ -91,12 +91,12 @@ async def abort(cluster: Cluster, transactional_id: str) -> bool:
     async def take_over() -> None:
         # Registering the id again ends the previous producer's transaction.
         coordinator = await cluster.coordinator(transactional_id, is_transaction=True)
-        answer = await coordinator.ask(
+        response = await coordinator.ask(
             "init_producer_id",
             transactional_id=transactional_id,
             transaction_timeout=ABORT_TIMEOUT_MS,
         )
-        check(f"transactional id {transactional_id}", answer.error_code)
+        check(f"transactional id {transactional_id}", response.error_code)
 
     await patiently(take_over, _RETRIABLE)
     return True

@@ -23,13 +23,13 @@ async def users(cluster: Cluster) -> Mapping[str, Sequence[Scram]]:
     response = await cluster.first.ask("describe_user_scram_credentials", users=None)
     check("the users", response.error_code, response.error_message)
     return {
-        each.user: [
+        user_result.user: [
             scram
             for scram in Scram
-            if scram.number in [info.mechanism for info in each.credential_infos]
+            if scram.number in [info.mechanism for info in user_result.credential_infos]
         ]
-        for each in sorted(response.results, key=lambda result: result.user)
-        if each.error_code == ErrorCode.none
+        for user_result in sorted(response.results, key=lambda result: result.user)
+        if user_result.error_code == ErrorCode.none
     }
 
 
@@ -42,7 +42,7 @@ async def set_password(cluster: Cluster, name: str, password: str) -> None:
     """
     for scram in Scram:
         salt = secrets.token_bytes(SALT_BYTES)
-        wish = {
+        upsertion = {
             "name": name,
             "mechanism": scram.number,
             "iterations": ITERATIONS_MIN,
@@ -50,22 +50,22 @@ async def set_password(cluster: Cluster, name: str, password: str) -> None:
             "salted_password": salted_password(scram, password, salt, ITERATIONS_MIN),
         }
         # A request can name a user only once.
-        await _alter(cluster, name, upsertions=[wish])
+        await _alter(cluster, name, upsertions=[upsertion])
 
 
-async def delete_user(cluster: Cluster, name: str, known: Sequence[Scram]) -> None:
+async def delete_user(cluster: Cluster, name: str, mechanisms: Sequence[Scram]) -> None:
     """Delete a user who has these SCRAM mechanisms.
 
     Raises:
         BrokerRefused: The client is not authorized, or another client deleted the user first.
         Unavailable: The broker did not respond.
     """
-    for scram in known:
+    for scram in mechanisms:
         await _alter(cluster, name, deletions=[{"name": name, "mechanism": scram.number}])
 
 
-async def _alter(cluster: Cluster, name: str, **wishes: object) -> None:
-    request = {"deletions": [], "upsertions": [], **wishes}
-    answer = await cluster.first.ask("alter_user_scram_credentials", **request)
-    for result in answer.results:
+async def _alter(cluster: Cluster, name: str, **changes: object) -> None:
+    request = {"deletions": [], "upsertions": [], **changes}
+    response = await cluster.first.ask("alter_user_scram_credentials", **request)
+    for result in response.results:
         check(f"user {name}", result.error_code, result.error_message)

@@ -28,7 +28,7 @@ class FoldUsual(Protocol):
         operations: list[Operation],
         results: list[Result],
         place: tuple[Slot, int, int],
-        known: tuple[dict[TopicPartition, Partition], dict[str, Topic], dict[TopicPartition, None]],
+        state: tuple[dict[TopicPartition, Partition], dict[str, Topic], dict[TopicPartition, None]],
         /,
     ) -> tuple[int, int]:
         """Return the number of appended batches and their total size.
@@ -37,7 +37,7 @@ class FoldUsual(Protocol):
             operations: The submission's operations.
             results: The results so far. Folding resumes after them and extends this list.
             place: The slot, the submission's index in the entry, and the publication time.
-            known: The partitions, the topics, and the partitions with records in the open page.
+            state: The partitions, the topics, and the partitions with records in the open page.
         """
 
 

@@ -93,8 +93,8 @@ class BlobNumbers(msgspec.Struct, array_like=True):
     def doom(self, operation: DoomBlobs, now_ms: int) -> Done:
         """Doom the numbers in the given ranges that are still reserved."""
         changed = [
-            self._doom_below(wanted.origin, wanted.end_number, now_ms)
-            for wanted in operation.ranges
+            self._doom_below(blob_range.origin, blob_range.end_number, now_ms)
+            for blob_range in operation.ranges
         ]
         return Done(any(changed))
 

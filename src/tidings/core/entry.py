@@ -512,15 +512,19 @@ def _extra_size(operation: Operation) -> int:
         case ReserveBlobs(numbers):
             return _text_size(numbers.origin)
         case RewritePage(before=before, blob=blob):
-            return sum(_text_size(each.name) for each in (before, blob) if isinstance(each, InBlob))
+            return sum(
+                _text_size(blob_name.name)
+                for blob_name in (before, blob)
+                if isinstance(blob_name, InBlob)
+            )
         case CompactRecords(partition, former=former, blob=blob):
             own_size = _text_size(blob.name) if isinstance(blob, InBlob) else 0
-            former_size = sum(TEXT_BYTES + _text_size(each) for each in former)
+            former_size = sum(TEXT_BYTES + _text_size(blob_name) for blob_name in former)
             return _text_size(partition.topic) + own_size + former_size
         case ForgetFormerBlobs(documents):
             return sum(PAGE_NUMBER_BYTES + _text_size(name) for name in documents.values())
         case DoomBlobs(ranges) | ForgetBlobs(ranges):
-            return sum(RANGE_BYTES + _text_size(each.origin) for each in ranges)
+            return sum(RANGE_BYTES + _text_size(blob_range.origin) for blob_range in ranges)
         case DeleteRecords(partition):
             return _text_size(partition.topic)
         case DeleteTopic(name) | CreatePartitions(name) | DeleteGroup(name):
@@ -699,7 +703,7 @@ def encode_entry(entry: Entry, submissions: Sequence[msgspec.Raw] | None = None)
         Corrupt: A submission could not be decoded.
     """
     if submissions is None:
-        submissions = [encode_submission(each) for each in entry.submissions]
+        submissions = [encode_submission(submission) for submission in entry.submissions]
     stored = msgspec.structs.replace(entry, submissions=submissions)
     return documents.encode(documents.Kind.ENTRY, stored, entry.level)
 

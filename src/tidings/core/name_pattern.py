@@ -87,7 +87,9 @@ _CATEGORIES = {
 }
 _UNICODE = {
     name: _letters(
-        each for each in map(chr, range(0x80)) if unicodedata.category(each).startswith(name)
+        character
+        for character in map(chr, range(0x80))
+        if unicodedata.category(character).startswith(name)
     )
     for first, seconds in _CATEGORIES.items()
     for name in (first, *(first + second for second in seconds))
@@ -310,10 +312,10 @@ class _Parser:
 
     def _escaped_character(self) -> str | None:
         """Parse an escape for a single character; None if it is something else."""
-        if (found := self._match(_HEXADECIMAL)) is not None:
-            return _character(int(found[1] or found[2], 16))
-        if (found := self._match(_OCTAL)) is not None:
-            return _character(int(found[0], 8))
+        if (match := self._match(_HEXADECIMAL)) is not None:
+            return _character(int(match[1] or match[2], 16))
+        if (match := self._match(_OCTAL)) is not None:
+            return _character(int(match[0], 8))
         following = self._pattern[self._at : self._at + 1]
         if following in _CONTROL or (following in string.punctuation and following):
             self._at += 1
@@ -415,7 +417,7 @@ class _Places:
 
     def _reached(self, place: int, *held: _At) -> States:
         """Return the positions reachable without input, given the assertions that hold."""
-        found, waiting = 1 << place, [place]
+        reached, waiting = 1 << place, [place]
         while waiting:
             place = waiting.pop()
             edge = self._edges[place]
@@ -423,10 +425,10 @@ class _Places:
                 continue
             self._work(1 + len(self._following[place]))
             for following in self._following[place]:
-                if not found >> following & 1:
-                    found |= 1 << following
+                if not reached >> following & 1:
+                    reached |= 1 << following
                     waiting.append(following)
-        return found
+        return reached
 
     def table(self) -> "NamePattern":
         """Return the deterministic automaton: the next state for each state and character."""
@@ -439,10 +441,10 @@ class _Places:
             for place, letters in enumerate(self._letters)
         ]
         ends = [self._ending(*held) for held in cases]
-        alike = self._alike_letters(*([_WORD] if has_words else []))
-        is_in_word = [has_words and bool(_WORD & _LETTER[kind[0]]) for kind in alike]
+        letter_classes = self._alike_letters(*([_WORD] if has_words else []))
+        is_in_word = [has_words and bool(_WORD & _LETTER[kind[0]]) for kind in letter_classes]
         kinds = [
-            [number for number, kind in enumerate(alike) if letters & _LETTER[kind[0]]]
+            [number for number, kind in enumerate(letter_classes) if letters & _LETTER[kind[0]]]
             for letters in self._letters
         ]
         start = tuple(self._reached(self._start, _At.START, *held) for held in cases)
@@ -465,7 +467,7 @@ class _Places:
                 if state not in numbers:
                     numbers[state] = len(every)
                     every.append(state)
-                row.update(dict.fromkeys(alike[kind], numbers[state]))
+                row.update(dict.fromkeys(letter_classes[kind], numbers[state]))
             rows.append(row)
         # There is a word boundary after the last character of a word.
         matching = [
@@ -485,11 +487,11 @@ class _Places:
     def _alike_letters(self, *more: Letters) -> list[str]:
         """Group the characters into equivalence classes that the pattern treats identically."""
         sets = list(dict.fromkeys(letters for letters in (*self._letters, *more) if letters))
-        alike: dict[tuple[bool, ...], str] = {}
+        classes: dict[tuple[bool, ...], str] = {}
         for character, letter in _LETTER.items():
             kind = tuple(bool(letters & letter) for letters in sets)
-            alike[kind] = alike.get(kind, "") + character
-        return list(alike.values())
+            classes[kind] = classes.get(kind, "") + character
+        return list(classes.values())
 
 
 def _bits(states: States) -> Sequence[int]:

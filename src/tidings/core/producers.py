@@ -57,9 +57,9 @@ class Producers:
 
     __slots__ = ("known",)
 
-    def __init__(self, known: dict[int, Producer] | None = None) -> None:
+    def __init__(self, producers: dict[int, Producer] | None = None) -> None:
         # By producer id. `record` adds entries, and `forget` removes them.
-        self.known = known or {}
+        self.known = producers or {}
 
     def check(
         self, stamp: ProducerStamp, record_count: int, *, is_new: bool = False
@@ -126,13 +126,13 @@ class Producers:
         """
         idle: list[int] = []
         next_ms = None
-        for producer_id, known in self.known.items():
+        for producer_id, producer in self.known.items():
             if producer_id in kept:
                 continue
-            if known.placed_ms < before_ms:
+            if producer.placed_ms < before_ms:
                 idle.append(producer_id)
-            elif next_ms is None or known.placed_ms < next_ms:
-                next_ms = known.placed_ms
+            elif next_ms is None or producer.placed_ms < next_ms:
+                next_ms = producer.placed_ms
         for producer_id in idle:
             del self.known[producer_id]
         return next_ms

@@ -62,9 +62,9 @@ def _released_end(state: State, name: TopicPartition, page: int) -> Offset | Non
     if topic is not None and topic.created_page <= page and name in state.partitions:
         return state.partitions[name].collected_offset
     # Topics with the same name existed one after another, and so did their pages.
-    for each in state.collection.condemned.values():
-        if each.name == name and each.created_page <= page <= each.spine[0].page:
-            return each.collected_offset
+    for condemned in state.collection.condemned.values():
+        if condemned.name == name and condemned.created_page <= page <= condemned.spine[0].page:
+            return condemned.collected_offset
     return None
 
 

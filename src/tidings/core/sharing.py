@@ -229,15 +229,17 @@ class SharePartition:
         self._tidy()
         return found
 
-    def _choose(self, run: _Run, size_max: int, found: list[Acquired], rules: SharingRules) -> bool:
+    def _choose(
+        self, run: _Run, size_max: int, acquired: list[Acquired], rules: SharingRules
+    ) -> bool:
         """Deliver a run or a prefix of it; return whether more may follow."""
         is_last_try = _is_isolated(run, rules)
-        if size_max <= 0 or (is_last_try and found):
+        if size_max <= 0 or (is_last_try and acquired):
             return False
         last = run.last
         self._cut(run.first + min(_size_to_try(run, rules), size_max))
         run.state, run.count = RecordState.ACQUIRED, run.count + 1
-        found.append(Acquired(run.first, run.last, run.count))
+        acquired.append(Acquired(run.first, run.last, run.count))
         return run.last == last and not is_last_try
 
     def _extend(self, last: int, state: RecordState) -> None:
@@ -380,12 +382,12 @@ def _size_to_try(run: _Run, rules: SharingRules) -> int:
     return run.size if run.count < half else max(1, run.size >> (run.count - half + 1))
 
 
-def _pieces(said: Acknowledgement) -> Iterable[tuple[int, int, Verdict]]:
+def _pieces(acknowledgement: Acknowledgement) -> Iterable[tuple[int, int, Verdict]]:
     """Split an acknowledgement into offset ranges that each have a single verdict."""
-    if len(said.verdicts) == 1:
-        return [(said.first, said.last, said.verdicts[0])]
+    if len(acknowledgement.verdicts) == 1:
+        return [(acknowledgement.first, acknowledgement.last, acknowledgement.verdicts[0])]
     pieces: list[tuple[int, int, Verdict]] = []
-    for offset, verdict in enumerate(said.verdicts, start=said.first):
+    for offset, verdict in enumerate(acknowledgement.verdicts, start=acknowledgement.first):
         if pieces and pieces[-1][2] is verdict:
             pieces[-1] = (pieces[-1][0], offset, verdict)
         else:

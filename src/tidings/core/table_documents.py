@@ -64,12 +64,12 @@ class ReservedFiles(msgspec.Struct, frozen=True, array_like=True):
 
 def newest_table(state: State, topic: str) -> TableDocument | None:
     """Return the table of a topic as this node knows it, or None."""
-    known = state.topics.get(topic)
-    found = state.shared.by_name.get(table_name(topic))
-    if known is None or found is None:
+    topic_state = state.topics.get(topic)
+    shared_document = state.shared.by_name.get(table_name(topic))
+    if topic_state is None or shared_document is None:
         return None
-    document = decode_table(found.content)
-    return document if document.topic_id == known.topic_id else None
+    document = decode_table(shared_document.content)
+    return document if document.topic_id == topic_state.topic_id else None
 
 
 def table_name(topic: str) -> str:

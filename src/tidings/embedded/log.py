@@ -381,15 +381,15 @@ class EmbeddedLog:
         for name in names:
             first, end = state.log_start_offset(name), state.end_offset(name)
             committed = state.committed_offset(group, name) if group is not None else None
-            wanted = (
+            start_offset = (
                 _start_of(name.partition, start, first, end) if committed is None else committed
             )
-            if not first <= wanted <= end:
+            if not first <= start_offset <= end:
                 raise OffsetOutOfRange(
-                    f"offset {wanted} is out of range: partition {name.partition} of {topic} "
+                    f"offset {start_offset} is out of range: partition {name.partition} of {topic} "
                     f"starts at {first} and its end offset is {end}"
                 )
-            starts[name.partition] = wanted
+            starts[name.partition] = start_offset
         return starts
 
     async def table(

@@ -109,10 +109,10 @@ async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIt
 
 def _raise_single(group: BaseExceptionGroup[BaseException]) -> None:
     """If the group holds only Tidings errors, raise the first one by itself."""
-    known, unknown = group.split(TidingsError)
-    if known is None or unknown is not None:
+    expected, unknown = group.split(TidingsError)
+    if expected is None or unknown is not None:
         return
-    first: BaseException = known
+    first: BaseException = expected
     while isinstance(first, BaseExceptionGroup):
         first = first.exceptions[0]
     raise first from None

@@ -68,11 +68,13 @@ class LogSource:
         for batch in batches[: len(visible)]:
             add_stamped(data, batch.data, batch.base_offset)
         return Part(
-            name.partition, bytes(data), [one.base_offset for one in visible if not one.data]
+            name.partition,
+            bytes(data),
+            [record_batch.base_offset for record_batch in visible if not record_batch.data],
         )
 
     def _names(self, topic: str) -> list[TopicPartition]:
-        known = self._log.state.topics.get(topic)
-        if known is None:
+        topic_state = self._log.state.topics.get(topic)
+        if topic_state is None:
             raise UnknownTopicOrPartition(f"topic {topic} does not exist")
-        return [TopicPartition(topic, number) for number in range(known.partition_count)]
+        return [TopicPartition(topic, number) for number in range(topic_state.partition_count)]

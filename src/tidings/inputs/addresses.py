@@ -50,10 +50,10 @@ def read_addresses(text: str) -> list[Address]:
     Raises:
         InvalidRequest: An address is invalid, or the list is empty.
     """
-    found = [read_address(part) for part in re.split(r"[\s,]+", text) if part]
-    if not found:
+    addresses = [read_address(part) for part in re.split(r"[\s,]+", text) if part]
+    if not addresses:
         raise _no_address(text)
-    return found
+    return addresses
 
 
 def write_address(host: str, port: int) -> str:

@@ -30,4 +30,4 @@ def visible(text: str, keep: str = "") -> str:
 
 def visible_json(text: str) -> str:
     """Return equivalent JSON in which all control characters are escaped."""
-    return _COMMANDS.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+    return _COMMANDS.sub(lambda match: f"\\u{ord(match[0]):04x}", text)

@@ -15,15 +15,15 @@ def read_properties(text: str) -> dict[str, str]:
     Raises:
         InvalidRequest: A line has no name, or an invalid escape.
     """
-    found = {}
+    properties = {}
     for line in _logical_lines(text):
         match = _LINE.fullmatch(line)
         assert match is not None, "the pattern matches every line"
         name, value = (_ESCAPE.sub(_unescaped, part) for part in match.groups())
         if not name:
             raise InvalidRequest("a line of the properties file has no name")
-        found[name] = value
-    return found
+        properties[name] = value
+    return properties
 
 
 def _logical_lines(text: str) -> list[str]:

@@ -1,6 +1,6 @@
 """The Kafka broker: serves Kafka's wire protocol from a log.
 
-From the outside in; each part imports only those below it:
+The modules, from the outermost layer to the innermost. Each imports only those below it:
 
 - `serve` assembles a broker and runs it. `table_retention` delays the deletion of records until
   the table of their topic has them. `support_page` generates docs/kafka-support.md.
@@ -8,7 +8,7 @@ From the outside in; each part imports only those below it:
 - `cluster` joins several brokers into a cluster, and `web` hosts the HTTP services.
 - `server` accepts connections, splits the stream into requests and sends responses in order.
 - `apis` lists the APIs and their versions, and `handlers` has a function for each.
-- `broker` is the object that all handlers work on.
+- `broker` holds the state that all handlers share.
 - `groups` coordinates consumer, streams and share groups.
 - `configs` has broker and group configs, `security` authenticates and authorizes clients, and
   `state` has sessions and caches.

@@ -1,4 +1,4 @@
-"""docs/kafka-support.md, generated from the API table: `make docs`."""
+"""Generates docs/kafka-support.md from the API table. Run by `make docs`."""
 
 import sys
 

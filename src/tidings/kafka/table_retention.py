@@ -24,7 +24,8 @@ class TableRetention:
     def __init__(self, log: Log, now_s: Callable[[], float]) -> None:
         self._log = log
         self._now_s = now_s
-        # By partition: the topic id, the first offset missing from the table, and since when.
+        # By partition: the topic id, the first offset missing from the table, and when it was first
+        # seen missing.
         self._lacking: dict[TopicPartition, tuple[bytes, Offset, float]] = {}
 
     def first(self, name: TopicPartition) -> Offset | None:
@@ -45,9 +46,9 @@ class TableRetention:
         if offset >= state.stable_offset(name):
             self._lacking.pop(name, None)
             return offset
-        known = self._lacking.get(name)
-        if known is None or known[:2] != (topic.topic_id, offset):
+        tracked = self._lacking.get(name)
+        if tracked is None or tracked[:2] != (topic.topic_id, offset):
             if len(self._lacking) >= PARTITIONS_MAX:
                 self._lacking.clear()
-            self._lacking[name] = known = topic.topic_id, offset, self._now_s()
-        return offset if self._now_s() - known[2] <= PROTECTION_S_MAX else None
+            self._lacking[name] = tracked = topic.topic_id, offset, self._now_s()
+        return offset if self._now_s() - tracked[2] <= PROTECTION_S_MAX else None

@@ -88,7 +88,10 @@ def _listener_for(who: Visitor, listeners: Sequence[Listening]) -> Listening:
     ]
     return min(
         fitting,
-        key=lambda each: (each.settings.protocol.is_encrypted, _is_here(each.told.host)),
+        key=lambda listener: (
+            listener.settings.protocol.is_encrypted,
+            _is_here(listener.told.host),
+        ),
     )
 
 

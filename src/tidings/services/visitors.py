@@ -45,13 +45,13 @@ class PerVisitor(Generic[T]):
     def own(self) -> T:
         """Return the value of the current visitor, creating it if needed."""
         who = visitor.get()
-        found = self._values.pop(who, None)
-        if found is None:
-            found = self._make()
+        value = self._values.pop(who, None)
+        if value is None:
+            value = self._make()
             if len(self._values) >= VISITORS_MAX:
                 del self._values[next(iter(self._values))]
-        self._values[who] = found
-        return found
+        self._values[who] = value
+        return value
 
     def clear(self) -> None:
         """Forget all values."""

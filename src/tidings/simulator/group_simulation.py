@@ -127,13 +127,13 @@ class _Member:
 
     async def _read(self) -> None:
         who, before = self._who, self._judge.accepted_count
-        wish = Wish(self._rng.randint(1, 10), 10_000, wait_ms=500, is_strict=False)
+        limits = Wish(self._rng.randint(1, 10), 10_000, wait_ms=500, is_strict=False)
 
         async def fetch(broker: Broker) -> Sequence[Acquired]:
             if not broker.sharing.sessions.is_of(who, self._client):
                 broker.sharing.sessions.begin(who, self._client, loop_now_ms())
             topic_id = broker.log.state.topics[NAME.topic].topic_id
-            fetched = await broker.sharing.fetch(who, [(topic_id, 0)], wish)
+            fetched = await broker.sharing.fetch(who, [(topic_id, 0)], limits)
             return [span for handed in fetched.values() for span in handed.acquired]
 
         try:

@@ -238,10 +238,10 @@ async def converge(world: World[N], judge: type[Reference] = Reference) -> None:
     """
     await asyncio.sleep(QUIET_S)
     auditor = world.auditor
-    known = len(auditor.entries(world.storage))
+    entry_count = len(auditor.entries(world.storage))
     async with within(CONVERGE_S, "all nodes know the whole journal"):
         while True:
-            if all(node.running_log.journal.state.next_slot >= known for node in world.nodes):
+            if all(node.running_log.journal.state.next_slot >= entry_count for node in world.nodes):
                 break
             await asyncio.sleep(QUIET_S)
     assert not auditor.lost, f"A5: {auditor.lost[0]}"

@@ -46,9 +46,9 @@ async def read_or_make_identity(order: OrderStore, rng: Random) -> Identity:
         if cell is not None:
             return decode_identity(cell)
         cluster_id = base64.urlsafe_b64encode(rng.randbytes(CLUSTER_ID_BYTES)).decode().rstrip("=")
-        made = Identity(cluster_id, rng.randbytes(SECRET_BYTES))
+        identity = Identity(cluster_id, rng.randbytes(SECRET_BYTES))
         try:
-            await order.swap_cell(CELL, None, msgspec.msgpack.encode(made))
+            await order.swap_cell(CELL, None, msgspec.msgpack.encode(identity))
         except Indeterminate:
             # The next read finds the identity that was written, by whichever broker.
             continue

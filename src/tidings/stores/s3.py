@@ -222,8 +222,8 @@ class S3BlobStore:
         """See `SearchableBlobStore`."""
 
         async def look() -> bool:
-            async for some in obstore.list(self._reader, self._prefix, chunk_size=1):
-                if some:
+            async for chunk in obstore.list(self._reader, self._prefix, chunk_size=1):
+                if chunk:
                     return False
             return True
 
@@ -280,8 +280,8 @@ def encoded(name: str) -> str:
     return key if len(key) <= KEY_CHARACTERS_MAX else f"_long/{sha256(name.encode()).hexdigest()}"
 
 
-def _escape(found: re.Match[bytes]) -> bytes:
-    return b"_%02X" % found[0][0]
+def _escape(match: re.Match[bytes]) -> bytes:
+    return b"_%02X" % match[0][0]
 
 
 def _store(url: str, timeout_s: float, *, retries_max: int) -> "ObjectStore":

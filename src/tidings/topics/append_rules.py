@@ -282,7 +282,7 @@ def find_malformed(data: bytes) -> str:
         return _refuse(records, header, NO_LIMITS, faults).text
     # Compaction may have removed some of them.
     offsets = [-1, *(record.offset_delta for record in record_times(data))]
-    is_sound = is_numbered or all(one < other for one, other in pairwise(offsets))
+    is_sound = is_numbered or all(offset < other for offset, other in pairwise(offsets))
     is_sound = is_sound and offsets[-1] <= header.last_offset_delta
     return "" if is_sound else "the record offsets are out of order"
 

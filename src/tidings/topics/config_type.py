@@ -82,9 +82,9 @@ class Config:
         return parsed
 
 
-def _refuse(config: Config, value: str, wanted: str) -> InvalidConfig:
+def _refuse(config: Config, value: str, expected: str) -> InvalidConfig:
     return InvalidConfig(
-        f"Invalid value {value} for configuration {config.name}: expected {wanted}"
+        f"Invalid value {value} for configuration {config.name}: expected {expected}"
     )
 
 
@@ -116,8 +116,8 @@ def _duration(config: Config, value: str) -> str:
     except InvalidRequest:
         seconds = -1
     if not (config.minimum or 0) <= seconds <= (config.maximum or _INT_MAX):
-        wanted = f"a duration from {config.minimum:.0f}s to {config.maximum:.0f}s, such as 12h"
-        raise _refuse(config, value, wanted)
+        expected = f"a duration from {config.minimum:.0f}s to {config.maximum:.0f}s, such as 12h"
+        raise _refuse(config, value, expected)
     return value
 
 
@@ -147,15 +147,15 @@ def _limits(config: Config, highest: int) -> str:
 
 def _integer(config: Config, value: str) -> str:
     highest = _INT_MAX if config.type is ConfigType.INT else _LONG_MAX
-    wanted = "an integer" + _limits(config, highest)
+    expected = "an integer" + _limits(config, highest)
     if config.excluded is not None:
-        wanted += f", other than {config.excluded}"
+        expected += f", other than {config.excluded}"
     if not _NUMBER.fullmatch(value) or int(value) == config.excluded:
-        raise _refuse(config, value, wanted)
+        raise _refuse(config, value, expected)
     number = int(value)
     lowest = -highest - 1 if config.minimum is None else config.minimum
     if not lowest <= number <= (highest if config.maximum is None else config.maximum):
-        raise _refuse(config, value, wanted)
+        raise _refuse(config, value, expected)
     return str(number)
 
 
@@ -174,13 +174,13 @@ def _list(config: Config, value: str) -> str:
     if config.check is not None:
         return _checked(config.name, config.check, ",".join(items))
     if config.choices:
-        wanted = "a list of " + ", ".join(config.choices)
+        expected = "a list of " + ", ".join(config.choices)
         acceptable = all(item in config.choices for item in items)
     else:
-        wanted = "* or a list of PARTITION:BROKER"
+        expected = "* or a list of PARTITION:BROKER"
         acceptable = items == ["*"] or all(_THROTTLED.fullmatch(item) for item in items)
     if not acceptable:
-        raise _refuse(config, value, wanted)
+        raise _refuse(config, value, expected)
     return ",".join(items)
 
 

@@ -500,10 +500,10 @@ def check_replicas(configs: Mapping[str, str], broker_count: int) -> None:
     Raises:
         InvalidConfig: `min.insync.replicas` is too high.
     """
-    wanted = configs.get(MIN_INSYNC_REPLICAS, "1")
-    if int(wanted) > broker_count:
+    min_insync = configs.get(MIN_INSYNC_REPLICAS, "1")
+    if int(min_insync) > broker_count:
         raise InvalidConfig(
-            f"Invalid value {wanted} for configuration {MIN_INSYNC_REPLICAS}: "
+            f"Invalid value {min_insync} for configuration {MIN_INSYNC_REPLICAS}: "
             f"the cluster has {broker_count} broker(s)"
         )
 

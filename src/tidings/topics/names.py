@@ -47,7 +47,7 @@ class Names:
         if "_" not in folded:
             return None
         if self._known is None:
-            self._known = {each.replace(".", "_"): each for each in self._existing}
+            self._known = {existing.replace(".", "_"): existing for existing in self._existing}
         other = self._known.get(folded)
         return None if other == name else other
 

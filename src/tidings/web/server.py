@@ -207,26 +207,26 @@ class _Connection(H11Protocol):
 
     def _watch(self) -> None:
         """Start the timeout for the connection's current phase, unless it is already running."""
-        patience_s: float | None = None
+        timeout_s: float | None = None
         cycle = self._newest_cycle()
         if cycle is None:
-            patience_s = TIMEOUT_S
+            timeout_s = TIMEOUT_S
         elif cycle.response_complete:
             # The client may not have read the response yet, even if the connection is closing.
-            patience_s = IDLE_TIMEOUT_S + TIMEOUT_S
+            timeout_s = IDLE_TIMEOUT_S + TIMEOUT_S
         elif self.flow.write_paused:
-            patience_s = TIMEOUT_S
+            timeout_s = TIMEOUT_S
         self._waiting.pop(self, None)
-        waits = patience_s is not None or (cycle is not None and cycle.more_body)
+        waits = timeout_s is not None or (cycle is not None and cycle.more_body)
         if waits and not self.transport.is_closing():
             # Move the connection to the end, because its client was just active.
             self._waiting[self] = None
-        if patience_s == self._patience_s:
+        if timeout_s == self._patience_s:
             return
-        self._patience_s = patience_s
+        self._patience_s = timeout_s
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = None if patience_s is None else self.loop.call_later(patience_s, self.abort)
+        self._timer = None if timeout_s is None else self.loop.call_later(timeout_s, self.abort)
 
 
 class _Bounded:

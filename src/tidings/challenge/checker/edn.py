@@ -84,7 +84,7 @@ def read_edn(text: str) -> Json:
     """Parse a string that contains exactly one value.
 
     Raises:
-        Unfinished: The input is truncated.
+        IncompleteForm: The input is truncated.
         InvalidRequest: It is not EDN, or not exactly one value. The message has the position.
     """
     values = read_edn_values(text)
@@ -97,7 +97,7 @@ def read_edn_values(text: str) -> list[Json]:
     """Parse all values in a string. It may contain only comments.
 
     Raises:
-        Unfinished: The input is truncated.
+        IncompleteForm: The input is truncated.
         InvalidRequest: It is not EDN. The message has the line and column.
     """
     form = _Form("", 0, [])

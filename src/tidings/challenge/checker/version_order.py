@@ -35,11 +35,11 @@ class Log:
         for offset, message in zip(batch.offsets, batch.messages, strict=True):
             if offset == UNKNOWN_OFFSET:
                 continue
-            known = message_at.get(offset)
-            if known is None:
+            previous = message_at.get(offset)
+            if previous is None:
                 message_at[offset] = message
                 self.witness_at[offset] = event_index
-            elif known != message:
+            elif previous != message:
                 self.rivals_at.setdefault(offset, {}).setdefault(message, event_index)
 
     def messages_at(self, offset: int) -> dict[Message, int]:

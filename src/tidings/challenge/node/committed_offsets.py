@@ -58,10 +58,10 @@ class CommittedOffsets:
             known = await self._kv.read(committed_name(key))
         self._known.put(key, known)
 
-    async def _swap(self, key: str, known: int | None, offset: int) -> bool:
+    async def _swap(self, key: str, cached: int | None, offset: int) -> bool:
         try:
             return await self._kv.compare_and_swap(
-                committed_name(key), known, offset, create=known is None
+                committed_name(key), cached, offset, create=cached is None
             )
         except Indeterminate:
             return False  # The next read reveals whether it succeeded.

@@ -76,9 +76,9 @@ class GroupCommit:
 
     def _take(self, key: str) -> list[_Pending]:
         queue = self._pending[key]
-        taken = [queue.popleft() for _ in range(min(len(queue), BATCH_MESSAGES_MAX))]
-        self._pending_count -= len(taken)
-        return [pending for pending in taken if not pending.offset.done()]
+        batch = [queue.popleft() for _ in range(min(len(queue), BATCH_MESSAGES_MAX))]
+        self._pending_count -= len(batch)
+        return [pending for pending in batch if not pending.offset.done()]
 
     async def _publish_batch(self, key: str, batch: Sequence[_Pending]) -> None:
         try:

@@ -85,13 +85,13 @@ class LiveChecker:
             positions[name] = pairs[-1][0]
 
     def _learn(self, key: _Key, offset: int, message: Message) -> None:
-        known = key.message_at.get(offset)
-        if known is None:
+        previous = key.message_at.get(offset)
+        if previous is None:
             key.message_at[offset] = message
             insort(key.offsets, offset)
             if key.gaps:
                 self._fill_gaps(key, offset)
-        elif known != message:
+        elif previous != message:
             self._count("inconsistent-offsets")
         if key.offset_of.setdefault(message, offset) != offset:
             self._count("duplicate")

@@ -61,8 +61,8 @@ def deafen(nodes: Sequence[str], rng: Random) -> BlockedSenders:
     """Make up to half of the nodes drop messages from the others, but not vice versa."""
     shuffled = rng.sample(nodes, len(nodes))
     count = rng.randint(1, max(1, len(nodes) // 2))
-    deaf, heard = shuffled[:count], shuffled[count:]
-    return {**{node: list(heard) for node in deaf}, **{node: [] for node in heard}}
+    deaf, senders = shuffled[:count], shuffled[count:]
+    return {**{node: list(senders) for node in deaf}, **{node: [] for node in senders}}
 
 
 def ring_of_majorities(nodes: Sequence[str], rng: Random) -> BlockedSenders:
@@ -72,8 +72,8 @@ def ring_of_majorities(nodes: Sequence[str], rng: Random) -> BlockedSenders:
     unheard: BlockedSenders = {}
     for start in range(len(shuffled)):
         rotated = shuffled[start:] + shuffled[:start]
-        heard, center = rotated[:size], rotated[size // 2]
-        unheard[center] = [node for node in nodes if node not in heard]
+        visible, center = rotated[:size], rotated[size // 2]
+        unheard[center] = [node for node in nodes if node not in visible]
     return unheard
 
 

@@ -383,10 +383,10 @@ class Run:
             if operation.f == "poll":
                 await asyncio.sleep(rng.uniform(0, 2 * FINAL_POLL_INTERVAL_S))
 
-    def _note(self, f: str, value: Json, why: str | None = None) -> None:
-        event = self._recorder.note(f, value, why)
+    def _note(self, f: str, value: Json, reason: str | None = None) -> None:
+        event = self._recorder.note(f, value, reason)
         line = f"{event.time / 1e9:6.1f} s  {f} {describe_target(value)}".rstrip()
-        self._say(f"{line}: {why}" if why else line)
+        self._say(f"{line}: {reason}" if reason else line)
 
     def _note_muted(self) -> None:
         """Record the currently muted nodes, with the reason if there is a new one."""
@@ -396,11 +396,11 @@ class Run:
             self._note("stop-mute", None)
         if len(muted) > count_before:
             node_id, client = list(muted.items())[-1]
-            why = (
+            reason = (
                 f"{node_id} replied to {client} after that client was closed (clients wait for "
                 f"{CLIENT_TIMEOUT_S:g} s). As in Maelstrom, all further output of {node_id} is "
                 "ignored"
             )
-            self._note("start-mute", list(muted), why)
+            self._note("start-mute", list(muted), reason)
         elif muted:
             self._note("start-mute", list(muted))

@@ -91,8 +91,8 @@ def cluster_place(context: click.Context, values: dict[str, object]) -> "Cluster
         return None
     for other in ("data", "memory"):
         if is_given(context, other) and values[other]:
-            given = next(key for key in _PLACES if values[key])
-            raise _contradiction(context, given, other)
+            first_key = next(key for key in _PLACES if values[key])
+            raise _contradiction(context, first_key, other)
     # Imported late, so that a single broker starts faster.
     from tidings.storage.location import ClusterPlace  # noqa: PLC0415
     from tidings.storage.shared import check_urls  # noqa: PLC0415
@@ -189,9 +189,9 @@ def _secret(values: dict[str, object]) -> bytes | None:
     return secret
 
 
-def _contradiction(context: click.Context, one: str, other: str) -> click.UsageError:
+def _contradiction(context: click.Context, first: str, other: str) -> click.UsageError:
     return click.UsageError(
-        f"{_called(context, one)} and {_called(context, other)} conflict. Remove one of them."
+        f"{_called(context, first)} and {_called(context, other)} conflict. Remove one of them."
     )
 
 

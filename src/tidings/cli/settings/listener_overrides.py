@@ -66,17 +66,17 @@ def own_settings(
     Raises:
         UsageError: A value is invalid, or refers to an unknown setting or listener.
     """
-    known = {
+    by_key = {
         f"{LISTENER_PREFIX}{key_of(name)}_{setting.key}": (name, setting)
         for name in names
         for setting in settings
     }
     overrides: dict[str, Values] = {}
     for key, (place, value) in _told(context).items():
-        if key not in known:
-            spelled = {candidate: f"--{candidate.replace('_', '-')}" for candidate in known}
+        if key not in by_key:
+            spelled = {candidate: f"--{candidate.replace('_', '-')}" for candidate in by_key}
             raise click.UsageError(unknown(place, key, spelled))
-        name, setting = known[key]
+        name, setting = by_key[key]
         check_kind(place, setting, value)
         try:
             overrides.setdefault(name, {})[setting.key] = setting.type_cast_value(context, value)
@@ -89,7 +89,9 @@ def own_settings(
 def _told(context: click.Context) -> dict[str, ResolvedValue]:
     """Merge the per-listener values from all sources in order of precedence."""
     values = {
-        key: given for key, given in defaults_of(context).items() if key.startswith(LISTENER_PREFIX)
+        key: default
+        for key, default in defaults_of(context).items()
+        if key.startswith(LISTENER_PREFIX)
     }
     start = variable_of(LISTENER_PREFIX)
     for variable, text in sorted(os.environ.items()):

@@ -112,7 +112,7 @@ def settings_of(command: click.Command) -> list[Setting]:
 def set_defaults(context: click.Context, defaults: Mapping[str, ResolvedValue]) -> None:
     """Set fallback values, by key, for settings not given as an option or a variable."""
     context.meta[_DEFAULTS] = defaults
-    context.default_map = {key: given.value for key, given in defaults.items()}
+    context.default_map = {key: default.value for key, default in defaults.items()}
 
 
 def defaults_of(context: click.Context) -> Mapping[str, ResolvedValue]:
@@ -133,13 +133,13 @@ def read_text(file: Path) -> str:
 
 def check_variables(keys: list[str]) -> None:
     """Raise UsageError if a variable has our prefix but is not one of these settings."""
-    known = {key.upper(): variable_of(key) for key in keys}
+    variables = {key.upper(): variable_of(key) for key in keys}
     for variable in sorted(os.environ):
         name = variable.removeprefix(f"{PREFIX}_")
         if name.startswith(LISTENER_PREFIX.upper()) or _is_of_kubernetes(variable):
             continue
-        if name not in (variable, *known):
-            raise click.UsageError(unknown(f"{variable} in the environment", name, known))
+        if name not in (variable, *variables):
+            raise click.UsageError(unknown(f"{variable} in the environment", name, variables))
 
 
 def _is_of_kubernetes(variable: str) -> bool:
@@ -148,9 +148,12 @@ def _is_of_kubernetes(variable: str) -> bool:
     return variable.endswith("_PORT") and bool(_SERVICE_URL.fullmatch(os.environ[variable]))
 
 
-def unknown(what: str, name: str, known: Mapping[str, str]) -> str:
-    """Return an error message that suggests the closest name; `known` maps keys to spellings."""
-    near = [known[like] for like in difflib.get_close_matches(name.replace("-", "_"), known, n=1)]
+def unknown(what: str, name: str, valid_names: Mapping[str, str]) -> str:
+    """Return an error that suggests the closest name; `valid_names` maps keys to spellings."""
+    near = [
+        valid_names[like]
+        for like in difflib.get_close_matches(name.replace("-", "_"), valid_names, n=1)
+    ]
     advice = f"Did you mean {near[0]}?" if near else "--help lists all settings."
     return f"{what} is not a setting. {advice}"
 
@@ -163,12 +166,12 @@ def check_kind(what: str, setting: Setting, value: object) -> None:
     kinds: tuple[type, ...]
     match setting.type:
         case click.types.BoolParamType():
-            kinds, wanted = (bool, str), "true or false"
+            kinds, expected = (bool, str), "true or false"
         case click.types.IntParamType():
-            kinds, wanted = (int, str), "an integer"
+            kinds, expected = (int, str), "an integer"
         case click.types.FloatParamType():
-            kinds, wanted = (float, int, str), "a number"
+            kinds, expected = (float, int, str), "a number"
         case _:
-            kinds, wanted = (str,), "a quoted string"
+            kinds, expected = (str,), "a quoted string"
     if type(value) not in kinds:
-        raise click.UsageError(f"Invalid value for {what}: {value!r} is not {wanted}.")
+        raise click.UsageError(f"Invalid value for {what}: {value!r} is not {expected}.")

@@ -29,9 +29,9 @@ def _read_mechanisms(text: str) -> tuple[str, ...]:
     mechanisms = tuple(word.strip().upper() for word in text.split(","))
     for word in mechanisms:
         if word not in (*MECHANISMS, OAUTHBEARER):
-            known = ", ".join((*MECHANISMS, OAUTHBEARER))
+            supported = ", ".join((*MECHANISMS, OAUTHBEARER))
             raise InvalidRequest(
-                f"{word!r} is not a supported SASL mechanism. Choose from {known}."
+                f"{word!r} is not a supported SASL mechanism. Choose from {supported}."
             )
     return mechanisms
 
@@ -129,7 +129,7 @@ SECURITY_SETTINGS = [
     ),
     Setting(
         ["--ssl-client-auth"],
-        type=Word([each.value for each in ClientAuth]),
+        type=Word([mode.value for mode in ClientAuth]),
         default=ClientAuth.NONE.value,
         help=BROKER_CONFIGS["ssl.client.auth"].meaning,
     ),

@@ -172,8 +172,8 @@ _TOKENS = [
 ]
 
 
-def _token_settings(context: click.Context, told: Values, own: Values) -> TokenSettings | None:
-    keys, issuer, audiences, claim = (told[key] for key in _TOKENS)
+def _token_settings(context: click.Context, values: Values, own: Values) -> TokenSettings | None:
+    keys, issuer, audiences, claim = (values[key] for key in _TOKENS)
     if keys is None:
         for key in _TOKENS:
             if key in own or is_given(context, key):

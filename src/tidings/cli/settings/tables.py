@@ -61,7 +61,7 @@ def addresses_in(blobs: str) -> tuple[str, str]:
     parts = urlsplit(blobs)
     if parts.scheme not in ("s3", "s3a"):
         return BROKER_ONLY
-    folders = [each for each in (*parts.path.split("/"), _JOURNAL) if each]
+    folders = [segment for segment in (*parts.path.split("/"), _JOURNAL) if segment]
     return f"s3://{parts.netloc}/{'/'.join(folders)}/", EXTENSION
 
 
@@ -70,16 +70,16 @@ def access_of(blobs: str, environment: Mapping[str, str]) -> dict[str, str]:
 
     Without these properties, readers would look for the bucket on AWS.
     """
-    told = {name: value for name, value in environment.items() if name.startswith("AWS_")}
-    told |= parse_qsl(urlsplit(blobs).query)
-    options = {name.lower().removeprefix("aws_"): value for name, value in told.items()}
-    found = {}
+    settings = {name: value for name, value in environment.items() if name.startswith("AWS_")}
+    settings |= parse_qsl(urlsplit(blobs).query)
+    options = {name.lower().removeprefix("aws_"): value for name, value in settings.items()}
+    properties = {}
     for name in ("endpoint", "endpoint_url", "endpoint_url_s3"):
         if name in options:
-            found = {"s3.endpoint": options[name], "s3.path-style-access": "true"}
+            properties = {"s3.endpoint": options[name], "s3.path-style-access": "true"}
     if region := options.get("region") or options.get("default_region"):
-        found |= {"s3.region": region, "client.region": region}
-    return found
+        properties |= {"s3.region": region, "client.region": region}
+    return properties
 
 
 def tables_parts(context: click.Context, values: Mapping[str, object]) -> list[WebPart]:

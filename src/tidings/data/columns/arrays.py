@@ -35,7 +35,7 @@ class Conformed(NamedTuple):
 
     array: pa.Array
     dropped: dict[str, pa.BooleanArray]
-    """For each field that the target type lacks, a mask of the rows that had a value."""
+    """For each field that the target type lacks, a mask of the rows that had a value in it."""
 
 
 def arrow_type(type_: Type) -> pa.DataType:
@@ -59,10 +59,10 @@ def conform(
     path: str = "",
     identify: Callable[[pa.Field], object] = lambda field: field.name,
 ) -> Conformed:
-    """Convert an array to a type with other fields or wider numbers; `identify` matches fields.
+    """Cast an array to a type with different fields or wider numbers; `identify` matches fields.
 
     Raises:
-        Irregular, ArrowInvalid: A value would change.
+        Irregular, ArrowInvalid: The cast would change a value.
     """
     source = array.type
     if source.equals(target, check_metadata=True):
@@ -148,5 +148,5 @@ def rows_in(rows: pa.Array, count: int) -> pa.BooleanArray:
 
 
 def any_of(masks: list[pa.BooleanArray], count: int) -> pa.BooleanArray:
-    """Return a mask of length `count` that is true where any of the masks is."""
+    """Return the logical OR of the masks, with length `count`."""
     return reduce(pc.or_, masks, pa.repeat(pa.scalar(value=False), count))

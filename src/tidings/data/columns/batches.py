@@ -21,7 +21,8 @@ from tidings.protocol.batches.record_batch import (
 from tidings.protocol.batches.records import decode_batch
 
 CHUNK_BYTES = 16 * 1024 * 1024
-"""An Arrow batch ends after this many bytes of records. The last stored batch may add 32 MiB."""
+"""An Arrow batch ends after this many bytes of records. Its last stored batch may exceed the limit
+by up to 32 MiB."""
 
 HEADERS = pa.list_(pa.struct([("key", pa.string()), ("value", pa.binary())]))
 
@@ -35,7 +36,7 @@ RAW = pa.schema(
         ("value", pa.binary()),
     ]
 )
-"""A record as it was produced."""
+"""The Arrow schema of raw records, as they were produced."""
 
 TIME_MS_MIN, TIME_MS_MAX = -62_135_596_800_000, 253_402_300_800_000
 """The supported timestamps: years 1 to 9999. Some readers cannot handle other years."""
@@ -93,7 +94,7 @@ def text_in(data: bytes | None) -> str | None:
 
 
 class _Opened(NamedTuple):
-    """A batch that was decompressed."""
+    """A decompressed batch."""
 
     stored: Stored
     header: BatchHeader

@@ -1,4 +1,4 @@
-"""Fits decoded values into a type, one value at a time.
+"""Coerces decoded values to a column type, one value at a time.
 
 This module defines the conversion. The bulk paths either give the same results or fall back to it.
 """
@@ -42,7 +42,7 @@ class TypeMismatch(Exception):
 
 
 class Fitter:
-    """Fits values into one type; a field that does not fit leaves the other fields intact."""
+    """Coerces values to one type. A field that does not fit leaves the other fields intact."""
 
     def __init__(self, type_: Type, path: str) -> None:
         self.misfits: list[str] = []

@@ -27,7 +27,7 @@ GROUPS_MAX = 16
 """A batch with more schemas than this is converted one record at a time."""
 
 FIELDS_REPORTED_MAX = 10
-"""The maximum number of fields whose misfits are reported by name."""
+"""The maximum number of mismatched fields that are reported by name."""
 
 _PLAIN = (*STRINGS, BINARY)
 
@@ -35,7 +35,7 @@ _ReadMany = Callable[[pa.BinaryArray], Conformed]
 
 
 class Target(Enum):
-    """The use of a column, which determines how its type is chosen."""
+    """The purpose of a column, which determines how its type is chosen."""
 
     QUERY = auto()
     """A field gets its most common type."""
@@ -52,7 +52,7 @@ class Decoded(NamedTuple):
     declared: Profile | None = None
     """The types that the record's schema declares."""
     data: bytes | None = None
-    """The raw bytes, if the record is not a JSON object and has no schema."""
+    """The raw bytes, if the record is neither a JSON object nor has a schema."""
 
 
 _UNDECODABLE = object()
@@ -120,7 +120,7 @@ class Column:
 
     @property
     def is_complete(self) -> bool:
-        """False while some field has been null in all records, and so has no type."""
+        """False while any field is still untyped, because it was null in all records."""
         return all(part not in (None, Struct({})) for _, part in types.walk(self._inferred))
 
     def assume_null(self) -> None:
@@ -148,7 +148,7 @@ class Column:
                 value = layout.decode(payload)
             except Exception:  # noqa: BLE001 -- see `Layout.decode`
                 value = _UNDECODABLE
-            # A key that is a 64-bit integer can begin like a schema id.
+            # A 64-bit integer key can look like the start of a schema id prefix.
             is_integer = value is _UNDECODABLE and self.name == "key" and len(record) == 8
             if is_integer or (self._inferred == BINARY and not isinstance(value, bytes)):
                 return Decoded(data=record)
@@ -161,7 +161,7 @@ class Column:
         return Decoded(data=record)
 
     def learn(self, records: Sequence[Decoded | None]) -> None:
-        """Infer the type from decoded records, and from all earlier ones."""
+        """Update the inferred type with more decoded records."""
         schemas = Counter(record.declared for record in records if record and record.declared)
         for declared, count in schemas.items():
             self._profile.merge(declared, count)
@@ -169,7 +169,7 @@ class Column:
             if data is None:
                 self._profile.add(value)
             else:
-                # Many clients write small integers as bytes that are valid UTF-8, with NUL.
+                # Small binary integers are often valid UTF-8, but contain NUL bytes.
                 is_integer = b"\0" in data and self._target is not Target.EXPORT
                 self._profile.counts[BINARY if is_integer or text_in(data) is None else STRING] += 1
         self._infer()
@@ -279,7 +279,7 @@ class Column:
                 decoded = self.decode(records[rows], headers[rows])
                 self.learn(decoded)
                 yield self.fit(decoded)
-                # Grow the window, because most records may be irregular.
+                # Grow the window, in case most records are irregular.
                 start, singly = start + window, min(2 * singly, SINGLY_MAX)
                 window = singly
             else:

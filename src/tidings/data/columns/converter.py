@@ -25,7 +25,7 @@ SAMPLE_BYTES_MAX = 4 * 1024 * 1024
 """The size limits of the type inference sample, whose records are decoded one at a time."""
 
 RAW_COLUMNS = {"value": "raw", "key": "raw_key", "time": "raw_time"}
-"""The column that keeps the original of each column."""
+"""Maps each column to the raw column that keeps its original values."""
 
 _TEXT_HEADERS = pa.list_(pa.struct([("key", pa.string()), ("value", pa.string())]))
 _TABLE_HEADERS = pa.list_(pa.struct([*_TEXT_HEADERS.value_type, ("raw", pa.binary())]))
@@ -57,7 +57,8 @@ class Converter:
             self.raw_columns.add("raw")
         self._target = target
         self._headers = _TABLE_HEADERS if target is Target.TABLE else _TEXT_HEADERS
-        # Exports are documented to use milliseconds. In a query, that would round filter values.
+        # Exports are documented to use milliseconds. Queries cannot, because filter values would be
+        # rounded.
         self._time = pa.timestamp("ms" if target is Target.EXPORT else "us", "UTC")
         # A query may scan a topic twice at the same time.
         self._lock = Lock()
@@ -68,7 +69,8 @@ class Converter:
         self.has_changed = False
         """Whether this pass needs a different schema. Once set, no more rows are returned."""
         self.misfits: Counter[str] = Counter()
-        """For `key`, `value` and `time`, the number of rows whose original was kept."""
+        """The number of rows that did not convert exactly, for each of `key`, `value` and
+        `time`."""
         self._misfit_fields: dict[str, dict[str, None]] = {name: {} for name in RAW_COLUMNS}
         types = {"time": self._time, "headers": self._headers}
         types |= {column.name: column.arrow_type for column in self.columns}
@@ -101,14 +103,14 @@ class Converter:
         Raises:
             InvalidRequest, Unavailable: See `Schemas.find`.
         """
-        wanted = [name for name in self.schema.names if names is None or name in names]
-        columns = [column for column in self.columns if self._needs(column.name, wanted)]
+        selected = [name for name in self.schema.names if names is None or name in names]
+        columns = [column for column in self.columns if self._needs(column.name, selected)]
         while len(batch):
             count = max(CELLS_MAX // (1 + sum(column.width for column in columns)), 1)
             with self._lock:
-                arrays = self._arrays(batch[:count], columns, wanted)
+                arrays = self._arrays(batch[:count], columns, selected)
             if not self.has_changed:
-                yield pa.record_batch({name: arrays[name] for name in wanted} or batch[:count])
+                yield pa.record_batch({name: arrays[name] for name in selected} or batch[:count])
             batch = batch[count:]
 
     def convert_all(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
@@ -125,7 +127,7 @@ class Converter:
                 return result
 
     def warnings(self, topic: str) -> list[str]:
-        """Return a warning for each column that had misfits in this pass."""
+        """Return a warning for each column with type mismatches in this pass."""
         return [
             f"{count:,} {name}{'s' * (count != 1)} of {topic} did not fit the column's type"
             f"{_listed(self._misfit_fields[name], name)}. "
@@ -134,19 +136,19 @@ class Converter:
         ]
 
     @staticmethod
-    def _needs(name: str, wanted: Collection[str]) -> bool:
-        return name in wanted or RAW_COLUMNS[name] in wanted
+    def _needs(name: str, selected: Collection[str]) -> bool:
+        return name in selected or RAW_COLUMNS[name] in selected
 
     def _arrays(
-        self, batch: pa.RecordBatch, columns: Sequence[Column], wanted: Collection[str]
+        self, batch: pa.RecordBatch, columns: Sequence[Column], selected: Collection[str]
     ) -> dict[str, pa.Array]:
         arrays = {name: batch[name] for name in ("partition", "offset")}
-        if self._needs("time", wanted):
+        if self._needs("time", selected):
             times, times_ms = known_times(batch["time"]), batch["time"].cast(pa.int64())
             is_lost = pc.and_(times.is_null(), pc.not_equal(times_ms, NO_TIME_MS))
             arrays["time"] = times.cast(self._time)
             arrays["raw_time"] = self.originals("time", times_ms, is_lost)
-        if "headers" in wanted:
+        if "headers" in selected:
             arrays["headers"] = self._convert_headers(batch["headers"])
         for column in columns:
             converted = column.convert(batch[column.name], batch["headers"])
@@ -164,7 +166,7 @@ class Converter:
         return arrays
 
     def originals(self, name: str, originals: pa.Array, misfits: pa.BooleanArray) -> pa.Array:
-        """Count the misfits of a column, and return the column of their originals."""
+        """Count a column's type mismatches, and return a column with their original values."""
         count = pc.sum(misfits).as_py()
         if not count:
             return pa.nulls(len(originals), originals.type)

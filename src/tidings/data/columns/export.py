@@ -33,7 +33,8 @@ def to_parquet(
     """
     spool = scratch.with_name(f"{scratch.name}.records")
     try:
-        # A late record can change a type, and by then retention may have deleted the early ones.
+        # Spool the input: a late record can change a type and force a second pass, by which time
+        # retention may have deleted the early records.
         options = pa.ipc.IpcWriteOptions(compression="lz4")
         with pa.ipc.new_stream(str(spool), RAW, options=options) as writer:
             for batch in batches:

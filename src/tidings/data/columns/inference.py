@@ -106,13 +106,13 @@ class Profile:
         return self.as_map()
 
     def add_decimal(self, integer_digits: int, scale: int) -> None:
-        """Count a decimal with these digits before and after the point."""
+        """Count a decimal, given its number of digits before and after the point."""
         self.counts[DECIMAL] += 1
         self.integer_digits = max(self.integer_digits, integer_digits)
         self.scale = max(self.scale, scale)
 
     def add_extremes(self, array: pa.Array) -> None:
-        """Count any already converted integers that are too large for a later change to double."""
+        """Count already converted integers that are too large to be widened to double."""
         if pa.types.is_struct(array.type):
             for name, child in zip(array.type.names, array.flatten(), strict=True):
                 if name in self.fields:
@@ -166,7 +166,7 @@ def infer(profile: Profile, current: Type, *, fits_all: bool) -> Type:
     inference = _Inference(FIELDS_MAX - types.width(current), fits_all=fits_all)
     kinds = _candidates(profile)
     if current is None and len(kinds) > 1:
-        # The bytes of a whole record need no conversion to be a string or binary.
+        # A whole record can be stored as a string or as binary without conversion.
         if fits_all:
             return BINARY if BINARY in kinds else TEXT
         if kinds[OBJECT] == max(kinds.values()):
@@ -209,7 +209,7 @@ class _Inference:
         kinds = _candidates(profile)
         if self._fits_all and len(kinds) > 1:
             return JSON
-        # A string wins a tie, because it can show the other values too.
+        # A string wins a tie, because it can also represent the other values.
         kind = max(kinds, key=lambda kind: (kinds[kind], kind == STRING, kind.name))
         if kind == OBJECT:
             return Struct({}) if len(profile.fields) <= self._fields_left else JSON
@@ -232,6 +232,6 @@ def _widened(scalar: Scalar, profile: Profile) -> Scalar:
         integer_digits = max(profile.integer_digits, scalar.precision - scalar.scale)
         return types.decimal(integer_digits, max(profile.scale, scalar.scale))
     if scalar == STRING and any(kind in counts for kind in (UNION, types.TIME, DECIMAL)):
-        # Tables store these as strings, and their schemas do not record that.
+        # Tables store these types as strings, and their schemas do not record the original type.
         return JSON
     return scalar

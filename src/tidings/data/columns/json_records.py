@@ -82,10 +82,10 @@ def are_objects(records: pa.BinaryArray) -> pa.BooleanArray:
 
 
 def parse_objects(records: pa.BinaryArray, struct: Struct) -> pa.StructArray:
-    """Parse records for which `are_objects` holds.
+    """Parse records that passed `are_objects`.
 
     Raises:
-        Irregular, ArrowException: A record has other fields or types, or may have lost digits.
+        Irregular, ArrowException: A record has unexpected fields or types, or may have lost digits.
     """
     # Each record begins and ends with a brace, and JSON strings contain no line breaks. So two
     # records never parse as one, and the row count reveals a record that parses as two.

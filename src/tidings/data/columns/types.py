@@ -18,7 +18,7 @@ LONG_MAX = 2**63 - 1
 
 
 class Scalar(msgspec.Struct, frozen=True):
-    """A type without parts. Only decimals have a precision and a scale."""
+    """A primitive type. Only decimals have a precision and a scale."""
 
     name: str
     precision: int = 0
@@ -38,7 +38,7 @@ class List(msgspec.Struct, frozen=True):
 
 
 class Map(msgspec.Struct, frozen=True):
-    """An object whose keys are data, such as article numbers."""
+    """An object whose keys are data, such as product ids."""
 
     item: "Type"
 
@@ -60,7 +60,7 @@ TEXT = Scalar("text")
 """Like `JSON`, but the user asked for a string, so the original type does not matter."""
 
 NULL = Scalar("null")
-"""A column that is known to have no values."""
+"""The type of a column that contains only nulls."""
 
 UNTYPED, EMPTY = Scalar("untyped"), Scalar("empty")
 """String placeholders that a table uses for `None` and for an object without fields.
@@ -74,7 +74,7 @@ DECIMAL = "decimal"
 
 
 def decimal(integer_digits: int, scale: int) -> Scalar:
-    """Return the decimal type with these digits before and after the point, or the widest one."""
+    """Return a decimal type with this many digits before and after the point, up to the maximum."""
     if scale > PRECISION_MAX:
         return TEXT
     return Scalar(DECIMAL, max(min(integer_digits + scale, PRECISION_MAX), 1), scale)
@@ -95,7 +95,7 @@ def hinted_types(config: str) -> dict[str, Type]:
 
 
 def pinned(inferred: Type, fixed: Type) -> Type:
-    """Return `fixed`, completed with the fields and item types that only `inferred` has."""
+    """Return `fixed`, extended with the fields and item types that only `inferred` has."""
     match inferred, fixed:
         case _, None:
             return inferred
@@ -146,7 +146,7 @@ def reopened(stored: Type) -> Type:
 
 
 def filled(type_: Type, unknown: Scalar = STRING) -> Type:
-    """Return a type that Arrow and Parquet can hold, with `unknown` where there was no type."""
+    """Return a type that Arrow and Parquet support, substituting `unknown` for missing types."""
     match type_:
         case None:
             return unknown
@@ -162,9 +162,9 @@ def filled(type_: Type, unknown: Scalar = STRING) -> Type:
 def storable(type_: Type, stored: Type) -> Type:
     """Return the part of a type that can be added to an Iceberg column of the type `stored`.
 
-    A stored type is permanent, so an untyped field is omitted unless its object has no typed
-    fields. A field that readers would confuse with an earlier one is omitted too: `ID` after `id`,
-    or `a.b` after a field `b` inside `a`.
+    A stored type is permanent, so untyped fields are omitted, unless the object has no typed field
+    at all. Fields that readers would confuse with an earlier one are omitted too: `ID` after `id`,
+    or a field named `a.b` after a field `b` inside `a`.
     """
     owners = {_folded(path): path for path, _ in reversed([*walk(stored)])}
 
@@ -208,7 +208,7 @@ def storable(type_: Type, stored: Type) -> Type:
 
 
 def walk(type_: Type, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Type]]:
-    """Yield a type and all its parts, with their paths as Iceberg names them."""
+    """Yield a type and all its nested types, each with its Iceberg path."""
     yield path, type_
     match type_:
         case Struct(fields):
@@ -224,7 +224,7 @@ def walk(type_: Type, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, .
 
 
 def width(type_: Type) -> int:
-    """Return the number of parts of a type, including itself."""
+    """Return the number of nested types in a type, including itself."""
     return sum(1 for _ in walk(type_))
 
 

@@ -1,4 +1,4 @@
-"""Record schemas and the topic that stores them; only protoc does I/O.
+"""Record schemas and the topic that stores them. Nothing here does I/O, except running protoc.
 
 - `topic_records` defines the records of the `_schemas` topic, and `catalog` builds the registry
   state from them.

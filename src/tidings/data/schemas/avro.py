@@ -1,4 +1,4 @@
-"""Avro schemas, by the rules of Avro's Java library, which other registries use."""
+"""Avro schemas, following the rules of Avro's Java library, which other registries use."""
 
 import io
 import json
@@ -44,7 +44,7 @@ class AvroSchema:
             written = canonical(self.schema, self._known)
             check_depth(written)
             self.text = compact(written)
-            # References are not part of the identity: a schema that inlines the types is equal.
+            # References are not part of the identity, so a schema equals its inlined form.
             self.identity = identity_of(json.dumps(normalized(self.schema)).encode())
         except InvalidSchema as error:
             raise InvalidSchema(f"invalid Avro schema: {error}") from error
@@ -63,7 +63,7 @@ class AvroSchema:
         return misreadings(self.schema, writer.schema)
 
     def objections(self, writer: ParsedSchema, *, is_lenient: bool = False) -> Sequence[str]:
-        """See `ParsedSchema`: there are none."""
+        """See `ParsedSchema`. Always empty."""
         del writer, is_lenient
         return ()
 
@@ -78,7 +78,7 @@ class AvroSchema:
                 return self.text
 
     def decode(self, payload: bytes) -> Json | object:
-        """See `ParsedSchema`. Logical types become Python's: datetime, Decimal, UUID."""
+        """See `ParsedSchema`. Logical types become datetime, Decimal and UUID objects."""
         if self._is_bytes:
             return payload
         if self._is_endless:

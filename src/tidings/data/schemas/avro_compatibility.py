@@ -23,7 +23,7 @@ _READS: Final = {
 
 
 def misreadings(reader: AvroType, writer: AvroType) -> list[str]:
-    """Return the reasons, with locations, why the reader cannot read all of the writer's data."""
+    """Return the incompatibilities between a reader and a writer schema, with their locations."""
     try:
         return list(dict.fromkeys(_Check().problems(reader, writer, "#")))[:PROBLEMS_MAX]
     except RecursionError:
@@ -58,28 +58,28 @@ class _Check:
             if writer.kind in _READS.get(reader.kind, ()):
                 return []
             return [f"{where}: {_description(writer)} cannot be read as {_description(reader)}"]
-        found = _names(reader, writer, where) if reader.kind in NAMED else []
-        found += _scales(reader, writer, where)
+        problems = _names(reader, writer, where) if reader.kind in NAMED else []
+        problems += _scales(reader, writer, where)
         match reader.kind:
             case "array" | "map":
                 below = "items" if reader.kind == "array" else "values"
-                found += self.problems(reader.parts[0], writer.parts[0], f"{where}/{below}")
+                problems += self.problems(reader.parts[0], writer.parts[0], f"{where}/{below}")
             case "fixed" if reader.size != writer.size:
-                found.append(
+                problems.append(
                     f"{where}/size: the writer has {writer.size} bytes, the reader {reader.size}"
                 )
             case "enum" if reader.default is None:
                 missing = [symbol for symbol in writer.symbols if symbol not in set(reader.symbols)]
                 if missing:
-                    found.append(
+                    problems.append(
                         f"{where}/symbols: {', '.join(missing[:PROBLEMS_MAX])} may have been "
                         "written, but the reader's enum has neither these symbols nor a default"
                     )
             case "record":
-                found += self._fields(reader, writer, where)
+                problems += self._fields(reader, writer, where)
             case _:
                 pass
-        return found
+        return problems
 
     def _fields(self, reader: AvroType, writer: AvroType, where: str) -> list[str]:
         problems = []

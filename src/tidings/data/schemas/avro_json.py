@@ -24,7 +24,8 @@ from tidings.data.schemas.avro_types import MISSING, AvroType, branch_name
 from tidings.types import Json
 
 EMPTY_MAX: Final = 1_000_000
-"""The maximum number of zero-length values, such as nulls; a short record can claim any count.
+"""The maximum number of zero-length values, such as nulls. Without a limit, a short record could
+claim billions.
 """
 
 BYTES_MAX: Final = 64 * 1024 * 1024
@@ -201,7 +202,7 @@ def parse_value(text: str) -> Json:
 
 
 def payload_of(value: Json, schema: AvroType) -> bytes:
-    """Return the bytes of a value in the readable dialect, or of a result of `from_standard`.
+    """Encode a value in the readable dialect, or a result of `from_standard`, as Avro bytes.
 
     Raises:
         ValueError: The value does not match the schema. The message gives the location.
@@ -250,9 +251,9 @@ def _write(out: bytearray, value: Json, schema: AvroType, where: str) -> None:
         case "map", dict():
             if value:
                 _write_number(out, len(value))
-            for key, each in value.items():
+            for key, entry in value.items():
                 _write_bytes(out, key.encode())
-                _write(out, each, schema.parts[0], f"{where}, key {key}")
+                _write(out, entry, schema.parts[0], f"{where}, key {key}")
             out.append(0)
         case "record", dict():
             _write_record(out, value, schema, where)
@@ -287,7 +288,7 @@ def _write_record(out: bytearray, value: Mapping[str, Json], schema: AvroType, w
 
 
 def from_standard(value: Json, schema: AvroType) -> Json:
-    """Prepare a value in the standard dialect, or the default of a field, for `payload_of`.
+    """Convert a standard-dialect value or a field default to the input of `payload_of`.
 
     Naming the member of a union is optional. Most invalid values are left for `payload_of` to
     report; the others raise ValueError.
@@ -297,9 +298,11 @@ def from_standard(value: Json, schema: AvroType) -> Json:
             # Base64 never has a character above U+00FF, so such a string is rejected later.
             return value.encode("latin-1") if max(value, default="") <= "\xff" else value
         case "record", dict():
-            known = schema.by_name
+            indexes = schema.by_name
             return {
-                name: from_standard(member, schema.parts[known[name]]) if name in known else member
+                name: from_standard(member, schema.parts[indexes[name]])
+                if name in indexes
+                else member
                 for name, member in value.items()
             }
         case "array", list():
@@ -407,10 +410,12 @@ def _scaled(number: Decimal, schema: AvroType) -> bytes:
         raise ValueError(f"too many trailing zeros: at most {DIGITS_MAX} can be added")
     if shift < 0 and any(digits[shift:]):
         raise ValueError(f"more than {scale} digits after the decimal point")
-    whole = int("".join(map(str, digits[: shift or None] if shift < 0 else digits)) or "0")
-    whole = (-1 if sign else 1) * whole * 10 ** max(shift, 0)
-    size = schema.size if schema.kind == "fixed" else (whole + (whole < 0)).bit_length() // 8 + 1
-    return int.to_bytes(whole, size, signed=True)
+    integer = int("".join(map(str, digits[: shift or None] if shift < 0 else digits)) or "0")
+    integer = (-1 if sign else 1) * integer * 10 ** max(shift, 0)
+    size = (
+        schema.size if schema.kind == "fixed" else (integer + (integer < 0)).bit_length() // 8 + 1
+    )
+    return int.to_bytes(integer, size, signed=True)
 
 
 def _branch(value: Json, union: AvroType) -> tuple[AvroType | None, Json]:

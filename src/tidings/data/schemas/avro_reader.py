@@ -57,7 +57,7 @@ def _runtime(schema: AvroType, names: dict[int, str]) -> Json:
 
 
 def is_endless(schema: AvroType) -> bool:
-    """Return whether a short record can encode an unbounded number or depth of values.
+    """Return whether a short record could encode unboundedly many or deeply nested values.
 
     Such a record would make fastavro exhaust the memory, or overflow the stack and crash.
     """

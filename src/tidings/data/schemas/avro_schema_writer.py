@@ -11,26 +11,26 @@ from tidings.types import Json
 _FIXED_ORDER: Final = "ascending"
 
 
-def canonical(schema: AvroType, known: Iterable[str] = ()) -> Json:
-    """Return a schema as Avro's Java library writes it.
+def canonical(schema: AvroType, defined: Iterable[str] = ()) -> Json:
+    """Serialize a schema exactly as Avro's Java library does.
 
-    Java clients send this form. `known` are the names of types that other schemas define.
+    Java clients send this form. `defined` are the names of types that other schemas define.
     """
-    return _canonical(schema, "", set(known))
+    return _canonical(schema, "", set(defined))
 
 
-def _canonical(schema: AvroType, space: str, known: set[str]) -> Json:
+def _canonical(schema: AvroType, space: str, defined: set[str]) -> Json:
     if schema.kind == "union":
-        return [_canonical(part, space, known) for part in schema.parts]
+        return [_canonical(part, space, defined) for part in schema.parts]
     if schema.kind in PRIMITIVES:
         return {"type": schema.kind, **schema.attributes} if schema.attributes else schema.kind
     if schema.kind not in NAMED:
         below = "items" if schema.kind == "array" else "values"
-        inner = _canonical(schema.parts[0], space, known)
+        inner = _canonical(schema.parts[0], space, defined)
         return {"type": schema.kind, below: inner, **schema.attributes}
-    if schema.name in known:
+    if schema.name in defined:
         return _reference(schema.name, space)
-    known.add(schema.name)
+    defined.add(schema.name)
     document: dict[str, Json] = {"type": "error" if schema.is_error else schema.kind}
     document["name"] = schema.short_name
     if schema.space != space:
@@ -45,7 +45,7 @@ def _canonical(schema: AvroType, space: str, known: set[str]) -> Json:
         document["size"] = schema.size
     else:
         document["fields"] = [
-            _field(alias, _canonical(part, schema.space, known))
+            _field(alias, _canonical(part, schema.space, defined))
             for alias, part in zip(schema.fields, schema.parts, strict=True)
         ]
     document |= schema.attributes
@@ -74,23 +74,23 @@ def _reference(name: str, space: str) -> str:
     return short if outside == space and short not in PRIMITIVES else name
 
 
-def normalized(schema: AvroType, known: Iterable[str] = ()) -> Json:
-    """Return a form that is equal for schemas that differ only in order and notation."""
-    return _normalized(schema, set(known))
+def normalized(schema: AvroType, defined: Iterable[str] = ()) -> Json:
+    """Return a normal form, equal for schemas that differ only in order and notation."""
+    return _normalized(schema, set(defined))
 
 
-def _normalized(schema: AvroType, known: set[str]) -> Json:
+def _normalized(schema: AvroType, defined: set[str]) -> Json:
     if schema.kind == "union":
-        return [_normalized(part, known) for part in schema.parts]
+        return [_normalized(part, defined) for part in schema.parts]
     attributes = {key: sorted_json(value) for key, value in sorted(schema.attributes.items())}
     if schema.kind in PRIMITIVES:
         return {"type": schema.kind, **attributes} if attributes else schema.kind
     if schema.kind not in NAMED:
         below = "items" if schema.kind == "array" else "values"
-        return {"type": schema.kind, below: _normalized(schema.parts[0], known), **attributes}
-    if schema.name in known:
+        return {"type": schema.kind, below: _normalized(schema.parts[0], defined), **attributes}
+    if schema.name in defined:
         return schema.name
-    known.add(schema.name)
+    defined.add(schema.name)
     document: dict[str, Json] = {"name": schema.name, "type": schema.kind}
     if schema.kind == "enum":
         document["symbols"] = schema.symbols
@@ -98,7 +98,7 @@ def _normalized(schema: AvroType, known: set[str]) -> Json:
         document["size"] = schema.size
     else:
         document["fields"] = [
-            _normalized_field(field, part, _normalized(part, known))
+            _normalized_field(field, part, _normalized(part, defined))
             for field, part in zip(schema.fields, schema.parts, strict=True)
         ]
     if schema.doc:

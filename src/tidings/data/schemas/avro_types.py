@@ -49,7 +49,7 @@ class AvroField:
     aliases: list[str]
     attributes: dict[str, Json]
     written: bytes | None = None
-    """The encoded default, cached after its first use."""
+    """The encoded default value, cached on first use."""
 
 
 @dataclass(slots=True, eq=False)
@@ -69,7 +69,7 @@ class AvroType:
     doc: str | None = None
     fields: list[AvroField] = field(default_factory=list)
     is_error: bool = False
-    """Whether a record is an error in a protocol."""
+    """Whether the record is an Avro protocol's error type."""
     symbols: list[str] = field(default_factory=list)
     default: str | None = None
     """An enum's fallback for unknown symbols."""
@@ -132,7 +132,7 @@ class AvroReader:
         self.types: dict[str, AvroType] = {}
         """The named types."""
         self.faults: list[str] = []
-        """The problems, with locations, that prevent registration as a new schema."""
+        """The problems that prevent registration as a new schema, with their locations."""
         # The locations of forward references.
         self._open: list[tuple[list[AvroType], int, str]] = []
         self._defaults: list[tuple[AvroType, int, str]] = []
@@ -176,28 +176,30 @@ class AvroReader:
             case _:
                 raise InvalidSchema(f"{where}: {document!r} is not a type")
         if kind in PRIMITIVES:
-            found = AvroType(kind)
+            avro_type = AvroType(kind)
         elif kind == "array" or kind == "map":  # noqa: PLR1714 -- mypy narrows these
             below = "items" if kind == "array" else "values"
             if below not in document:
                 raise InvalidSchema(f"{where}: the {kind} has no {below!r}")
-            found = AvroType(kind, self._parts([(f"{where}/{below}", document[below])], space))
+            avro_type = AvroType(kind, self._parts([(f"{where}/{below}", document[below])], space))
         elif kind in ("record", "error", "enum", "fixed"):
-            found = self._definition(document, kind, space, where)
+            avro_type = self._definition(document, kind, space, where)
         else:
             return self._named(kind, space)
         reserved = _RESERVED | {"default"} if kind == "enum" else _RESERVED
-        found.attributes = {key: value for key, value in document.items() if key not in reserved}
-        if found.kind in NAMED:
-            self._define(found, where)
-        return found
+        avro_type.attributes = {
+            key: value for key, value in document.items() if key not in reserved
+        }
+        if avro_type.kind in NAMED:
+            self._define(avro_type, where)
+        return avro_type
 
     def _named(self, name: str, space: str) -> AvroType:
         if name in PRIMITIVES:
             return AvroType(name)
         full = f"{space}.{name}" if space and "." not in name else name
-        known = self.types.get(full) or self.types.get(name)
-        return known or AvroType(_UNKNOWN, name=full)
+        existing = self.types.get(full) or self.types.get(name)
+        return existing or AvroType(_UNKNOWN, name=full)
 
     def _union(self, document: list[Json], space: str, where: str) -> AvroType:
         places = [(f"{where}/{place}", member) for place, member in enumerate(document)]
@@ -236,46 +238,48 @@ class AvroReader:
             self._fill_record(defined, document, where)
         return defined
 
-    def _fill_enum(self, found: AvroType, document: dict[str, Json], where: str) -> None:
+    def _fill_enum(self, enum: AvroType, document: dict[str, Json], where: str) -> None:
         symbols, default = document.get("symbols"), document.get("default")
         if not isinstance(symbols, list) or not all(isinstance(symbol, str) for symbol in symbols):
-            raise InvalidSchema(f"{where}: the enum {found.name} has no list of symbols")
+            raise InvalidSchema(f"{where}: the enum {enum.name} has no list of symbols")
         if len(set(symbols)) < len(symbols):
-            raise InvalidSchema(f"{where}/symbols: the enum {found.name} has a duplicate symbol")
+            raise InvalidSchema(f"{where}/symbols: the enum {enum.name} has a duplicate symbol")
         if isinstance(default, str) and default not in symbols:
-            raise InvalidSchema(f"{where}/default: {default!r} is not a symbol of {found.name}")
-        found.symbols, found.default = symbols, default if isinstance(default, str) else None
-        for each in symbols:
-            self._check_name(each, f"{where}/symbols", "a symbol")
+            raise InvalidSchema(f"{where}/default: {default!r} is not a symbol of {enum.name}")
+        enum.symbols, enum.default = symbols, default if isinstance(default, str) else None
+        for symbol in symbols:
+            self._check_name(symbol, f"{where}/symbols", "a symbol")
 
-    def _fill_record(self, found: AvroType, document: dict[str, Json], where: str) -> None:
+    def _fill_record(self, record: AvroType, document: dict[str, Json], where: str) -> None:
         fields = document.get("fields")
         if not isinstance(fields, list):
-            raise InvalidSchema(f"{where}: the record {found.name} has no list of fields")
+            raise InvalidSchema(f"{where}: the record {record.name} has no list of fields")
         types = []
         for place, definition in enumerate(fields):
             here = f"{where}/fields/{place}"
-            made = _field(definition, here)
-            if made.name in found.by_name:
-                raise InvalidSchema(f"{here}: {found.name} has the field {made.name!r} twice")
-            self._check_name(made.name, here, "a field")
-            found.by_name[made.name] = place
-            found.fields.append(made)
+            record_field = _field(definition, here)
+            if record_field.name in record.by_name:
+                raise InvalidSchema(
+                    f"{here}: {record.name} has the field {record_field.name!r} twice"
+                )
+            self._check_name(record_field.name, here, "a field")
+            record.by_name[record_field.name] = place
+            record.fields.append(record_field)
             types.append((f"{here}/type", definition["type"]))
-            if made.default is not MISSING:
-                self._defaults.append((found, place, here))
-        found.parts = self._parts(types, found.space)
-        for made, part in zip(found.fields, found.parts, strict=True):
-            if part.kind in ("float", "double") and isinstance(made.default, str):
-                made.default = _number(made.default, where)
+            if record_field.default is not MISSING:
+                self._defaults.append((record, place, here))
+        record.parts = self._parts(types, record.space)
+        for record_field, part in zip(record.fields, record.parts, strict=True):
+            if part.kind in ("float", "double") and isinstance(record_field.default, str):
+                record_field.default = _number(record_field.default, where)
 
-    def _define(self, found: AvroType, where: str) -> None:
-        known = self.types.setdefault(found.name, found)
-        if known is not found and not _is_same(known, found, set()):
-            raise InvalidSchema(f"{where}: the type {found.name} has a conflicting definition")
-        for part in found.name.split("."):
+    def _define(self, avro_type: AvroType, where: str) -> None:
+        existing = self.types.setdefault(avro_type.name, avro_type)
+        if existing is not avro_type and not _is_same(existing, avro_type, set()):
+            raise InvalidSchema(f"{where}: the type {avro_type.name} has a conflicting definition")
+        for part in avro_type.name.split("."):
             self._check_name(part, where, "a type or namespace")
-        for alias in found.aliases:
+        for alias in avro_type.aliases:
             self._check_name(alias.rpartition(".")[2], f"{where}/aliases", "a type")
 
     # Rules for new schemas ----------------------------------------------------------------------
@@ -288,9 +292,9 @@ class AvroReader:
             )
 
     def _check_defaults(self) -> None:
-        known: _Known = {}
+        cache: _Known = {}
         for record, place, where in self._defaults:
-            if not _default_fits(record, place, known):
+            if not _default_fits(record, place, cache):
                 self.faults.append(
                     f"{where}/default: the default of {record.fields[place].name!r} is not a value "
                     "of its type"
@@ -347,17 +351,17 @@ _Known = dict[tuple[int, int], bool]
 """Memoized results of default checks, by record identity and field index."""
 
 
-def _default_fits(record: AvroType, place: int, known: _Known) -> bool:
+def _default_fits(record: AvroType, place: int, cache: _Known) -> bool:
     """Return whether a field has a default that is valid for its type."""
     key = id(record), place
-    if key not in known:
-        known[key] = False  # A default that contains itself would be infinite.
+    if key not in cache:
+        cache[key] = False  # A default that contains itself would be infinite.
         default = record.fields[place].default
-        known[key] = default is not MISSING and _fits(default, record.parts[place], known)
-    return known[key]
+        cache[key] = default is not MISSING and _fits(default, record.parts[place], cache)
+    return cache[key]
 
 
-def _fits(value: Json, kind: AvroType, known: _Known) -> bool:
+def _fits(value: Json, kind: AvroType, cache: _Known) -> bool:
     """Return whether a JSON default is valid for a type."""
     match kind.kind:
         case "string" | "bytes" | "enum" | "fixed":
@@ -373,35 +377,38 @@ def _fits(value: Json, kind: AvroType, known: _Known) -> bool:
             return value is None
         case "array":
             return isinstance(value, list) and all(
-                _fits(item, kind.parts[0], known) for item in value
+                _fits(item, kind.parts[0], cache) for item in value
             )
         case "map":
             return isinstance(value, dict) and all(
-                _fits(item, kind.parts[0], known) for item in value.values()
+                _fits(item, kind.parts[0], cache) for item in value.values()
             )
         case "union":
-            return any(_fits(value, member, known) for member in kind.parts)
+            return any(_fits(value, member, cache) for member in kind.parts)
         case _:
             return isinstance(value, dict) and all(
-                _fits(value[member.name], kind.parts[place], known)
+                _fits(value[member.name], kind.parts[place], cache)
                 if member.name in value
-                else _default_fits(kind, place, known)
+                else _default_fits(kind, place, cache)
                 for place, member in enumerate(kind.fields)
             )
 
 
-def _is_same(one: AvroType, other: AvroType, assumed: set[tuple[int, int]]) -> bool:
+def _is_same(first: AvroType, other: AvroType, assumed: set[tuple[int, int]]) -> bool:
     """Return whether two definitions are equal except for documentation."""
-    if one is other or (id(one), id(other)) in assumed:
+    if first is other or (id(first), id(other)) in assumed:
         return True
-    assumed.add((id(one), id(other)))
+    assumed.add((id(first), id(other)))
 
     def own(each: AvroType) -> Iterator[object]:
         yield from (each.kind, each.name, each.symbols, each.size, each.attributes)
-        yield [(one.name, one.default, one.order, one.attributes) for one in each.fields]
+        yield [
+            (record_field.name, record_field.default, record_field.order, record_field.attributes)
+            for record_field in each.fields
+        ]
 
     return (
-        list(own(one)) == list(own(other))
-        and len(one.parts) == len(other.parts)
-        and all(_is_same(*pair, assumed) for pair in zip(one.parts, other.parts, strict=True))
+        list(own(first)) == list(own(other))
+        and len(first.parts) == len(other.parts)
+        and all(_is_same(*pair, assumed) for pair in zip(first.parts, other.parts, strict=True))
     )

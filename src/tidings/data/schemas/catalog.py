@@ -77,10 +77,12 @@ class Catalog:
         # Versions by GUID, and the versions whose GUID has not been computed yet.
         self._by_guid: dict[str, dict[tuple[str, int], None]] = {}
         self._without_guid: dict[tuple[str, int], None] = {}
-        # The highest id of each context: ever seen, and according to the last NOOP record.
+        # The highest id of each context: the highest ever seen, and the one in the last NOOP
+        # record.
         self._highest: dict[str, int] = {}
         self._recorded: dict[str, int] = {}
-        # Other encodings of each key that were read. Compaction treats each as a separate key.
+        # Alternative encodings of each key that were seen. Compaction treats each as a separate
+        # key.
         self._foreign: dict[Key, dict[bytes, None]] = {}
 
     # Reading ------------------------------------------------------------------------------------
@@ -107,7 +109,7 @@ class Catalog:
         return [self.subjects[subject][version] for subject, version in self._by_guid.get(guid, {})]
 
     def same_content(self, schema: SchemaVersion) -> list[SchemaVersion]:
-        """Return the versions of all subjects in the same context that have the same content."""
+        """Return all versions in the same context with identical content, across subjects."""
         places = self._by_text.get((context_of(schema.subject), schema.schema), {})
         candidates = [self.subjects[subject][version] for subject, version in places]
         return [other for other in candidates if same(other, schema)]
@@ -245,8 +247,8 @@ class Catalog:
         else:
             self.settings[key.kind][key.subject] = value
 
-    def _take_highest(self, told: "_Highest | None") -> None:
-        self._recorded = told.highest_ids if told else {}
+    def _take_highest(self, highest: "_Highest | None") -> None:
+        self._recorded = highest.highest_ids if highest else {}
         self._raise_highest(self._recorded)
 
     def _raise_highest(self, ids: Mapping[str, int]) -> None:
@@ -262,13 +264,13 @@ def _leave(index: dict[T, dict[tuple[str, int], None]], key: T, place: tuple[str
         del index[key]
 
 
-def same(one: SchemaVersion, other: SchemaVersion) -> bool:
+def same(first: SchemaVersion, other: SchemaVersion) -> bool:
     """Return whether two versions have the same content, metadata and rules."""
     return (
-        one.schema == other.schema
-        and one.content == other.content
-        and one.metadata == other.metadata
-        and one.rule_set == other.rule_set
+        first.schema == other.schema
+        and first.content == other.content
+        and first.metadata == other.metadata
+        and first.rule_set == other.rule_set
     )
 
 

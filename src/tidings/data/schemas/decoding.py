@@ -36,8 +36,8 @@ class Decoded(NamedTuple):
     """A decoded value, and its writer schema."""
 
     value: Json | object
-    """Plain values, with Python types for logical types: datetime, Decimal, UUID, bytes, FarTime.
-    None if decoding failed.
+    """Plain values, with Python types for logical types: datetime, Decimal, UUID, bytes,
+    OutOfRangeTime. None if decoding failed.
     """
 
     schema: SchemaVersion
@@ -61,7 +61,7 @@ class DescribedValue(NamedTuple):
 def schema_id_of(data: bytes | None) -> int | None:
     """Return the schema id in front of a key or value, or None.
 
-    Other records may also start with a zero byte, so the schema may not exist or not match.
+    Records without a schema may also start with a zero byte, so the id may be spurious.
     """
     if data is None or len(data) < _PREFIX.size:
         return None
@@ -127,8 +127,8 @@ class Decoder:
     ) -> DescribedValue | None:
         """Return a key or value as one line of JSON, or None if its writer schema is unknown.
 
-        With `for_change`, the text round-trips through `encode`. It then names types where the
-        value is ambiguous, and keeps line breaks.
+        With `for_change`, the text round-trips through `encode`: ambiguous values are tagged with
+        their type, and line breaks are kept.
         """
         try:
             result = self._attempt(data, header, _for_change if for_change else _one_line)

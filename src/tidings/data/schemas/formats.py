@@ -20,7 +20,7 @@ IDENTITIES_MAX = 100_000
 """The maximum number of cached identities; the cache avoids reparsing most schemas."""
 
 _Key = tuple[str, str, tuple[tuple[str, bytes], ...]]
-"""Everything that a parsed schema depends on: format, text and the identities of its references."""
+"""The cache key of a parsed schema: its format, text and the identities of its references."""
 
 
 _Seen = dict[tuple[str, int], ParsedSchema | InvalidSchema]
@@ -76,33 +76,33 @@ class Parser:
     def _parse_all(
         self, schemas: Sequence[SchemaVersion], seen: _Seen
     ) -> list[ParsedSchema | InvalidSchema]:
-        found: list[ParsedSchema | InvalidSchema | None] = [None] * len(schemas)
+        outcomes: list[ParsedSchema | InvalidSchema | None] = [None] * len(schemas)
         sources: dict[str, dict[int, tuple[_Key, Source]]] = {}
         for place, schema in enumerate(schemas):
             try:
                 referenced = self._referenced(schema, seen)
             except InvalidSchema as error:
-                found[place] = error
+                outcomes[place] = error
                 continue
             key = _key(schema, referenced)
-            known = self._parsed.get(key)
-            if known is None:
+            cached = self._parsed.get(key)
+            if cached is None:
                 source = Source(schema.schema, referenced)
                 sources.setdefault(schema.schema_type, {})[place] = key, source
             else:
                 self._parsed.move_to_end(key)
-                found[place] = known
+                outcomes[place] = cached
         for kind, group in sources.items():
             parse = import_module(f"tidings.data.schemas.{FORMATS[kind]}").parse_all
             results = parse([source for _, source in group.values()])
             for (place, (key, _)), outcome in zip(group.items(), results, strict=True):
-                found[place] = outcome
+                outcomes[place] = outcome
                 if not isinstance(outcome, InvalidSchema):
                     self._remember(key, outcome)
                     # Also cache the canonical text, which is stored and compared with the next
                     # version.
                     self._remember((key[0], outcome.text, key[2]), outcome)
-        return [outcome for outcome in found if outcome is not None]
+        return [outcome for outcome in outcomes if outcome is not None]
 
     def _remember(self, key: _Key, schema: ParsedSchema) -> None:
         self._identities[key] = schema.identity

@@ -1,4 +1,4 @@
-"""Syntax check for regular expressions in schemas, which other registries compile in Java.
+"""Checks the syntax of regular expressions in schemas, which other registries compile in Java.
 
 Python's `re` lacks some of Java's syntax, so this rejects only what is invalid in any dialect.
 """

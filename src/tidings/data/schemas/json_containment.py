@@ -34,7 +34,7 @@ STEPS_MAX = 20_000
 _NUMBERS = TYPES["number"]
 
 _WHOLE = ("$dynamicRef", "$recursiveRef", "unevaluatedItems", "unevaluatedProperties")
-"""Keywords whose meaning depends on their siblings."""
+"""Keywords whose meaning depends on sibling keywords."""
 
 _SAME_OR_REFUSED = ("contains", "maxContains", "minContains")
 
@@ -49,10 +49,10 @@ class _Old(NamedTuple):
     parts: tuple[Node, ...]
     types: frozenset[str]
     split: frozenset[int] = frozenset()
-    """The `id`s of the alternatives already split, each of which has one member in `parts`."""
+    """The `id`s of the alternatives that were already split. `parts` has one member of each."""
 
     def required(self) -> frozenset[str]:
-        """Return the properties that every object has."""
+        """Return the properties that all old objects are guaranteed to have."""
         return frozenset(name for part in self.parts for name in part.get("required") or ())
 
     def also(self, schemas: Iterable[Node]) -> "_Old":
@@ -177,8 +177,8 @@ class Containment:
             if not containing:
                 yield f"{path}/oneOf: no member accepts all old values"
             else:
-                for index, each in enumerate(members):
-                    if index != containing[0] and not self._is_apart(each, old):
+                for index, member in enumerate(members):
+                    if index != containing[0] and not self._is_apart(member, old):
                         yield (
                             f"{path}/oneOf: a value may now match both member {containing[0]} and "
                             f"member {index}"
@@ -229,14 +229,14 @@ class Containment:
                     return True
         if types != TYPES["object"]:
             return False
-        # Two object schemas are disjoint if they are disjoint in a required property.
+        # Two object schemas are disjoint if their schemas for a required property are disjoint.
         others = _Old(tuple(parts), types)
         for name in sorted(old.required() | others.required()):
-            ours = [part for schema in old.property(name) for part in conjuncts(schema)]
-            theirs = others.property(name)
-            ours_types = EVERY_TYPE.intersection(*(types_of(part) for part in ours))
-            value = _Old(tuple(ours), ours_types)
-            if not ours_types or any(self._is_apart(schema, value) for schema in theirs):
+            old_parts = [part for schema in old.property(name) for part in conjuncts(schema)]
+            other_parts = others.property(name)
+            ours_types = EVERY_TYPE.intersection(*(types_of(part) for part in old_parts))
+            value = _Old(tuple(old_parts), ours_types)
+            if not ours_types or any(self._is_apart(schema, value) for schema in other_parts):
                 return True
         return False
 
@@ -310,14 +310,14 @@ class Containment:
     def _dependencies(self, rule: Node, old: _Old, path: str) -> Iterator[str]:
         required = old.required()
         for keyword in ("dependencies", "dependentRequired", "dependentSchemas"):
-            for name, wanted in (rule.get(keyword) or {}).items():
+            for name, dependency in (rule.get(keyword) or {}).items():
                 before = [
-                    part.part(there[name])
+                    part.part(old_dependencies[name])
                     for part in old.parts
                     for old_keyword in ("dependencies", "dependentRequired", "dependentSchemas")
-                    if name in (there := part.get(old_keyword) or {})
+                    if name in (old_dependencies := part.get(old_keyword) or {})
                 ]
-                if isinstance(wanted, list):
+                if isinstance(dependency, list):
                     had = required.union(
                         *(
                             dependency.schema
@@ -325,10 +325,10 @@ class Containment:
                             if isinstance(dependency.schema, list)
                         )
                     )
-                    if not had.issuperset(wanted):
+                    if not had.issuperset(dependency):
                         yield f"{path}/{keyword}/{name}: more properties are required now"
                 elif not self._is_within(
-                    rule.part(wanted),
+                    rule.part(dependency),
                     old.also(
                         dependency
                         for dependency in before

@@ -7,10 +7,12 @@ from tidings.data.schemas.json_node import Node
 
 
 def number_rules(rule: Node, old: Sequence[Node], path: str, *, are_whole: bool) -> Iterator[str]:
-    """Yield the numeric limits that became stricter. `are_whole`: all old values are integers."""
+    """Yield the numeric limits that became stricter. `are_whole` means old values are integers."""
     for sign, keyword in ((1, "minimum"), (-1, "maximum")):
         bound = _bound(rule, keyword, sign)
-        old_bounds = [each for part in old if (each := _bound(part, keyword, sign)) is not None]
+        old_bounds = [
+            old_bound for part in old if (old_bound := _bound(part, keyword, sign)) is not None
+        ]
         if bound is not None and (not old_bounds or max(old_bounds) < bound):
             yield f"{path}: the {keyword} is stricter now"
     factor = rule.get("multipleOf")
@@ -48,7 +50,7 @@ def string_rules(rule: Node, old: Sequence[Node], path: str) -> Iterator[str]:
 def limits(
     rule: Node, old: Sequence[Node], path: str, what: str, *, least: int = 0
 ) -> Iterator[str]:
-    """Compare the limits of a length or count, which is never below `least`."""
+    """Compare the limits of a length or count, whose minimum possible value is `least`."""
     lower, upper = f"min{what}", f"max{what}"
     old_limits = [part.get(lower) for part in old if part.get(lower) is not None]
     if (rule.get(lower) or 0) > max(old_limits, default=least) and (rule.get(lower) or 0) > least:

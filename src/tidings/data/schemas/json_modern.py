@@ -94,7 +94,7 @@ class ModernReader(Reader):
 
     @staticmethod
     def _nothing(_checked: Json) -> Part:
-        """Return a neutral part, which has no effect when it is joined with another."""
+        """Return a neutral part, which does not change any part that it is combined with."""
         return Part(COMBINED, criterion=ALL_OF, is_made=True)
 
     @staticmethod
@@ -155,17 +155,17 @@ def _is_made(part: Part, criterion: str) -> bool:
     return part.kind == COMBINED and part.is_made and part.criterion == criterion
 
 
-def _joined(one: Part | None, other: Part) -> Part:
+def _joined(first: Part | None, other: Part) -> Part:
     """Combine the parts of two sibling keywords."""
-    if one is None:
+    if first is None:
         return other
-    if one.kind == other.kind and one.kind in (*LIMITS, "number"):
-        return _merged(one, other)
-    for union, part in (one, other), (other, one):
+    if first.kind == other.kind and first.kind in (*LIMITS, "number"):
+        return _merged(first, other)
+    for union, part in (first, other), (other, first):
         if _is_made(union, ANY_OF) and any(member.kind == part.kind for member in union.parts):
             return Part(COMBINED, parts=_added(union.parts, part), criterion=ANY_OF, is_made=True)
     parts: list[Part] = []
-    for sibling in (one, other):
+    for sibling in (first, other):
         for part in sibling.parts if _is_made(sibling, ALL_OF) else [sibling]:
             parts = _added(parts, part)
     return Part(COMBINED, parts=parts, criterion=ALL_OF, is_made=True)
@@ -180,8 +180,8 @@ def _added(parts: list[Part], part: Part) -> list[Part]:
     return [*parts, part]
 
 
-def _merged(one: Part, other: Part) -> Part:
-    rules = dict(one.rules)
+def _merged(first: Part, other: Part) -> Part:
+    rules = dict(first.rules)
     for name, value in other.rules.items():
         existing = rules.get(name)
         if isinstance(existing, dict):
@@ -190,4 +190,4 @@ def _merged(one: Part, other: Part) -> Part:
             rules[name] = existing + value
         else:
             rules[name] = value
-    return Part(one.kind, rules)
+    return Part(first.kind, rules)

@@ -203,5 +203,5 @@ def _at(document: Json, pointer: str, ref: str) -> Json:
 
 
 def _missing(ref: str) -> InvalidSchema:
-    how = "register that schema, and list it under `references`"
-    return InvalidSchema(f"the reference {ref!r} cannot be resolved: {how}")
+    advice = "register that schema, and list it under `references`"
+    return InvalidSchema(f"the reference {ref!r} cannot be resolved: {advice}")

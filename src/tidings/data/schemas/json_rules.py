@@ -48,8 +48,8 @@ class _Rules:
         self._steps = 0
         # The old parts on the current path, so that a recursive schema is compared once.
         self._around: set[int] = set()
-        # The enclosing parts that the current comparison reached again. Only results that depend on
-        # no enclosing part are cached in `_known`.
+        # The enclosing parts that the current comparison has recursed into. Only results that
+        # depend on no enclosing part are cached in `_known`.
         self._met: set[int] = set()
         self._known: dict[tuple[int, int], list[str]] = {}
 
@@ -88,7 +88,7 @@ class _Rules:
             self._around.discard(id(old))
 
     def _is_choice(self, new: Part, old: Part, where: str) -> bool:
-        """Return whether one part is a combination with a member compatible with the other."""
+        """Return whether either part is a combination with a member compatible with the other."""
         if new.kind == COMBINED and old.kind != COMBINED:
             if len(new.parts) == 1 or new.criterion in (ANY_OF, ONE_OF):
                 return any(not self.compare(member, old, where) for member in new.parts)
@@ -138,43 +138,45 @@ class _Rules:
         if not _goes_with(new, old):
             yield f"{where}: {old.criterion} became {new.criterion}"
             return
-        ours, theirs = _distinct(new.parts), _distinct(old.parts)
-        if len(theirs) < len(ours) and new.criterion == ALL_OF:
+        new_members, old_members = _distinct(new.parts), _distinct(old.parts)
+        if len(old_members) < len(new_members) and new.criterion == ALL_OF:
             yield f"{where}/{new.criterion}: it has more members now"
-        if len(theirs) > len(ours) and old.criterion != ALL_OF:
+        if len(old_members) > len(new_members) and old.criterion != ALL_OF:
             yield f"{where}/{old.criterion}: it has fewer members now"
         fits = [
             [
                 place
-                for place, member in enumerate(ours)
+                for place, member in enumerate(new_members)
                 if not self.compare(member, other, f"{where}/{old.criterion}/{at}")
             ]
-            for at, other in enumerate(theirs)
+            for at, other in enumerate(old_members)
         ]
-        if _matched(fits) < min(len(ours), len(theirs)):
+        if _matched(fits) < min(len(new_members), len(old_members)):
             yield f"{where}/{new.criterion}: some members are incompatible with every old member"
 
     # Objects ------------------------------------------------------------------------------------
 
     def _object(self, new: dict[str, Any], old: dict[str, Any], where: str) -> Iterator[str]:
-        ours, theirs = new.get("properties") or {}, old.get("properties") or {}
+        new_properties, old_properties = new.get("properties") or {}, old.get("properties") or {}
         required, before = new.get("required") or (), old.get("required") or ()
-        for name in theirs:
+        for name in old_properties:
             if (
-                name in ours
+                name in new_properties
                 and name in required
                 and name not in before
-                and not ours[name].has_default
+                and not new_properties[name].has_default
             ):
                 yield f"{where}/required: {name!r} is now required and has no default"
-        for name in dict.fromkeys([*theirs, *ours]):
+        for name in dict.fromkeys([*old_properties, *new_properties]):
             here = f"{where}/properties/{name}"
-            if name not in ours:
-                yield from self._removed(theirs[name], new, name, here)
-            elif name not in theirs:
-                yield from self._added(ours[name], old, name, here, is_required=name in required)
+            if name not in new_properties:
+                yield from self._removed(old_properties[name], new, name, here)
+            elif name not in old_properties:
+                yield from self._added(
+                    new_properties[name], old, name, here, is_required=name in required
+                )
             else:
-                yield from self.compare(ours[name], theirs[name], here)
+                yield from self.compare(new_properties[name], old_properties[name], here)
         yield from self._dependencies(new, old, where)
         yield from self._rest(new, old, f"{where}/additionalProperties")
         yield from self._unevaluated(new, old, f"{where}/unevaluatedProperties")
@@ -211,9 +213,9 @@ class _Rules:
             yield from self.compare(part, covered, where)
 
     def _dependencies(self, new: dict[str, Any], old: dict[str, Any], where: str) -> Iterator[str]:
-        ours, theirs = new.get("needs") or {}, old.get("needs") or {}
-        for name, needed in ours.items():
-            if name not in theirs or not set(needed) <= set(theirs[name]):
+        new_needs, old_needs = new.get("needs") or {}, old.get("needs") or {}
+        for name, needed in new_needs.items():
+            if name not in old_needs or not set(needed) <= set(old_needs[name]):
                 yield f"{where}/dependencies/{name}: more properties are now required"
         before = old.get("implies") or {}
         for name, part in (new.get("implies") or {}).items():
@@ -225,25 +227,29 @@ class _Rules:
 
     def _rest(self, new: dict[str, Any], old: dict[str, Any], where: str) -> Iterator[str]:
         """Compare the rules for additional properties or items."""
-        ours, theirs = _additional(new), _additional(old)
-        if isinstance(ours, Part) and isinstance(theirs, Part):
-            yield from self.compare(ours, theirs, where)
+        new_rule, old_rule = _additional(new), _additional(old)
+        if isinstance(new_rule, Part) and isinstance(old_rule, Part):
+            yield from self.compare(new_rule, old_rule, where)
         elif self._is_lenient and where.endswith("Properties"):
             return
-        elif ours is False and theirs is not False:
+        elif new_rule is False and old_rule is not False:
             yield f"{where}: these are no longer allowed"
-        elif isinstance(ours, Part) and theirs is True:
+        elif isinstance(new_rule, Part) and old_rule is True:
             yield f"{where}: a schema was added"
 
     def _unevaluated(self, new: dict[str, Any], old: dict[str, Any], where: str) -> Iterator[str]:
-        ours, theirs = new.get("unevaluated"), old.get("unevaluated")
-        if ours is None or ours.kind == ANY or (theirs is not None and theirs.kind == NOTHING):
+        new_rule, old_rule = new.get("unevaluated"), old.get("unevaluated")
+        if (
+            new_rule is None
+            or new_rule.kind == ANY
+            or (old_rule is not None and old_rule.kind == NOTHING)
+        ):
             return
-        if theirs is None or theirs.kind == ANY or ours.kind == NOTHING:
+        if old_rule is None or old_rule.kind == ANY or new_rule.kind == NOTHING:
             if not (self._is_lenient and where.endswith("Properties")):
                 yield f"{where}: the constraint is stricter now"
             return
-        yield from self.compare(ours, theirs, where)
+        yield from self.compare(new_rule, old_rule, where)
 
     # Arrays -------------------------------------------------------------------------------------
 
@@ -255,16 +261,16 @@ class _Rules:
                 yield from self.compare(new["items"], old["items"], f"{where}/items")
             else:
                 yield f"{where}/items: a schema was added"
-        ours: Sequence[Part] = new.get("first") or ()
-        theirs: Sequence[Part] = old.get("first") or ()
-        for index in range(max(len(ours), len(theirs))):
+        new_items: Sequence[Part] = new.get("first") or ()
+        old_items: Sequence[Part] = old.get("first") or ()
+        for index in range(max(len(new_items), len(old_items))):
             here = f"{where}/items/{index}"
-            if index >= len(ours):
-                yield from self._lost_item(theirs[index], new, here)
-            elif index >= len(theirs):
-                yield from self._new_item(ours[index], old, here)
+            if index >= len(new_items):
+                yield from self._lost_item(old_items[index], new, here)
+            elif index >= len(old_items):
+                yield from self._new_item(new_items[index], old, here)
             else:
-                yield from self.compare(ours[index], theirs[index], here)
+                yield from self.compare(new_items[index], old_items[index], here)
         yield from self._rest(new, old, f"{where}/additionalItems")
         yield from self._unevaluated(new, old, f"{where}/unevaluatedItems")
 
@@ -295,12 +301,12 @@ def _limits(new: Mapping[str, Json], old: Mapping[str, Json], where: str) -> Ite
                 yield f"{where}/{name}: the limit is stricter now"
 
 
-def _is_higher(one: float, other: float) -> bool:
-    return one > other
+def _is_higher(first: float, other: float) -> bool:
+    return first > other
 
 
-def _is_lower(one: float, other: float) -> bool:
-    return one < other
+def _is_lower(first: float, other: float) -> bool:
+    return first < other
 
 
 def _numbers(new: Mapping[str, Json], old: Mapping[str, Json], where: str) -> Iterator[str]:
@@ -335,14 +341,14 @@ def _distinct(parts: Sequence[Part]) -> list[Part]:
 
 def _matched(fits: Sequence[Sequence[int]]) -> int:
     """Return the size of a maximum matching; `fits` lists each old member's candidates."""
-    taken: dict[int, int] = {}
+    matching: dict[int, int] = {}
 
     def find(old: int, tried: set[int]) -> bool:
         for new in fits[old]:
             if new not in tried:
                 tried.add(new)
-                if new not in taken or find(taken[new], tried):
-                    taken[new] = old
+                if new not in matching or find(matching[new], tried):
+                    matching[new] = old
                     return True
         return False
 
@@ -379,11 +385,11 @@ def _matches(pattern: str, name: str) -> bool:
     try:
         return matches(pattern, name)
     except re.error:
-        return False  # Python does not support it.
+        return False  # Python does not support the pattern.
 
 
-def _is_equal(one: Json, other: Json) -> bool:
-    return compact(one, is_sorted=True) == compact(other, is_sorted=True)
+def _is_equal(first: Json, other: Json) -> bool:
+    return compact(first, is_sorted=True) == compact(other, is_sorted=True)
 
 
 def _description(part: Part) -> str:

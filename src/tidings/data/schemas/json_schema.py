@@ -87,7 +87,7 @@ class JsonSchema:
         return problems[:PROBLEMS_MAX] if problems and not self._takes_all_of(writer) else []
 
     def objections(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
-        """See `ParsedSchema`: other registries compare rule by rule."""
+        """See `ParsedSchema`. Applies the structural rules of other registries."""
         assert isinstance(writer, JsonSchema), "only schemas of the same format are compared"
         problems = objections(self._parts, writer._parts, is_lenient=is_lenient)  # noqa: SLF001 -- see above
         return problems[:PROBLEMS_MAX]

@@ -24,7 +24,7 @@ class ParsedSchema(Protocol):
         """A digest of the canonical form, equal for equivalent schemas of one format."""
 
     def faults(self) -> Sequence[str]:
-        """Return the reasons, with locations, why this cannot be registered as a new schema.
+        """Return the problems that prevent registration as a new schema, with their locations.
 
         A schema imported from another registry may have faults. It can still be looked up and used.
         """
@@ -94,7 +94,7 @@ class Referenced(NamedTuple):
 
 
 class Source(NamedTuple):
-    """A schema before it is parsed."""
+    """An unparsed schema."""
 
     text: str
     references: Sequence[Referenced] = ()
@@ -103,6 +103,6 @@ class Source(NamedTuple):
 def identity_of(content: bytes, references: Sequence[Referenced] = ()) -> bytes:
     """Return a digest of a schema and of the schemas that it refers to."""
     digest = hashlib.blake2b(content, digest_size=16)
-    for name, schema in sorted(references, key=lambda each: each.name):
+    for name, schema in sorted(references, key=lambda reference: reference.name):
         digest.update(b"\0" + name.encode() + b"\0" + schema.identity)
     return digest.digest()

@@ -45,11 +45,11 @@ message Variant { bytes metadata = 1; bytes value = 2; }
 
 def google_file(name: str) -> FileDescriptorProto | None:
     """Load one of Google's files from its Python package, or return None if it does not exist."""
-    known = _GOOGLE.fullmatch(name)
-    if known is None:
+    match = _GOOGLE.fullmatch(name)
+    if match is None:
         return None
     try:
-        module = import_module(f"google.{known[1]}.{known[2]}_pb2")
+        module = import_module(f"google.{match[1]}.{match[2]}_pb2")
     except ImportError:
         return None
     return FileDescriptorProto.FromString(module.DESCRIPTOR.serialized_pb)

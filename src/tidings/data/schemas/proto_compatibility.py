@@ -1,8 +1,8 @@
 """Protobuf compatibility: whether one .proto file can read the messages of another.
 
-Fields match by number. The rules are those of other registries: slightly stricter than the wire
-format, because messages must keep their names, and slightly laxer where a field changes together
-with its oneof.
+Fields match by number. The rules are those of other registries. They are slightly stricter than the
+wire format, because messages must keep their names, and slightly more lenient when a field changes
+together with its oneof.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -146,28 +146,28 @@ class _Comparison:
     def _fields(
         self, reader: DescriptorProto, writer: DescriptorProto, name: str, files: tuple[int, int]
     ) -> Iterator[str]:
-        ours, our_oneofs = _split(reader)
-        theirs, their_oneofs = _split(writer)
+        reader_fields, reader_oneofs = _split(reader)
+        writer_fields, writer_oneofs = _split(writer)
         yield from _moved(reader, writer, name)
-        in_oneofs = {number for fields in their_oneofs.values() for number in fields}
-        for oneof, fields in our_oneofs.items():
-            moved = [number for number in fields if theirs.pop(number, None) is not None]
+        in_oneofs = {number for fields in writer_oneofs.values() for number in fields}
+        for oneof, fields in reader_oneofs.items():
+            moved = [number for number in fields if writer_fields.pop(number, None) is not None]
             if len(moved) > 1 or (moved and in_oneofs.intersection(fields)):
                 listed = ", ".join(map(str, sorted(fields)))
                 yield (
                     f"{name}: the fields {listed} were moved into the oneof {oneof}, but old "
                     "messages may set several of them"
                 )
-        for oneof, fields in their_oneofs.items():
-            for number, field in fields.items() if oneof in our_oneofs else ():
+        for oneof, fields in writer_oneofs.items():
+            for number, field in fields.items() if oneof in reader_oneofs else ():
                 where = f"{name}, field {number}"
-                if number in our_oneofs[oneof]:
-                    yield from self._field(our_oneofs[oneof][number], field, where, files)
+                if number in reader_oneofs[oneof]:
+                    yield from self._field(reader_oneofs[oneof][number], field, where, files)
                 else:
                     yield f"{where}: it was removed from the oneof {oneof}"
-        for number in sorted(ours.keys() | theirs.keys()):
+        for number in sorted(reader_fields.keys() | writer_fields.keys()):
             where = f"{name}, field {number}"
-            now, before = ours.get(number), theirs.get(number)
+            now, before = reader_fields.get(number), writer_fields.get(number)
             if now is not None and before is not None:
                 yield from self._field(now, before, where, files)
             elif (now or before).label == _REQUIRED:  # type: ignore[union-attr] # one of them has it
@@ -182,23 +182,32 @@ class _Comparison:
         *,
         is_in_map: bool = False,
     ) -> Iterator[str]:
-        ours, theirs = self._read.find(now.type_name), self._written.find(before.type_name)
-        entries = _entry(ours), _entry(theirs)
+        reader_type, writer_type = (
+            self._read.find(now.type_name),
+            self._written.find(before.type_name),
+        )
+        entries = _entry(reader_type), _entry(writer_type)
         mismatch = f"{where}: {_type_name(before)} cannot be read as {_type_name(now)}"
         if entries[0] is not None and entries[1] is not None:
-            for one, other in zip(entries[0].field, entries[1].field, strict=True):
-                yield from self._field(one, other, f"{where}, {one.name}", files, is_in_map=True)
+            for field, other in zip(entries[0].field, entries[1].field, strict=True):
+                yield from self._field(
+                    field, other, f"{where}, {field.name}", files, is_in_map=True
+                )
         elif entries != (None, None) or (now.type in _MESSAGES) != (before.type in _MESSAGES):
             yield mismatch
         elif now.type in _MESSAGES:
-            if ours is None or theirs is None or _local(now, ours) != _local(before, theirs):
+            if (
+                reader_type is None
+                or writer_type is None
+                or _local(now, reader_type) != _local(before, writer_type)
+            ):
                 yield mismatch
-            elif (ours.file, theirs.file) != (-1, -1):
-                assert ours.message is not None, "the field has a message"
-                assert theirs.message is not None, "the field has a message"
-                places = ours.file, theirs.file
+            elif (reader_type.file, writer_type.file) != (-1, -1):
+                assert reader_type.message is not None, "the field has a message"
+                assert writer_type.message is not None, "the field has a message"
+                places = reader_type.file, writer_type.file
                 name = now.type_name
-                yield from self._message(ours.message, theirs.message, name, places)
+                yield from self._message(reader_type.message, writer_type.message, name, places)
         elif _INTERCHANGEABLE[now.type] != _INTERCHANGEABLE[before.type]:
             yield mismatch
         elif _INTERCHANGEABLE[now.type] != "strings" and not is_in_map:

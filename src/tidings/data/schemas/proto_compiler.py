@@ -26,7 +26,7 @@ IDLE_S: Final = 10.0
 """The process is stopped after this long without work."""
 
 FILE_NAME = "schema.proto"
-"""The name of every compiled file, so that client-supplied names never become paths."""
+"""The fixed name of every compiled file, so that client-supplied names never become paths."""
 
 
 class Job(NamedTuple):

@@ -154,8 +154,8 @@ def _one(field: Field, value: Json, *, for_change: bool) -> Json:
     if isinstance(value, Message):
         return value_of(value, for_change=for_change)
     if field.enum_type is not None:
-        known = field.enum_type.values_by_number.get(value)
-        return value if known is None else known.name
+        enum_value = field.enum_type.values_by_number.get(value)
+        return value if enum_value is None else enum_value.name
     if not for_change:
         return value
     if isinstance(value, bytes):
@@ -215,10 +215,10 @@ def _field_named(message: Message, name: str, where: str) -> Field:
             return kind.file.pool.FindExtensionByName(name[1:-1])
         except KeyError:
             pass
-    found = kind.fields_by_name.get(name) or kind.fields_by_camelcase_name.get(name)
-    if found is None:
+    field = kind.fields_by_name.get(name) or kind.fields_by_camelcase_name.get(name)
+    if field is None:
         raise ValueError(f'{where}: {kind.full_name} has no field named "{name}"')
-    return found
+    return field
 
 
 def _set(message: Message, field: Field, value: Json, where: str) -> None:
@@ -255,7 +255,7 @@ def _set(message: Message, field: Field, value: Json, where: str) -> None:
 
 
 class _Attributes:
-    """Access to a message's fields by subscript, like its `Extensions`."""
+    """Subscript access to a message's fields, like that of its `Extensions`."""
 
     def __init__(self, message: Message) -> None:
         self._message = message
@@ -275,11 +275,11 @@ def _scalar(field: Field, value: Json, where: str) -> Json:
     read: Callable[[Json], Json]
     if field.enum_type is not None:
         names = field.enum_type.values_by_name
-        read = lambda each: names[each].number if isinstance(each, str) else int(each)  # noqa: E731 -- one of four
+        read = lambda item: names[item].number if isinstance(item, str) else int(item)  # noqa: E731 -- one of four
     elif field.cpp_type in _FLOATS:
-        read = lambda each: _NON_FINITE[each] if each in _NON_FINITE else float(each)  # noqa: E731
+        read = lambda item: _NON_FINITE[item] if item in _NON_FINITE else float(item)  # noqa: E731
     elif field.type == FieldDescriptor.TYPE_BYTES:
-        read = lambda each: b64decode(each, validate=True)  # noqa: E731
+        read = lambda item: b64decode(item, validate=True)  # noqa: E731
     elif field.cpp_type == FieldDescriptor.CPPTYPE_STRING:
         read = _text
     elif field.cpp_type == FieldDescriptor.CPPTYPE_BOOL:

@@ -39,7 +39,10 @@ def _order(message: DescriptorProto) -> None:
     _sort(message.extension_range, attrgetter("start"))
     message.reserved_name.sort()
     # Map entries are derived from fields, and records never refer to them.
-    _sort(message.nested_type, lambda each: (each.options.map_entry, _map_name(each)))
+    _sort(
+        message.nested_type,
+        lambda nested_type: (nested_type.options.map_entry, _map_name(nested_type)),
+    )
     used = dict.fromkeys(
         field.oneof_index for field in message.field if field.HasField("oneof_index")
     )

@@ -50,7 +50,7 @@ class ProtobufSchema:
         self._classes: dict[tuple[int, ...], type[Message]] = {}
 
     def faults(self) -> Sequence[str]:
-        """See `ParsedSchema`: there are none, since protoc has validated the schema."""
+        """See `ParsedSchema`. Always empty, since protoc has validated the schema."""
         return ()
 
     def misreads(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
@@ -62,7 +62,7 @@ class ProtobufSchema:
         )
 
     def objections(self, writer: ParsedSchema, *, is_lenient: bool = False) -> Sequence[str]:
-        """See `ParsedSchema`: there are none."""
+        """See `ParsedSchema`. Always empty."""
         del writer, is_lenient
         return ()
 
@@ -240,17 +240,17 @@ def _plain(file: FileDescriptorProto) -> FileDescriptorProto:
 def _imports(source: Source, names: Iterable[str]) -> dict[str, FileDescriptorProto]:
     """Return the imported files and their own imports, in dependency order."""
     files: dict[str, FileDescriptorProto] = {}
-    known = {}
+    by_name = {}
     for name, schema in source.references:
         assert isinstance(schema, ProtobufSchema), (
             "a schema only references schemas of the same format"
         )
-        known[name] = schema
+        by_name[name] = schema
     for name in names:
-        if name in known:
-            files |= known[name].imports
+        if name in by_name:
+            files |= by_name[name].imports
             file = FileDescriptorProto()
-            file.CopyFrom(known[name].file)
+            file.CopyFrom(by_name[name].file)
             file.name = name
             files[name] = file
         else:
@@ -258,13 +258,13 @@ def _imports(source: Source, names: Iterable[str]) -> dict[str, FileDescriptorPr
     return files
 
 
-def _add_built_in(name: str, found: dict[str, FileDescriptorProto]) -> None:
+def _add_built_in(name: str, files: dict[str, FileDescriptorProto]) -> None:
     """Add a built-in file; an unknown name is left for protoc to report."""
-    file = None if name in found else google_file(name) or _confluent_file(name)
+    file = None if name in files else google_file(name) or _confluent_file(name)
     if file is not None:
         for dependency in file.dependency:
-            _add_built_in(dependency, found)
-        found[name] = file
+            _add_built_in(dependency, files)
+        files[name] = file
 
 
 @cache
@@ -292,6 +292,6 @@ def _pool_of(files: Iterable[FileDescriptorProto]) -> DescriptorPool:
     return pool
 
 
-def _errors(told: str) -> str:
+def _errors(output: str) -> str:
     """Return protoc's errors without the temporary folder's path."""
-    return re.sub(rf"\S*{re.escape(FILE_NAME)}:", "line ", told).replace("\n", "; ")
+    return re.sub(rf"\S*{re.escape(FILE_NAME)}:", "line ", output).replace("\n", "; ")

@@ -21,7 +21,7 @@ def read_indexes(payload: bytes) -> tuple[list[int], int]:
         return [0], position
     if count > 0:
         written, position = _read(payload, position, count)
-        indexes = [_signed(each) for each in written]
+        indexes = [_signed(index) for index in written]
         if min(indexes) >= 0:
             return indexes, position
     return _read(payload, _read(payload, 0, 1)[1], numbers[0])
@@ -44,9 +44,9 @@ def write_indexes(indexes: Sequence[int]) -> bytes:
 def _read(payload: bytes, position: int, count: int) -> tuple[list[int], int]:
     if count > _DEPTH_MAX:
         raise ValueError("the record has no message indexes")
-    found: list[int] = []
+    numbers: list[int] = []
     value = shift = 0
-    while len(found) < count:
+    while len(numbers) < count:
         if position == len(payload) or shift > 28:
             raise ValueError("the record's message indexes are truncated")
         byte = payload[position]
@@ -54,9 +54,9 @@ def _read(payload: bytes, position: int, count: int) -> tuple[list[int], int]:
         value |= (byte & 0x7F) << shift
         shift += 7
         if byte < 0x80:
-            found.append(value)
+            numbers.append(value)
             value = shift = 0
-    return found, position
+    return numbers, position
 
 
 def _signed(number: int) -> int:

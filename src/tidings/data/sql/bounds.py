@@ -1,7 +1,7 @@
-"""Derives the partitions, offsets and times that a filter can match.
+"""Derives the ranges of partitions, offsets and timestamps that a filter can match.
 
 DuckDB passes a filter as an Arrow expression, and Arrow can tell whether the filter may match any
-record in a given range. So a binary search finds the bounds for any form of filter.
+record in a given range. A binary search therefore finds the bounds for any form of filter.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -107,7 +107,7 @@ def _moment(time_ms: int) -> pa.Scalar:
 def _last_where(
     firsts: Sequence[int], lasts: Sequence[int], holds: Callable[[Sequence[int]], Sequence[bool]]
 ) -> list[int]:
-    """Search several ranges at once for the last number that satisfies a condition.
+    """Binary-search several ranges at once for the last number that satisfies a condition.
 
     In each range, the condition must hold from the first number up to some point, and not beyond.
     """

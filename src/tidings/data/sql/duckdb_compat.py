@@ -18,7 +18,7 @@ _CONFIG = {
     "autoinstall_known_extensions": "false",
 }
 if not IS_VERSION_1:
-    # The default, meant for remote files, is four per core, up to 256.
+    # The default, meant for remote files, is four threads per core, up to 256.
     _CONFIG["async_threads"] = "4"
 
 _MACROS = """
@@ -32,7 +32,7 @@ _MACROS = """
 """
 """`header` returns a header's value; `number` decodes the output of Kafka's integer serializers."""
 
-# A query cannot produce these kinds of errors from the contents of records.
+# Record contents cannot cause these kinds of errors.
 _NO_TABLE = re.compile(r'Catalog Error: Table with name "?(.+?)"? does not exist')
 _NO_FILE = re.compile(r'IO Error: No files found that match the pattern "(.+)"')
 _NO_COLUMN = re.compile(r'Binder Error: Referenced column "(.+?)" not found')

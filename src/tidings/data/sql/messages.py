@@ -12,7 +12,7 @@ MESSAGE_BYTES_MAX = 64 * 1024 * 1024
 TOO_LARGE = "the query needs too much memory"
 
 NOTHING = msgspec.Raw(b"\xc0")
-"""None in MessagePack."""
+"""The MessagePack encoding of None."""
 
 
 class QueryRequest(msgspec.Struct, frozen=True):

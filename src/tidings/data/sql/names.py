@@ -35,8 +35,8 @@ _TOKEN = re.compile(
     """,
     re.VERBOSE | re.IGNORECASE | re.DOTALL,
 )
-"""Matches one of `_TEXTS`, a topic name, or the `offset` column. The column is not followed by a
-number, unlike the keyword in `LIMIT 10 OFFSET 20`.
+"""Matches one of `_TEXTS`, a topic name, or the `offset` column. The column differs from the
+keyword in `LIMIT 10 OFFSET 20` in that no number follows it.
 """
 
 _FIELD = re.compile(
@@ -62,7 +62,7 @@ def quoted(query: str, topics: Callable[[], Sequence[str]]) -> str:
 
 
 def names_topic(query: str, topic: str) -> bool:
-    """Return whether a query appears to name a topic as a table, with exactly this case."""
+    """Return whether a query appears to use a topic as a table, matching case-sensitively."""
     name = f'(?:{re.escape(topic)}|{re.escape(identifier(topic))}|"{re.escape(topic)}")'
     return re.search(rf'(?:\b(?i:from|join)\s+|,\s*){name}(?![\w"])', query) is not None
 

@@ -33,7 +33,8 @@ TIMEOUT_S = 60.0
 """The time limit of a query."""
 
 SPARE_S = 120.0
-"""How long a spare process is kept. It is started in advance, as startup takes half a second."""
+"""How long a spare process is kept. One is started in advance, because startup takes half a
+second."""
 
 _TOO_LONG = (
     f"the query took more than {TIMEOUT_S:.0f} seconds. Read fewer records, for example with a "
@@ -123,7 +124,7 @@ async def _serve(
     except MessageTooLarge:
         yield Done(reason=TOO_LARGE)
     except ChildExited:
-        # Killing it now could replace its exit status.
+        # Killing the process now could overwrite its exit status.
         status = await process.process.wait()
         yield Done(reason=_TOO_LONG if loop.time() >= end_s else _reason_of(status))
     finally:

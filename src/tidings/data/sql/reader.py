@@ -21,7 +21,7 @@ from tidings.protocol.batches.fetched import batches_of, end_of
 from tidings.protocol.batches.record_batch import read_header
 
 FIRST_BYTES, MOST_BYTES = 64 * 1024, 1024 * 1024
-"""The fetch size per partition, which starts small so that the first rows arrive quickly."""
+"""The initial fetch size per partition. It is small so that the first rows arrive quickly."""
 
 T = TypeVar("T")
 
@@ -66,7 +66,7 @@ async def export_topic(
     spans: Mapping[int, range],
     write: Callable[[Converter, Iterator[pa.RecordBatch]], T],
 ) -> tuple[T, list[str]]:
-    """Run a function of `tidings.data.columns.export` in a thread; also return the warnings."""
+    """Run a function from `tidings.data.columns.export` in a thread, and collect its warnings."""
     loop = asyncio.get_running_loop()
     reader = LoopReader(source, loop)
 

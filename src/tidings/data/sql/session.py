@@ -32,10 +32,11 @@ BATCH_ROWS = 10_000
 """The number of rows per result batch. DuckDB keeps reading until a batch is full."""
 
 STOP_PAUSE_S = 0.1
-"""The interval at which a query is interrupted until it stops."""
+"""The interval between repeated interrupts of a query that has not stopped yet."""
 
 ATTEMPTS_MAX = 1000
-"""The maximum attempts per query, which restarts for each topic and when columns change."""
+"""The maximum number of attempts per query. A query restarts each time it discovers a topic, and
+whenever columns change."""
 
 _SHOW = re.compile(r"\s*show\s+(all\s+)?(tables|topics)\s*;?\s*", re.IGNORECASE)
 
@@ -83,7 +84,7 @@ class Session:
         if time_zone is not None:
             self._set_time_zone(time_zone)
         if is_locked:
-            # As an option of `connect`, this would allow a file named `:memory:`.
+            # Passing this as an option of `connect` would allow access to a file named `:memory:`.
             self._connection.execute("SET enable_external_access = false")
             self._connection.execute("SET lock_configuration = true")
         self._schemas = Schemas(partial(read_catalog, reader))
@@ -165,7 +166,7 @@ class Session:
         return duckdb_compat.plain(error)
 
     def _numbered(self) -> dict[str, str]:
-        """Return the fields that `distinct` has renamed in every table, with their new names."""
+        """Return the fields that `distinct` renamed in all tables, with their new names."""
         names = [pair for table in self.tables.values() for pair in table.names]
         plain = {name for name, other in names if name == other}
         return {name: other for name, other in names if name != other and name not in plain}
@@ -221,7 +222,7 @@ class Session:
             )
         if not any(statement.type in _CHANGES for statement in statements):
             return self._rows(query, take, batch_rows)
-        # A restart must undo what the query has written to tables of the session.
+        # A restart must roll back the query's writes to session tables.
         self._connection.begin()
         try:
             result = self._rows(query, take, batch_rows)
@@ -248,16 +249,16 @@ class Session:
         if name is None or name in self.tables:
             return False
         topics = self.topics()
-        alike = [topic for topic in topics if topic.casefold() == name.casefold()]
-        if not alike:
+        same_names = [topic for topic in topics if topic.casefold() == name.casefold()]
+        if not same_names:
             if duckdb_compat.is_file(error):
                 return False
             raise UnknownTopicOrPartition(f"topic {name} does not exist{_hint(name, topics)}")
-        topic = name if name in alike else alike[0]
-        named = [candidate for candidate in alike if names_topic(query, candidate)]
-        if len(named) > 1 or (topic != name and len(alike) > 1):
+        topic = name if name in same_names else same_names[0]
+        named = [candidate for candidate in same_names if names_topic(query, candidate)]
+        if len(named) > 1 or (topic != name and len(same_names) > 1):
             raise InvalidRequest(
-                f"SQL cannot distinguish the topic names {' and '.join(alike)}: query them "
+                f"SQL cannot distinguish the topic names {' and '.join(same_names)}: query them "
                 "separately"
             )
         self.tables[name] = self._table(topic)
@@ -268,7 +269,7 @@ class Session:
         try:
             return TopicTable(topic, self._reader, self._schemas)
         except TidingsError:
-            # The topic may just have been recreated. Otherwise this raises the same error.
+            # The topic may have just been recreated. If not, this raises the same error again.
             return TopicTable(topic, self._reader, self._schemas)
 
     def _register(self, name: str) -> None:
@@ -284,7 +285,7 @@ class Session:
         self._connection.unregister(name)
 
     def _survey(self, error: duckdb.Error) -> bool:
-        """Examine all records if sampling may explain an error; return whether to retry."""
+        """Scan all records if sampling may have caused an error. Return whether to retry."""
         tables = list(self.tables.values())
         if (column := duckdb_compat.missing_column(error)) is not None:
             # Raw columns enter the schema only when a record or a query needs them.
@@ -304,13 +305,13 @@ class Session:
         return any(table.converter.has_changed for table in self.tables.values())
 
     def warnings(self) -> list[str]:
-        """Return a warning for each column that had misfits in the last query."""
+        """Return a warning for each column with type mismatches in the last query."""
         tables = self.tables.items()
         return [warning for name, table in tables for warning in table.converter.warnings(name)]
 
 
 class _Dataset(ds.Dataset):  # type: ignore[misc] # pyarrow declares no types
-    """A topic as an Arrow dataset, from which DuckDB requests a scanner for columns and a filter.
+    """Exposes a topic as an Arrow dataset, which DuckDB scans with a column list and a filter.
 
     DuckDB relies on the types not changing after the dataset is registered.
     """
@@ -329,8 +330,8 @@ class _Dataset(ds.Dataset):  # type: ignore[misc] # pyarrow declares no types
         filter: pc.Expression | None = None,  # noqa: A002 -- pyarrow's own name
         **_others: object,
     ) -> "_Scanner":
-        wanted = self._schema.names if columns is None else columns
-        schema = pa.schema([self._schema.field(name) for name in wanted])
+        selected = self._schema.names if columns is None else columns
+        schema = pa.schema([self._schema.field(name) for name in selected])
         return _Scanner(schema, self._table.scan(schema, filter))
 
 

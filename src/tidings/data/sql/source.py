@@ -12,7 +12,7 @@ class Part(NamedTuple):
 
     partition: int
     data: bytes
-    """Record batches as in a Fetch response; the last one may be cut off."""
+    """Record batches as in a Fetch response. The last one may be truncated."""
     aborted: Sequence[int] = ()
     """The base offsets of the batches whose transactions were aborted."""
 

@@ -18,18 +18,19 @@ from tidings.protocol.batches.fetched import end_of
 
 SAMPLED_PARTITIONS_MAX = 16
 SAMPLED_RECORDS = 200
-"""Sampling reads `FIRST_BYTES` at a partition's start, and again this many records from its end."""
+"""Sampling reads `FIRST_BYTES` at the start of a partition, and again starting this many records
+before its end."""
 
 GROWTH_RECORDS = 100_000
 """The minimum number of further records that a scan examines after a schema change.
 
-A scan that has already read more than this examines as many again, so that a query restarts early
-and only a few times.
+If a scan has already read more records than this, it examines the same number again, so that a
+query restarts early and only a few times.
 """
 
 
 class TopicTable:
-    """The committed records that a topic had when this object was created."""
+    """A snapshot of a topic's committed records, taken when this object was created."""
 
     def __init__(self, topic: str, reader: Reader, schemas: Schemas) -> None:
         """Infer the columns from a sample.
@@ -91,14 +92,14 @@ class TopicTable:
         return batches + list(record_batches(stored_in(parts), tails))
 
     def was_recreated(self) -> bool:
-        """Return whether the topic was recreated, so that records may come from both topics."""
+        """Return whether the topic was recreated, which may mix old and new records."""
         try:
             return self._reader.topic_id(self.topic) != self._topic_id
         except TidingsError:
             return False  # It was deleted after its records were read.
 
     def survey(self) -> bool:
-        """Infer the columns from all records, once. Return whether that changed them."""
+        """Infer the columns from a full scan, at most once. Return whether they changed."""
         if self._is_surveyed:
             return False
         self._is_surveyed = True
@@ -151,7 +152,7 @@ class TopicTable:
                     return
 
     def _read(self, bounds: Bounds | None = None) -> Iterator[pa.RecordBatch]:
-        """Yield at least the records within the bounds, with the columns of `RAW`."""
+        """Yield a superset of the records within the bounds, with the `RAW` schema."""
         spans, last_ms = self._spans, TIME_MS_MAX
         if bounds is not None:
             spans = bounds.narrow(spans)

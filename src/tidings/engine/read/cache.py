@@ -21,7 +21,7 @@ class _Loading:
 class Cache(Generic[K, V]):
     """Keeps the most recently used values, up to a total size.
 
-    The newest value always stays, even if it alone is larger than the bound.
+    The newest value is always kept, even if it exceeds the bound by itself.
     """
 
     def __init__(self, size_max: int) -> None:
@@ -39,7 +39,7 @@ class Cache(Generic[K, V]):
             self.size -= self._held.popitem(last=False)[1][1]
 
     def drop(self, key: K) -> None:
-        """Drop a value."""
+        """Remove a value from the cache."""
         dropped = self._held.pop(key, None)
         self.size -= dropped[1] if dropped else 0
 
@@ -66,8 +66,8 @@ class LoadingCache(Cache[K, V]):
         """Return a value, and load it first if it is missing.
 
         Raises:
-            Exception: The error of the load, for all callers that waited for it. If the loading
-                caller is cancelled, another one loads the value.
+            Exception: The load failed; all waiting callers get its error. If the loading caller is
+                cancelled, another caller takes over.
         """
         while True:
             held = self._held.get(key)

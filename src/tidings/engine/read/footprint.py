@@ -1,4 +1,4 @@
-"""Estimates the memory use of cached objects, which for small records far exceeds the payload."""
+"""Estimates the memory use of cached objects. For small records, it far exceeds the payload."""
 
 from collections.abc import Sized
 

@@ -1,7 +1,7 @@
 """Caches the blobs that this node recently stored, or received from a peer.
 
-Consumers at the end of a partition read the newest records. Blobs are immutable, so a node that has
-one need not read it from the blob store.
+Consumers at the end of a partition read the newest records. Blobs are immutable, so a cached copy
+saves a read from the blob store.
 """
 
 from tidings.core.entry import InBlob
@@ -10,19 +10,19 @@ from tidings.engine.settings import Settings
 
 
 class FreshBlobs:
-    """The newest blobs, bounded in bytes."""
+    """A size-bounded cache of the newest blobs."""
 
     def __init__(self, settings: Settings) -> None:
         self._bytes_max = settings.fresh_blob_bytes
         self._blobs: Cache[str, bytes] = Cache(self._bytes_max)
 
     def hold(self, name: str, data: bytes) -> None:
-        """Keep a stored blob, unless it is larger than the bound."""
+        """Cache a stored blob, unless it exceeds the size bound."""
         if len(data) <= self._bytes_max:
             self._blobs.put(name, data, len(data))
 
     def part(self, where: InBlob) -> bytes | None:
-        """Return a part of a blob, or None if it is not in memory."""
+        """Return a byte range of a blob, or None if the blob is not cached."""
         data = self._blobs.get(where.name)
         if data is None or where.position + where.size_bytes > len(data):
             return None

@@ -44,7 +44,8 @@ from tidings.types import Offset, TopicPartition
 T = TypeVar("T")
 
 MOVES_MAX = 100
-"""The maximum number of attempts to read records that move to a segment or a rewritten page."""
+"""The maximum number of read attempts while records keep moving to a segment or a rewritten
+page."""
 
 _timestamp = attrgetter("max_timestamp_ms")
 
@@ -62,7 +63,7 @@ class RecordBatch(msgspec.Struct, frozen=True, gc=False):
 
 
 class UnreadableSection(Missing):
-    """A section was moved or lost, so the older sections in its subtree cannot be found."""
+    """A section was moved or lost, so the older sections that it points to cannot be found."""
 
     def __init__(self, text: str, tree: SectionRef) -> None:
         super().__init__(text)
@@ -85,9 +86,10 @@ class Reader:
     async def fetch(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int
     ) -> list[RecordBatch]:
-        """Return consecutive batches known to this node, starting with the one containing `offset`.
+        """Return consecutive batches, starting with the one that contains `offset`.
 
-        Returns at least one batch if there is any, and more while they fit `size_bytes_max`.
+        Returns only batches that this node knows of: at least one if any exists, and more as long
+        as they fit in `size_bytes_max`.
 
         Raises:
             UnknownTopicOrPartition: This node does not know the partition.
@@ -104,15 +106,15 @@ class Reader:
         async def read() -> list[RecordBatch]:
             compacted = self._partition(name).compacted_offset
             topic = self._journal.state.topics.get(name.topic)
-            found = await self._read_all(await self._locate(name, offset, next(limits)))
-            # If records were deleted, the state may have forgotten which of them were aborted.
+            batches = await self._read_all(await self._locate(name, offset, next(limits)))
+            # After records are deleted, the state may no longer know which of them were aborted.
             now = self._partition(name).compacted_offset
             if now != compacted and offset < now:
                 raise Missing(f"{name} was compacted up to {now} while it was read")
             if not self._is_still_there(name, topic, offset):
                 topic_id = topic.topic_id.hex() if topic else None
                 raise Missing(f"offset {offset} of topic {topic_id} was deleted while it was read")
-            return found
+            return batches
 
         return await self._with_retries(name, read)
 
@@ -121,7 +123,7 @@ class Reader:
     ) -> list[RecordBatch] | None:
         """Return the result of `fetch` if the index and bytes are in memory, otherwise None.
 
-        This lets readers at the end of a partition avoid awaiting, so no data can move meanwhile.
+        This lets readers at the end of a partition skip the await, during which data could move.
         """
         state = self._journal.state
         partition = state.partitions.get(name)
@@ -166,7 +168,7 @@ class Reader:
     async def batch_for_time(
         self, name: TopicPartition, timestamp_ms: int, start: int = 0
     ) -> RecordBatch | None:
-        """Return the first batch from `start` on whose max timestamp is >= `timestamp_ms`.
+        """Return the first batch at or after `start` whose max timestamp is >= `timestamp_ms`.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
@@ -181,19 +183,19 @@ class Reader:
         start = Offset(max(from_offset, self._partition(name).log_start_offset))
         while True:
             count_max = self._settings.fetch_batches_max
-            found = await self.find(name, _later(start, timestamp_ms), count_max)
-            if not found:
+            entries = await self.find(name, _later(start, timestamp_ms), count_max)
+            if not entries:
                 return None
             # The running maximum may belong to a deleted batch.
-            for entry in found:
+            for entry in entries:
                 if entry.max_timestamp_ms >= timestamp_ms:
                     return (await self._read_all([entry]))[0]
-            start = Offset(found[-1].last_offset + 1)
+            start = Offset(entries[-1].last_offset + 1)
 
     async def newest_batch_by_time(
         self, name: TopicPartition, start: int = 0
     ) -> RecordBatch | None:
-        """Return the first batch with the highest timestamp from offset `start` on, if any.
+        """Return the earliest batch with the highest timestamp at or after `start`, if any.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
@@ -270,7 +272,7 @@ class Reader:
     async def find(
         self, name: TopicPartition, reaches: Reaches, count_max: int = 1
     ) -> list[IndexEntry]:
-        """Return up to `count_max` index entries, starting at the first for which `reaches` holds.
+        """Return up to `count_max` index entries, starting with the first that satisfies `reaches`.
 
         More entries may follow them. The list is empty if no entry matches.
 
@@ -289,7 +291,7 @@ class Reader:
         def reaches_left(part: IndexEnd) -> bool:
             return part.last_offset >= compacted and reaches(part)
 
-        # An entry that was pruned from memory may match before the first one here.
+        # An earlier match may exist among the entries that were pruned from memory.
         located = await self.find_section(name, partition.spine, reaches_left)
         if located is None:
             return held
@@ -344,7 +346,7 @@ class Reader:
             except Corrupt as error:
                 raise UnreadableSection(str(error), tree) from error
             if section is None:
-                # The section was released, and the page rewritten, before the reader got there.
+                # The section was released and the page rewritten before this read reached it.
                 raise UnreadableSection(f"page {tree.page} has no section of {name}", tree)
             child = step_down(section, reaches)
             if child is None:

@@ -37,7 +37,7 @@ class RecordBytes:
         self._blobs = blobs
         self._fresh = fresh
         self._reads = reads
-        # Parts of blobs, by the range that was read.
+        # Cached byte ranges of blobs, keyed by the range that was read.
         self._parts = LoadingCache(self._load_part, settings.blob_cache_bytes)
 
     @property
@@ -132,7 +132,7 @@ def _cut(pieces: Sequence[Piece], read: Sequence[bytes]) -> list[bytes]:
 
 
 def _pieces(index: Sequence[IndexEntry]) -> list[Piece]:
-    """Merge batches that are adjacent in a blob into single ranges."""
+    """Merge batches that are adjacent in a blob into a single byte range."""
     pieces: list[Piece] = []
     for where in (entry.where for entry in index):
         last = pieces[-1][0] if pieces else None
@@ -153,7 +153,7 @@ def _pieces(index: Sequence[IndexEntry]) -> list[Piece]:
 def inline_data(entry: Entry, place: InEntry) -> bytes:
     """Return the inline record bytes at a location in an entry; raise `Corrupt` if none."""
     operation = entry.submissions[place.submission].operations[place.operation]
-    # Called for each batch, and a `match` takes several times as long.
+    # This runs for every batch, and a `match` statement is several times slower.
     if isinstance(operation, Append) and isinstance(operation.payload, Inline):
         return operation.payload.data
     if isinstance(operation, EndTransaction):

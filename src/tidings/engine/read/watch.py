@@ -27,7 +27,8 @@ class Watch:
     def __init__(self, watchers: "Watchers", partitions: Sequence[TopicPartition]) -> None:
         self._watchers = watchers
         self._partitions = dict.fromkeys(partitions)
-        # The partitions with news since `wait` returned last, and whether there are any.
+        # The partitions that changed since `wait` last returned, and a flag for whether there are
+        # any.
         self._stirred_by: dict[TopicPartition, None] = {}
         self._stirred = asyncio.Event()
 
@@ -53,7 +54,7 @@ class Watch:
         return self.take()
 
     def take(self) -> Mapping[TopicPartition, None]:
-        """Return what `wait` would return, without waiting; may be empty."""
+        """Return the changed partitions without waiting. The result may be empty."""
         self._stirred.clear()
         stirred_by, self._stirred_by = self._stirred_by, {}
         return stirred_by
@@ -71,7 +72,7 @@ class Watch:
             self._watchers.remove(self, [name])
 
     def stir(self, *names: TopicPartition) -> None:
-        """Make `wait` return with these partitions."""
+        """Wake the waiter and report these partitions as changed."""
         for name in names:
             self._stirred_by[name] = None
         self._stirred.set()
@@ -105,7 +106,8 @@ class Watchers:
         for submission, results in applied:
             for operation, result in zip(submission.operations, results or (), strict=False):
                 if type(operation) is Append:
-                    # Nearly all are appends, and a `match` takes several times as long.
+                    # Nearly all operations are appends, and a `match` statement is several times
+                    # slower.
                     appended[operation.partition] = None
                 elif isinstance(result, TransactionEnded):
                     appended.update(dict.fromkeys(result.partitions))

@@ -3,9 +3,9 @@
 - `trimming` writes index pages and checkpoints, and trims the journal.
 - `retention` moves log start offsets forward.
 - `compactor` chooses partitions, and `compaction` compacts them.
-- `gatherer` moves records of quiet topics together, so that their pages can be deleted.
+- `gatherer` consolidates the records of low-traffic topics, so that their pages can be deleted.
 - `collector`, `rewriter` and `orphans` delete garbage, in `rounds`. `dead_sections` finds garbage
   even when pages are damaged. A `chore` continues after failures, and `deletion` deletes many
   blobs.
-- `schedule` schedules this node's rounds.
+- `schedule` decides when this node runs a round.
 """

@@ -1,6 +1,6 @@
-"""Repeats work on many items, such as deleting the blobs of dead pages.
+"""Applies a recurring task to many items, such as deleting the blobs of dead pages.
 
-If an item always fails, for example because its blob is damaged, the others are still processed.
+An item that always fails, for example because its blob is damaged, does not block the others.
 """
 
 import asyncio
@@ -24,10 +24,10 @@ DONE_IN_A_ROW = 20
 
 
 class Chore(Generic[T]):
-    """One kind of recurring work."""
+    """A recurring task that tolerates failures of individual items."""
 
     def __init__(self, what: str) -> None:
-        """`what` names the work in log messages."""
+        """`what` describes the task in log messages."""
         self._what = what
         # Items that failed in the last round.
         self._failed: dict[T, None] = {}
@@ -83,7 +83,7 @@ class Chore(Generic[T]):
         return done
 
     def _log(self, troubles: list[str]) -> None:
-        """Log the first failure, unless the last round logged it."""
+        """Log the first failure, unless it was already logged in the previous round."""
         reason = troubles[0] if troubles else ""
         if reason and reason != self._logged:
             logger.warning(

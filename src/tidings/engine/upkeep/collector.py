@@ -35,17 +35,17 @@ from tidings.types import TopicPartition
 logger = logging.getLogger(__name__)
 
 OPEN_BYTES_MIN = 1024 * 1024
-"""The open page is closed early only if it holds at least this many bytes."""
+"""The minimum size at which the open page may be closed early."""
 
 WALK_SECTIONS_MAX = 16
 """The maximum number of sections released from one partition before moving to the next.
 
-Partitions that share pages then find those pages still in the cache.
+Partitions that share pages are thus processed while those pages are still cached.
 """
 
 RECORDED_WITHIN_S = 0.5
-"""The collector records its progress in the journal after this time. Otherwise a program that runs
-for two seconds would repeat the same work in every run.
+"""The maximum time before the collector records its progress in the journal. Without this limit, a
+short-lived program would repeat the same work on every run.
 """
 
 
@@ -80,13 +80,13 @@ class Collector:
         self._deleting: Chore[int] = Chore("deleting dead pages")
         # Set after the first round.
         self.has_looked = asyncio.Event()
-        # How many sections may still be released in this round.
+        # The remaining budget of sections to release in this round.
         self._sections_left = 0
-        # Whether the last release ended before all dead sections were released.
+        # Whether the last release stopped with dead sections remaining.
         self._is_cut_short = False
 
     async def run(self) -> None:
-        """Collect at intervals until cancelled, and without a pause while garbage is left."""
+        """Collect periodically until cancelled, and continuously while garbage remains."""
         await self._journal.recovered.wait()
         shifts = Shifts(
             self._preference,
@@ -108,8 +108,9 @@ class Collector:
     async def _tick(self) -> bool:
         """Collect some garbage of each kind; return whether more is known to remain.
 
-        If possible, a single entry records the whole round, because entries fill pages that must be
-        collected in turn. Those pages have no sections, so the process terminates.
+        If possible, a single entry records the whole round, because the collector's own entries
+        fill pages that must be collected too. Those pages have no sections, so this does not go on
+        forever.
         """
         self._is_cut_short = False
         until_s = asyncio.get_running_loop().time() + RECORDED_WITHIN_S
@@ -130,7 +131,7 @@ class Collector:
             await self._end_page_if_short()
             return False
         has_moved = any(
-            isinstance(each, Done) and each.changed for each in results[: len(released)]
+            isinstance(result, Done) and result.changed for result in results[: len(released)]
         )
         is_late = self._deleting.is_cut_short or self._orphans.is_cut_short
         return (self._is_cut_short and has_moved) or is_late

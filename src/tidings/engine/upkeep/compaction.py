@@ -12,7 +12,7 @@ stops.
         aborted, if it has no key, or if it has no value and `delete.retention.ms` have passed since
         its first compaction;
     P9  new records enter an extent only after all older ones were compared with them. So when a
-        record without value is removed, no older record of its key is left.
+        tombstone is removed, no older record of its key is left.
 """
 
 import asyncio
@@ -46,14 +46,14 @@ NO_TIME_MS = -1
 
 
 class Left(NamedTuple):
-    """The remaining records of a batch."""
+    """The records of a batch that survive compaction."""
 
     data: bytes
     max_timestamp_ms: int
 
 
 class Expiry(NamedTuple):
-    """When tombstones are removed."""
+    """The rule for removing tombstones."""
 
     now_ms: int
     retention_ms: int
@@ -74,7 +74,8 @@ class BatchFormat(Protocol):
     ) -> Left | None:
         """Return a batch with the surviving records, or None if there are none.
 
-        If all records survive, the result holds `data` itself. `newest` was filled by `note_keys`.
+        If all records survive, the result contains `data` unchanged. `newest` must have been filled
+        by `note_keys`.
         """
 
     def empty(self, data: bytes) -> bytes:
@@ -97,12 +98,12 @@ class Plan(NamedTuple):
     expiry: Expiry | None
     """When tombstones expire. If None, only records of aborted transactions are removed."""
     before: Sequence[Extent] = ()
-    """Earlier extents, which do not change."""
+    """The earlier extents, which this compaction leaves unchanged."""
 
 
 @dataclass(slots=True)
 class _Draft:
-    """The contents of a new extent."""
+    """A new extent under construction."""
 
     from_offset: Offset
     former: list[str] = field(default_factory=list)
@@ -151,7 +152,7 @@ class _Superseded(Exception):
 
 
 class Compaction:
-    """Compacts one partition, once."""
+    """A single compaction pass over one partition."""
 
     def __init__(
         self,
@@ -179,8 +180,8 @@ class Compaction:
         """Compact the partition, up to the offset at which the key limit is reached.
 
         Raises:
-            Unavailable, OffsetOutOfRange, Corrupt: See `Reader.fetch`. Extents that were finished
-                before stay.
+            Unavailable, OffsetOutOfRange, Corrupt: See `Reader.fetch`. Extents that were already
+                finished remain in effect.
         """
         try:
             await self._rewrite(await self._note_keys())
@@ -252,7 +253,7 @@ class Compaction:
         )
 
     async def _finish(self, end: Offset) -> None:
-        """Replace the range from the start of the draft to `end` with the draft.
+        """Commit the draft as the extent for the range from its start to `end`.
 
         Raises:
             _Superseded: Another node has changed the range.
@@ -297,8 +298,8 @@ class Compaction:
         if not self._aborted:
             return False
         return any(
-            each.first_offset <= batch.base_offset < each.marker_offset
-            for each in self._aborted.get(self._format.transaction_of(batch.data), ())
+            transaction.first_offset <= batch.base_offset < transaction.marker_offset
+            for transaction in self._aborted.get(self._format.transaction_of(batch.data), ())
         )
 
     async def _read(self, offset: Offset, end: Offset) -> AsyncIterator[RecordBatch]:
@@ -311,7 +312,7 @@ class Compaction:
         while offset < end:
             batches = await self._reader.fetch(self._plan.name, offset, READ_BYTES)
             if not batches:
-                # The topic was deleted, and a new one with the same name ends here.
+                # The topic was deleted and recreated, and the new topic ends here.
                 raise _Superseded
             for batch in batches:
                 if batch.base_offset >= end:

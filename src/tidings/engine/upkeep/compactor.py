@@ -47,7 +47,7 @@ class _Rules(NamedTuple):
 
 
 class _Cleaned(NamedTuple):
-    """A partition's start and the end of its compacted part, in record bytes."""
+    """The byte positions of a partition's start and of the end of its compacted part."""
 
     start_bytes: int
     end_bytes: int
@@ -115,11 +115,11 @@ class Compactor:
         """Return the candidate partitions, highest dirty ratio first."""
         state = self._journal.state
         shares: dict[TopicPartition, float] = {}
-        for topic, known in state.topics.items():
-            rules = self._rules(known.configs)
+        for topic, topic_state in state.topics.items():
+            rules = self._rules(topic_state.configs)
             if rules is None:
                 continue
-            for number in range(known.partition_count):
+            for number in range(topic_state.partition_count):
                 name = TopicPartition(topic, number)
                 partition = state.partitions.get(name)
                 share = (
@@ -202,7 +202,7 @@ class Compactor:
         if rules.lag_min_ms:
             end = min(end, await self._first_after(name, dirty, end, now_ms - rules.lag_min_ms))
         held = self.hold(name)
-        # Newer records must not replace those that a table has yet to read.
+        # Do not compact away records that an Iceberg table has not read yet.
         return end if held is None else min(end, max(dirty, held))
 
     async def _first_after(

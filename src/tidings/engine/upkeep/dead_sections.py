@@ -2,8 +2,7 @@
 
 A partition's newer sections point to the pages of its older sections. If a page on that path is
 damaged or lost, the search scans all pages that may hold the next section, in order. If a section
-is missing between two others, and only one page between them is unreadable, that page has the
-section.
+is missing and only one of the candidate pages is unreadable, the section must be in that page.
 """
 
 from typing import NamedTuple
@@ -35,18 +34,18 @@ class DeadSections:
     def __init__(self, journal: Journal, reader: Reader) -> None:
         self._journal = journal
         self._reader = reader
-        # For partitions with a damaged page: the page from which the search continues. Keyed by
-        # name and by the page that was open when the topic was created.
+        # For partitions with a damaged page: the page at which the search resumes. The key is the
+        # partition name and the page that was open when the topic was created.
         self._passed: dict[tuple[TopicPartition, int], int] = {}
 
     async def find(
         self, name: TopicPartition, spine: Spine, offset: Offset, created_page: int
     ) -> SectionPlace | None:
-        """Return the section that begins at `offset`; None if it is not found this time.
+        """Return the section that starts at `offset`, or None if this search did not reach it.
 
         Args:
-            name: The partition, of a topic that exists or was deleted.
-            spine: Its spine.
+            name: The partition. Its topic may have been deleted.
+            spine: The partition's spine.
             offset: The end offset of the released sections.
             created_page: The page that was open when the topic was created.
 
@@ -88,7 +87,7 @@ class DeadSections:
             if section is None:
                 continue
             if section.entries[-1].last_offset < offset:
-                # So are all sections in pages before it.
+                # All sections in earlier pages also end before the offset.
                 unreadable.clear()
                 self._passed[name, created_page] = page
                 continue

@@ -1,4 +1,4 @@
-"""Deletes many blobs."""
+"""Deletes many blobs concurrently."""
 
 import asyncio
 from collections.abc import Sequence
@@ -7,8 +7,8 @@ from tidings.errors import TidingsError
 from tidings.ports import BlobStore
 
 CONCURRENT_DELETES_MAX = 16
-"""Concurrent deletions. There may be thousands, and a remote store takes tens of milliseconds for
-each."""
+"""The maximum number of concurrent deletions. There may be thousands of blobs, and a remote store
+takes tens of milliseconds for each."""
 
 
 async def delete_all(blobs: BlobStore, names: Sequence[str]) -> None:

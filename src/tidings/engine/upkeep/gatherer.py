@@ -1,4 +1,4 @@
-"""The gatherer: copies the records of a quiet topic out of pages that hold little else.
+"""The gatherer: moves the records of low-traffic topics out of sparse pages.
 
 A page is retained as long as any of its records is. A low-traffic topic with years of retention
 would pin thousands of pages, each with a blob and an item in every checkpoint. So once many of a
@@ -69,7 +69,7 @@ class Gatherer:
         ]
 
     def _sparse_tree(self, partition: Partition) -> SectionRef | None:
-        """Return the newest tree whose records can move; None if that would free too few pages."""
+        """Return the newest tree whose records can be moved, or None if it frees too few pages."""
         pages_min = self._settings.gather_pages_min
         if sum(tree.weight for tree in partition.spine) < pages_min:
             return None
@@ -120,7 +120,7 @@ def _end_bytes(partition: Partition) -> int:
 
 
 def _joined(extents: tuple[Extent, ...], size_bytes: int) -> tuple[Extent, ...]:
-    """Return the last extents that should be merged with new records of this size.
+    """Return the trailing extents to merge with new records of this size.
 
     An extent is merged only if it is no larger than all later data combined, so records are rarely
     copied and there are few extents.

@@ -5,9 +5,9 @@ checkpoint is an orphan if the node that should have deleted it died. The state 
 may be (see `core.blob_numbers` and `core.collection`). Several nodes may delete them at the same
 time.
 
-    V3  the blob of a number is deleted only once the fold has doomed the number, or has said that
-        its blob is not needed any more;
-    V4  a checkpoint is deleted only if the order store names a newer one.
+    V3  a numbered blob is deleted only after the fold has doomed its number or marked it as no
+        longer needed;
+    V4  a checkpoint is deleted only if the order store refers to a newer one.
 """
 
 from tidings.core.blob_numbers import data_blob
@@ -37,9 +37,9 @@ class Orphans:
         self._settings = settings
         self._incarnation = incarnation
         self._deleting: Chore[BlobRange] = Chore("deleting orphaned blobs")
-        # This node has deleted all checkpoints below this slot that it knew of.
+        # This node has deleted all known checkpoints below this slot.
         self._deleted_below = Slot(0)
-        # The end of the newest page when no checkpoint was left to delete.
+        # The end of the newest page at the last time when there was no checkpoint to delete.
         self._cleared = Slot(0)
 
     @property
@@ -48,7 +48,7 @@ class Orphans:
         return self._deleting.is_cut_short
 
     async def collect(self, until_s: float) -> list[Operation]:
-        """Delete some orphans; return operations that forget them and doom old reservations.
+        """Delete some orphans. Return operations that record this and doom old reservations.
 
         No further range of blob numbers is processed after the loop time `until_s`.
         """
@@ -76,7 +76,8 @@ class Orphans:
     def forget_checkpoints(self) -> list[Operation]:
         """Return an operation that forgets the checkpoints which this node deleted, if any.
 
-        It goes into the entry that marks pages as durable. Separate entries would fill pages.
+        The operation is added to the entry that marks pages as durable, because separate entries
+        would fill more pages.
         """
         checkpoints = self._journal.state.collection.checkpoints
         is_left = bool(checkpoints) and checkpoints[0] < self._deleted_below
@@ -106,7 +107,7 @@ class Orphans:
         return numbers
 
     def _old_doomed(self) -> list[BlobRange]:
-        """Return doomed blob numbers that are too old for a put to still be in flight."""
+        """Return doomed blob numbers that are old enough that no put can still be in flight."""
         ranges = self._journal.state.blob_numbers.unneeded[: self._settings.collect_blobs_max]
         left = self._settings.collect_blobs_max - len(ranges)
         for doomed in self._journal.state.blob_numbers.doomed:
@@ -118,7 +119,7 @@ class Orphans:
         return ranges
 
     def _is_left_behind(self, origin: str) -> bool:
-        """Whether an origin belongs to an earlier run of the only node."""
+        """Whether an origin belongs to an earlier run of a single-node log."""
         is_alone = self._journal.store.is_exclusive
         return is_alone and not origin.startswith(f"{self._incarnation}.")
 

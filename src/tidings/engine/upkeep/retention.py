@@ -156,7 +156,7 @@ class _Due:
     """Batches that end at or before this byte position have expired; -1 for no limit."""
 
     def reaches_kept(self, start: Offset) -> Reaches:
-        """Return a `Reader.find` predicate for possibly unexpired batches from `start` on."""
+        """Return a `Reader.find` predicate for possibly unexpired batches from `start` onward."""
         return lambda part: (
             part.last_offset >= start
             and part.highest_ms >= self.before_ms

@@ -54,7 +54,7 @@ class Rewriter:
             await self._rewrite(number, document, rewriting)
 
     def _worthwhile(self) -> list[int]:
-        """Return the durable pages that have enough garbage."""
+        """Return the durable pages that have enough garbage to be worth rewriting."""
         state = self._journal.state
         worthwhile = [
             number

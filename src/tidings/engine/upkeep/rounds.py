@@ -14,8 +14,8 @@ class Rounds(Generic[T]):
         self._next = 0
 
     def take(self, everything: Sequence[T]) -> Sequence[T]:
-        """Return the next part of `everything`, which may have changed since the last time."""
+        """Return the next part of `everything`, which may have changed since the previous call."""
         start = self._next if self._next < len(everything) else 0
-        taken = everything[start : start + self._count_max]
-        self._next = start + len(taken)
-        return taken
+        part = everything[start : start + self._count_max]
+        self._next = start + len(part)
+        return part

@@ -1,7 +1,7 @@
 """Schedules this node's rounds of upkeep.
 
 The preferred publisher runs most rounds. Other nodes cannot tell whether it reaches the blob store,
-so they also run rounds, less often the lower they rank. Repeating the work is harmless.
+so they also run rounds, at a rate that decreases with their rank. Repeating the work is harmless.
 """
 
 import asyncio
@@ -9,14 +9,15 @@ import asyncio
 from tidings.engine.write.preference import Preference
 
 STAND_IN_ROUNDS = 6
-"""The second-ranked node runs about one in this many rounds; the third, one in twice as many."""
+"""The second-ranked node runs about one round in this many, and the third-ranked node half as
+many."""
 
 FIRST_ROUND_SHARE = 0.1
 """The first round starts after this fraction of an interval, because a program may exit soon."""
 
 
 class Shifts:
-    """The rounds of one kind of upkeep."""
+    """The schedule of one kind of upkeep."""
 
     def __init__(self, preference: Preference, interval_s: float, *, is_alone: bool) -> None:
         """Schedule rounds `interval_s` apart. With `is_alone`, the first starts immediately."""
@@ -27,7 +28,7 @@ class Shifts:
         self._left_out = 0
 
     async def next(self) -> None:
-        """Return when the next round is due."""
+        """Wait until the next round is due."""
         while True:
             await asyncio.sleep(self._pause_s)
             # The first round was early; the second comes after a whole interval.

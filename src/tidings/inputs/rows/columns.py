@@ -172,9 +172,9 @@ def converter(kind: str, mark: str) -> Callable[[str], bytes]:
         match = _NUMBERS[mark].fullmatch(cell.removeprefix("+"))
         if match is None:
             raise ValueError(f"{cell[:_SHOWN_CHARACTERS]!r} is not a number")
-        whole = re.sub("[^0-9]", "", match["whole"]).lstrip("0") or "0"
+        integer_part = re.sub("[^0-9]", "", match["whole"]).lstrip("0") or "0"
         fraction = f".{match['fraction']}" if match["fraction"] else ""
-        return f"{match['sign'] and '-'}{whole}{fraction}{match['exponent'] or ''}".encode()
+        return f"{match['sign'] and '-'}{integer_part}{fraction}{match['exponent'] or ''}".encode()
 
     def to_boolean(cell: str) -> bytes:
         word = cell.strip().lower()
@@ -192,13 +192,15 @@ def converter(kind: str, mark: str) -> Callable[[str], bytes]:
 
 
 def _is_identifier(number: re.Match[str]) -> bool:
-    whole, exponent = number["whole"], number["exponent"]
-    if len(whole) > 1 and whole.startswith("0"):
+    integer_part, exponent = number["whole"], number["exponent"]
+    if len(integer_part) > 1 and integer_part.startswith("0"):
         return True
     if number["fraction"]:
         return False
     # 12e345 is more likely a hexadecimal code than a number.
-    return exponent[1].isdecimal() if exponent else sum(map(str.isdecimal, whole)) > DIGITS_MAX
+    return (
+        exponent[1].isdecimal() if exponent else sum(map(str.isdecimal, integer_part)) > DIGITS_MAX
+    )
 
 
 def _describe(line: int, cell: str) -> str:

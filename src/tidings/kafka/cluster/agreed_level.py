@@ -1,4 +1,4 @@
-"""The highest format level that every broker of a cluster supports, even during an upgrade (Z2).
+"""The highest format level that all brokers of a cluster support, even during an upgrade (Z2).
 
 A broker that leaves may return with its old version, so it still counts for a grace period. A
 starting broker does not know which brokers left earlier, so it waits for the same period. Until
@@ -55,7 +55,7 @@ class AgreedLevel:
         """Record that the journal has been read; `level` returns its current level."""
         self._journal_level = level
         if is_empty:
-            # An empty journal has no data that an older broker could return to.
+            # An empty journal has no data that a returning older broker would need to read.
             self._since_s = -self._patience_s
             self.level = self.lowest_level
 

@@ -15,14 +15,14 @@ from typing import NamedTuple
 from tidings.kafka.cluster.registrations import Registration
 
 LATE_BEATS_MAX = 2
-"""The maximum number of beats that can appear after a broker's exit was noticed.
+"""The maximum number of heartbeats that can still appear after a broker's exit was detected.
 
 One may have been written while the cell was being read, and the store may have delayed another.
 """
 
 
 class Moment(NamedTuple):
-    """A reading of an observer's two clocks, which pause while missed beats are inconclusive."""
+    """A reading of an observer's two clocks, which stop while missed heartbeats prove nothing."""
 
     readable_s: float
     """The time during which the observer could read the other brokers' beats."""
@@ -37,7 +37,7 @@ class _Sighting(NamedTuple):
 
 
 class Sightings:
-    """When this observer last saw each broker's beat change."""
+    """Tracks when this observer last saw each broker's heartbeat change."""
 
     def __init__(self) -> None:
         # By node id.
@@ -65,7 +65,7 @@ class Sightings:
                 del self._ended[node_id]
 
     def note_linked(self, node_id: int, now: Moment) -> None:
-        """Treat a connection to a registered broker as a sign of life while beats fail."""
+        """Treat a connection to a registered broker as proof of liveness while heartbeats fail."""
         sighting = self._seen[node_id]
         since = sighting.since._replace(readable_s=now.readable_s)
         self._seen[node_id] = sighting._replace(since=since)
@@ -76,10 +76,10 @@ class Sightings:
             self._ended[node_id] = (self._seen[node_id].incarnation, None)
 
     def has_ended(self, node_id: int) -> bool:
-        """Whether a broker's process has exited, with no later beats to contradict that."""
+        """Whether a broker's process has exited and has sent no heartbeat since."""
         return node_id in self._ended
 
     def silence(self, node_id: int, now: Moment) -> Moment:
-        """Return the time since a registered broker's last beat, on each clock."""
+        """Return the time since a registered broker's last heartbeat, on both clocks."""
         since = self._seen[node_id].since
         return Moment(now.readable_s - since.readable_s, now.writable_s - since.writable_s)

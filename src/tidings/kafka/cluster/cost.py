@@ -16,7 +16,7 @@ from tidings.storage.shared import engine_on
 
 INLINE_BYTES_MAX_ON_ETCD = 16 * KIB
 INLINE_BYTES_MAX_ON_POSTGRES = 64 * KIB
-"""Copies of the stores' settings, because their libraries need not be installed."""
+"""Duplicated from the stores' settings, because the store drivers may not be installed."""
 
 PART_BYTES = 8 * MIB
 """The multipart upload part size. An upload takes one request per part, plus two."""
@@ -28,14 +28,15 @@ class Traffic:
 
     bytes_per_s: float
     batch_bytes: int = 16 * KIB
-    """The size of a record batch as sent. Java's default is at most this."""
+    """The size of a record batch as sent. With the Java client's defaults, batches are at most this
+    large."""
     behind: float = 0.0
     """How many times each record is read after it has left the brokers' caches."""
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The properties of brokers and stores."""
+    """The limits and latencies of brokers and stores."""
 
     engine: Settings
     inline_bytes_max: int
@@ -54,20 +55,20 @@ class Limits:
 
     @property
     def blob_s(self) -> float:
-        """How long a submission with a blob takes: to store the blob, then the entry."""
+        """The latency of a submission with a blob: the blob write followed by the entry write."""
         return self.put_s + self.append_s
 
 
 @dataclass(frozen=True, slots=True)
 class Calls:
-    """Calls per second, for all brokers together."""
+    """Store calls per second, summed over all brokers."""
 
     order_writes: float
     order_reads: float
     order_bytes: float
     """Record bytes that go through the order store."""
     objects: float
-    """Blobs written. Each is later deleted with its records."""
+    """Blobs written. Each is deleted later, when its records are."""
     puts: float
     """Blob write requests. A multipart upload makes several per blob."""
     gets: float
@@ -77,12 +78,12 @@ class Calls:
 
 
 def etcd_limits(brokers: int, *, append_s: float = 0.004, put_s: float = 0.03) -> Limits:
-    """Return the properties of brokers on etcd and S3."""
+    """Return the limits and latencies of a cluster on etcd and S3."""
     return Limits(engine_on("etcd:"), INLINE_BYTES_MAX_ON_ETCD, append_s, put_s, brokers)
 
 
 def postgres_limits(brokers: int, *, append_s: float = 0.002, put_s: float = 0.01) -> Limits:
-    """Return the properties of brokers on PostgreSQL."""
+    """Return the limits and latencies of a cluster on PostgreSQL."""
     engine = engine_on("postgres:")
     return Limits(engine, INLINE_BYTES_MAX_ON_POSTGRES, append_s, put_s, brokers)
 
@@ -91,7 +92,7 @@ def calls(traffic: Traffic, limits: Limits) -> Calls:
     """Return the cluster's store request rates."""
     batches = traffic.bytes_per_s / traffic.batch_bytes
     blobs = _blobs(traffic, limits, batches)
-    # Brokers with blobs take turns.
+    # Brokers that write blobs take turns to publish.
     publishes = min(blobs, 1 / limits.publish_s) or _repeats(batches, limits.publish_s)
     inline_bytes = 0.0 if blobs else traffic.bytes_per_s
     pages = max(
@@ -104,7 +105,7 @@ def calls(traffic: Traffic, limits: Limits) -> Calls:
     checkpoints = pages / limits.engine.checkpoint_pages
     beats = limits.brokers / PresenceSettings().beat_interval_s
     return Calls(
-        # A checkpoint is named, and slots are trimmed.
+        # Each checkpoint updates a cell and trims slots.
         order_writes=publishes + blobs / limits.engine.blobs_reserved + 2 * checkpoints + beats,
         order_reads=checkpoints + beats,
         order_bytes=inline_bytes,
@@ -118,7 +119,7 @@ def calls(traffic: Traffic, limits: Limits) -> Calls:
 def _blobs(traffic: Traffic, limits: Limits, batches: float) -> float:
     """Return the number of record blobs stored per second; 0 if all records are inline."""
     engine, brokers = limits.engine, limits.brokers
-    # While a broker stores a blob, more records gather, so the next ones need a blob, too.
+    # More records accumulate while a broker stores a blob, so the next submission needs a blob too.
     gathered_bytes = traffic.bytes_per_s / brokers * limits.blob_s
     is_large = traffic.batch_bytes > limits.inline_bytes_max
     if not is_large and gathered_bytes <= engine.submission_bytes_max:
@@ -137,7 +138,7 @@ def _is_sent(traffic: Traffic, limits: Limits, blobs: float) -> bool:
 
 
 def _repeats(arrivals: float, taken_s: float) -> float:
-    """Return the runs per second of a task that handles all arrivals since its previous start.
+    """Return the run rate of a task that handles everything that arrived since its last start.
 
     A run takes `taken_s`. Arrivals during a run wait for the next one; others start a run
     immediately. Arrivals are independent (a Poisson process).

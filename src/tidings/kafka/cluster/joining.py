@@ -143,12 +143,12 @@ def _encryption(settings: BrokerSettings) -> Callable[[], Encryption] | None:
 
 
 def _name(node_id: int) -> str:
-    """Return the name of a broker among its peers."""
+    """Return a broker's peer name."""
     return f"n{node_id}"
 
 
 def _node_id(name: str) -> int:
-    """Return the node id of the broker with this name."""
+    """Return the node id for a peer name."""
     return int(name[1:])
 
 
@@ -223,7 +223,7 @@ class Member:
 
 
 def hear(journal: Journal, slot: Slot, entry: bytes | None) -> None:
-    """Record a filled slot. If the entry is omitted, gossip may deliver it shortly."""
+    """Handle a slot notification. If it has no entry, gossip may deliver the entry shortly."""
     if entry is None:
         journal.note_filled(slot)
     else:

@@ -1,4 +1,4 @@
-"""A broker's cluster membership, and its trivial form for a single broker."""
+"""The cluster membership interface, and a trivial implementation for a single broker."""
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any, Protocol
@@ -15,7 +15,7 @@ from tidings.web.prometheus import Family
 
 
 class ClusterMembership(Protocol):
-    """The other brokers, and the connections to them."""
+    """A broker's view of the other brokers, and its connections to them."""
 
     @property
     def settings(self) -> BrokerSettings:

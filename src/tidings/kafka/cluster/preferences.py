@@ -1,7 +1,7 @@
 """The broker that clients should use for each partition, group and transactional id.
 
 Any broker serves any partition. Preferences only balance the load and direct a group's members to
-the same coordinator. Brokers that know of the same live brokers have the same preferences.
+the same coordinator. Brokers with the same view of the live brokers compute the same preferences.
 """
 
 import hashlib
@@ -25,9 +25,9 @@ class Preferences:
     def __init__(self, node_ids_on: Callable[[Listener | None], Sequence[int]]) -> None:
         """`node_ids_on` returns the live brokers on a listener (all for None); never empty."""
         self._node_ids_on = node_ids_on
-        # Node ids by the name of the listener, and group, transactional id or partition.
+        # Node ids, keyed by listener name and by group, transactional id or partition.
         self._of_things: dict[tuple[str | None, str | TopicPartition], int] = {}
-        # The same for all partitions of a topic: listener, topic and partition count.
+        # Node ids for all partitions of a topic, keyed by listener, topic and partition count.
         self._of_topics: dict[tuple[str | None, str, int], Sequence[int]] = {}
         self._partition_count = 0
         self._log: Log | None = None
@@ -56,7 +56,7 @@ class Preferences:
         return node_id
 
     def _topic(self, name: str) -> Topic | None:
-        """Return a topic, or None if its leaders are to be chosen independently.
+        """Return a topic, or None if its partition leaders must be chosen independently.
 
         Older versions choose them independently, and a share group needs all brokers to agree on a
         leader.
@@ -86,13 +86,13 @@ class Preferences:
         return leaders
 
 
-def preferred(thing: str | TopicPartition, node_ids: Sequence[int]) -> int:
+def preferred(subject: str | TopicPartition, node_ids: Sequence[int]) -> int:
     """Return the preferred broker for a group or a partition, from a non-empty list.
 
     Rendezvous hashing (Thaler & Ravishankar 1998): when a broker dies, only its partitions and
     groups move.
     """
-    return max(node_ids, key=lambda node_id: _weight(thing, node_id))
+    return max(node_ids, key=lambda node_id: _weight(subject, node_id))
 
 
 def placed(topic: str, partition_count: int, node_ids: Sequence[int]) -> Sequence[int]:
@@ -121,6 +121,6 @@ def placed(topic: str, partition_count: int, node_ids: Sequence[int]) -> Sequenc
     return [leaders[partition] for partition in range(partition_count)]
 
 
-def _weight(thing: str | TopicPartition, node_id: int) -> bytes:
-    name = thing if isinstance(thing, str) else f"partition/{thing.topic}/{thing.partition}"
+def _weight(subject: str | TopicPartition, node_id: int) -> bytes:
+    name = subject if isinstance(subject, str) else f"partition/{subject.topic}/{subject.partition}"
     return hashlib.blake2b(f"{name}/{node_id}".encode(), digest_size=16).digest()

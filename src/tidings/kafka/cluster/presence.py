@@ -1,9 +1,9 @@
-"""A broker's presence in the cluster: it claims a node id, beats, watches the others, and leaves.
+"""A broker's cluster presence: node id registration, heartbeats and failure detection.
 
-A broker considers another one dead if no beat arrives while beats would have been visible. Time
-does not count while the order store is unreachable or this process is suspended. While the store
-rejects writes, as a full etcd does, no broker can beat, so brokers that are connected to each other
-stay listed.
+A broker considers another one dead if it sees no heartbeat (*beat*) during a period in which one
+would have been visible. Time does not count while the order store is unreachable or this process is
+suspended. While the store rejects writes, as a full etcd does, no broker can write a heartbeat, so
+brokers that are connected to each other stay listed.
 """
 
 import asyncio
@@ -76,16 +76,16 @@ def _free_node_id(brokers: Sequence[Registration], own: Registration) -> int:
     for broker in brokers:
         if _address(broker) == _address(own):
             return broker.node_id
-    taken = [broker.node_id for broker in brokers]
+    used_ids = [broker.node_id for broker in brokers]
     return next(
         node_id
-        for node_id in range(FIRST_NODE_ID, FIRST_NODE_ID + len(taken) + 1)
-        if node_id not in taken
+        for node_id in range(FIRST_NODE_ID, FIRST_NODE_ID + len(used_ids) + 1)
+        if node_id not in used_ids
     )
 
 
 async def _verify_dead(order: OrderStore, holder: Registration, settings: PresenceSettings) -> None:
-    """Wait one session to verify that a broker is dead. Its last in-flight beats are ignored.
+    """Wait one session timeout to verify that a broker is dead, ignoring in-flight heartbeats.
 
     Raises:
         InvalidRequest: The broker is alive.
@@ -132,7 +132,7 @@ class Presence:
         settings: PresenceSettings,
         is_linked: Callable[[int], bool],
     ) -> None:
-        """Start with no other brokers.
+        """Start with no known peers.
 
         `is_linked` returns whether the broker with a node id is connected to this one.
         """
@@ -142,7 +142,8 @@ class Presence:
         self._settings = settings
         self._is_linked = is_linked
         self._sightings = Sightings()
-        # The clocks that measure the silence of others, and when they were last advanced.
+        # The clocks that measure the time since other brokers' heartbeats, and when they were last
+        # advanced.
         self._now = Moment(0.0, 0.0)
         self._noted_at = asyncio.get_running_loop().time()
         # Whether the store has accepted this broker's newest beat.
@@ -152,7 +153,8 @@ class Presence:
         # Each broker's last registration and when it was last seen, in case it comes back.
         self._listed: dict[int, tuple[Registration, float]] = {}
         self._preferences = Preferences(self._node_ids_on)
-        # Brokers that may not know yet that this one is serving, with their beat at that time.
+        # Brokers that may not know yet that this one is serving, each with its heartbeat number
+        # when this one started.
         self._unaware: dict[str, int] | None = None
         self._is_away = False
         self._is_leaving = False
@@ -180,12 +182,12 @@ class Presence:
 
     @property
     def beat_age_s(self) -> float:
-        """The time since this broker's latest stored beat."""
+        """The time since this broker's last stored heartbeat."""
         return asyncio.get_running_loop().time() - self._beaten_at
 
     @property
     def may_count_as_dead(self) -> bool:
-        """See `KnownBrokers`. It stays true until all others have seen a new beat."""
+        """See `KnownBrokers`. Stays true until all other brokers have seen a new heartbeat."""
         return bool(self._unaware) or self._is_overdue()
 
     @property
@@ -194,7 +196,7 @@ class Presence:
         return self.agreed_level.lowest_level
 
     def _is_overdue(self) -> bool:
-        """Whether others may have missed enough beats to stop listing this broker."""
+        """Whether other brokers may have missed enough heartbeats to consider this one dead."""
         settings = self._settings
         now = asyncio.get_running_loop().time()
         if now - self._beaten_at <= settings.unlinked_session_s:
@@ -202,7 +204,7 @@ class Presence:
         others = [broker.node_id for broker in self._live if broker.node_id != self.own.node_id]
         if not all(self._is_linked(node_id) for node_id in others):
             return True
-        # While the store refuses all writes, connected brokers count no missing beats.
+        # While the store rejects all writes, connected brokers ignore missed heartbeats.
         seen_at = self._beaten_at if self._can_beat else self._noted_at
         return bool(others) and now - seen_at > settings.session_s
 
@@ -215,7 +217,7 @@ class Presence:
         return _on_listener([self._listed[node_id][0] for node_id in self.absent_ids], listener)
 
     def preferred(self, thing: str | TopicPartition, listener: Listener | None = None) -> int:
-        """See `KnownBrokers`; this broker if none has the listener."""
+        """See `KnownBrokers`. Falls back to this broker if no broker has the listener."""
         return self._preferences.of(thing, listener)
 
     def follow(self, log: Log) -> None:
@@ -231,7 +233,7 @@ class Presence:
     # Beating ------------------------------------------------------------------------------------
 
     async def serve(self) -> None:
-        """Register this broker as serving, and beat until cancelled.
+        """Register this broker as serving, and send heartbeats until cancelled.
 
         Raises:
             Fenced: Another broker has taken the node id.
@@ -247,7 +249,7 @@ class Presence:
             await asyncio.sleep(self._settings.beat_interval_s)
 
     async def look(self) -> None:
-        """Read the registrations without beating.
+        """Read the registrations without sending a heartbeat.
 
         Raises:
             Unavailable, Corrupt: See `OrderStore.read_cell`.
@@ -255,7 +257,7 @@ class Presence:
         self._note(decode_brokers(await self._order.read_cell(CELL)))
 
     async def introduce(self) -> None:
-        """Wait for a limited time until all others have seen that this broker serves.
+        """Wait, up to a timeout, until all other brokers have seen that this one is serving.
 
         If brokers disagree on whether this one is listed, clients close their connections to it.
         librdkafka 2.16 may then lose a pending request, and its consumer gets no records for five
@@ -300,7 +302,7 @@ class Presence:
             await asyncio.sleep(self._rng.uniform(0, SWAP_PAUSE_S_MAX))
 
     def _next_beat(self, brokers: Sequence[Registration]) -> int:
-        """Return the next beat number, even after a beat with an unknown outcome."""
+        """Return the next heartbeat number, even if the last write had an unknown outcome."""
         stored = (broker.beat for broker in brokers if broker.incarnation == self.own.incarnation)
         return max(self.own.beat, *stored, 0) + 1
 
@@ -309,7 +311,7 @@ class Presence:
             if broker.node_id != self.own.node_id or broker.incarnation == self.own.incarnation:
                 continue
             if broker.is_unregistered:
-                # It was unregistered prematurely: this broker was only silent.
+                # This broker was unregistered prematurely: it was only silent, not dead.
                 continue
             if _address(broker) == _address(self.own):
                 raise Fenced(
@@ -323,13 +325,13 @@ class Presence:
             )
 
     def note_ended(self, node_id: int) -> None:
-        """Mark a broker whose process has exited as dead until it beats again."""
+        """Mark a broker whose process has exited as dead until its next heartbeat."""
         self._sightings.note_ended(node_id)
         live = [broker for broker in self._live if self._is_alive(broker)]
         self._replace(live or [self.own])
 
     def _note_answers(self, error: Exception | None) -> None:
-        """Log when beats start failing and when they recover."""
+        """Log when heartbeats start failing and when they recover."""
         if error is not None and not self._is_away:
             logger.warning(
                 "the heartbeat failed, so other brokers may consider this one dead: %s", error
@@ -347,22 +349,24 @@ class Presence:
         self._sightings.note(brokers, self._now)
         self._listed |= {broker.node_id: (broker, now) for broker in brokers}
         absent_since = now - self._settings.absent_s
-        gone = [each.node_id for each in brokers if each.is_unregistered]
+        gone = [registration.node_id for registration in brokers if registration.is_unregistered]
         self._listed = {
             node_id: (broker, at)
             for node_id, (broker, at) in self._listed.items()
             if at >= absent_since and node_id not in gone
         }
         if not self._can_beat:
-            # A connection counts as a beat, so that a broken one has time to reconnect.
-            for broker in filter(lambda each: self._is_linked(each.node_id), brokers):
+            # A connection counts as a heartbeat, which gives a broken one time to be reestablished.
+            for broker in filter(
+                lambda registration: self._is_linked(registration.node_id), brokers
+            ):
                 self._sightings.note_linked(broker.node_id, self._now)
         self.agreed_level.note([*brokers, self.own], self._now.readable_s)
         live = [broker for broker in brokers if broker.is_serving and self._is_alive(broker)]
         if self._unaware:
-            # A broker whose beat has increased has read this one's registration.
+            # A broker whose heartbeat number has increased has read this one's registration.
             beats = {broker.incarnation: broker.beat for broker in live}
-            still = {each for each in self._unaware.items() if beats.get(each[0]) == each[1]}
+            still = {item for item in self._unaware.items() if beats.get(item[0]) == item[1]}
             self._unaware = dict(still)
         self._replace(sorted(live, key=lambda broker: broker.node_id) or [self.own])
 
@@ -407,7 +411,7 @@ class Presence:
     # Leaving ------------------------------------------------------------------------------------
 
     async def leave(self) -> None:
-        """Remove this broker's registration. On failure, the others detect its missing beats."""
+        """Remove this broker's registration. If that fails, it expires with the heartbeats."""
         self._is_leaving = True
         try:
             async with asyncio.timeout(self._settings.leave_patience_s):
@@ -428,7 +432,7 @@ class Presence:
 
 
 def _lives(brokers: Sequence[Registration]) -> list[Registration]:
-    """Return registrations without their beats."""
+    """Return registrations without their heartbeat numbers."""
     return [msgspec.structs.replace(broker, beat=0, is_serving=True) for broker in brokers]
 
 

@@ -36,19 +36,20 @@ class Prices:
     zone_gb: float
     """The price per gigabyte of cross-zone traffic; each side pays half."""
     broker_month: float
-    """A machine with 4 cores and 16 GiB."""
+    """The monthly price of a machine with 4 cores and 16 GiB."""
     order_machine_month: float
-    """A machine with 2 cores and 8 GiB: an etcd member, or one of two PostgreSQL servers."""
+    """The monthly price of a machine with 2 cores and 8 GiB: an etcd member, or one of two
+    PostgreSQL servers."""
 
 
 def etcd_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: float) -> Bill:
     """Return the bill of brokers on etcd and S3; traffic to and from S3 is free."""
-    asked = calls(traffic, limits)
-    entries_gb = asked.order_bytes * MONTH_S / _GB
-    blobs_gb = asked.sent_blob_bytes * MONTH_S / _GB
+    rates = calls(traffic, limits)
+    entries_gb = rates.order_bytes * MONTH_S / _GB
+    blobs_gb = rates.sent_blob_bytes * MONTH_S / _GB
     moved_gb = entries_gb * _etcd_ways(limits.brokers) + blobs_gb * (limits.brokers - 1)
     return {
-        "requests": _requests(asked, prices),
+        "requests": _requests(rates, prices),
         "stored records": traffic.bytes_per_s * retention_s / _GB * prices.object_gb_month,
         "between zones": moved_gb * prices.zone_gb,
         "machines": limits.brokers * prices.broker_month + 3 * prices.order_machine_month,
@@ -71,13 +72,13 @@ def _gossip_ways(brokers: int) -> float:
 
 def postgres_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: float) -> Bill:
     """Return the bill of brokers on PostgreSQL with a standby; requests are free."""
-    asked = calls(traffic, limits)
+    rates = calls(traffic, limits)
     month_gb = traffic.bytes_per_s * MONTH_S / _GB
-    entries_gb = asked.order_bytes * MONTH_S / _GB
+    entries_gb = rates.order_bytes * MONTH_S / _GB
     to_both = _ELSEWHERE + 1
-    # Bytes in entries are stored again, in segments.
+    # Inline record bytes are stored a second time, in segments.
     moved_gb = (month_gb + entries_gb) * to_both + entries_gb * _gossip_ways(limits.brokers)
-    moved_gb += asked.sent_blob_bytes * MONTH_S / _GB * (limits.brokers - 1)
+    moved_gb += rates.sent_blob_bytes * MONTH_S / _GB * (limits.brokers - 1)
     stored_gb = 2 * traffic.bytes_per_s * retention_s / _GB / DISK_IN_USE
     return {
         "requests": 0.0,
@@ -98,7 +99,7 @@ def kafka_bill(traffic: Traffic, brokers: int, prices: Prices, retention_s: floa
     }
 
 
-def _requests(asked: Calls, prices: Prices) -> float:
+def _requests(rates: Calls, prices: Prices) -> float:
     """Return the price of requests to S3; deletions are free."""
     millions = MONTH_S / 1e6
-    return millions * (asked.puts * prices.million_puts + asked.gets * prices.million_gets)
+    return millions * (rates.puts * prices.million_puts + rates.gets * prices.million_gets)

@@ -24,7 +24,8 @@ _NOBODY = ""
 """The incarnation of a broker that was unregistered."""
 
 _SURVIVING = "+"
-"""The name of the listener whose host is JSON. Names of real listeners begin with a letter."""
+"""The name of the pseudo-listener whose host field holds JSON. Real listener names start with a
+letter."""
 
 
 class Registration(msgspec.Struct, frozen=True, array_like=True):
@@ -35,7 +36,7 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
     """Identifies one run of the broker process."""
     host: str
     port: int
-    """Where clients connect."""
+    """The client port."""
     gossip_host: str
     gossip_port: int
     rack: str | None
@@ -55,8 +56,8 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
     def unregistered(cls, node_id: int, newest_level: int) -> "Registration":
         """Return the placeholder for a broker that will not come back.
 
-        Like any registration without a beat, it is deleted after a while. `newest_level` is that of
-        a live broker.
+        Like any registration without a heartbeat, it is eventually deleted. `newest_level` must be
+        the level of a live broker.
         """
         return cls(node_id, _NOBODY, "", 0, "", 0, None, 0, newest_level=newest_level)
 
@@ -104,7 +105,10 @@ def encode_brokers(brokers: Iterable[Registration], former: bytes | None = None)
     stored = _stored(former)
     by_node_id = sorted(brokers, key=lambda broker: broker.node_id)
     return msgspec.msgpack.encode(
-        [stored[each] if each in stored else _encoded(each) for each in by_node_id]
+        [
+            stored[registration] if registration in stored else _encoded(registration)
+            for registration in by_node_id
+        ]
     )
 
 
@@ -142,7 +146,7 @@ def _with_surviving(broker: Registration) -> Registration:
 
 
 def registered(brokers: Sequence[Registration], own: Registration) -> list[Registration]:
-    """Return the brokers with `own` replacing the registration that has its node id.
+    """Return the brokers, with `own` replacing any registration that has the same node id.
 
     Raises:
         Unavailable: The cluster already has the maximum number of brokers.

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 SWAP_TRIES_MAX = 20
-"""The maximum number of attempts to write a beat while other brokers change the cell."""
+"""The maximum number of attempts to write a heartbeat while other brokers change the cell."""
 
 SWAP_PAUSE_S_MAX = 0.05
 """The maximum pause between two attempts."""
@@ -21,19 +21,19 @@ class PresenceSettings:
     """Timeouts and intervals of failure detection."""
 
     beat_interval_s: float = 1.0
-    """How often a broker increments its beat and reads the other brokers' beats."""
+    """How often a broker writes its heartbeat and reads those of the other brokers."""
 
     session_s: float = 8.0
-    """A broker without a beat for this time is considered dead.
+    """A broker is considered dead after this long without a heartbeat.
 
     This is longer than a leader election in the order store.
     """
 
     unlinked_session_s: float = 3.0
-    """The shorter timeout for a broker that is not connected to this one, and has probably died."""
+    """The shorter timeout for a broker that has also lost its connection to this one."""
 
     forget_s: float = 60.0
-    """The registration of a broker that has not beaten for this time is deleted."""
+    """A broker's registration is deleted after this long without a heartbeat."""
 
     absent_s: float = 600.0
     """How long a departed broker is remembered as absent, because it may be restarting."""

@@ -23,7 +23,7 @@ _NAMES = {level: name for name, level in reversed(LEVELS.items()) if name != "TR
 
 
 def logger_levels() -> dict[str, str]:
-    """Return the level of each logger of the broker, by its name."""
+    """Return the level of each of the broker's loggers, by name."""
     names = [name for name in logging.root.manager.loggerDict if name.partition(".")[0] == _OURS]
     return {ROOT: _level(logging.root)} | {
         name: _level(logging.getLogger(name)) for name in sorted(names)
@@ -38,7 +38,7 @@ def _level(logger: logging.Logger) -> str:
 
 
 def check_levels(changes: Mapping[str, str | None]) -> None:
-    """Check a change of loggers' levels; None resets a level.
+    """Validate changes to log levels. None resets a level.
 
     Raises:
         InvalidConfig: There is no such logger or level.
@@ -56,7 +56,7 @@ def check_levels(changes: Mapping[str, str | None]) -> None:
 
 
 def change_levels(changes: Mapping[str, str | None]) -> None:
-    """Change the levels of loggers until the broker stops; see `check_levels`."""
+    """Change log levels until the broker stops; see `check_levels`."""
     for name, level in changes.items():
         logger = logging.root if name == ROOT else logging.getLogger(name)
         logger.setLevel(logging.NOTSET if level is None else LEVELS[level.upper()])

@@ -1,7 +1,7 @@
 """Dynamic broker configs, which clients change while the cluster runs (KIP-226).
 
-All brokers share one set, whichever broker the client named. In Kafka each broker can have its own
-values. Here any broker serves any partition, so a topic's behavior would depend on the broker that
+All brokers share one set of values, whichever broker the client named. Kafka allows per-broker
+values, but here any broker serves any partition, so a topic's behavior would depend on which broker
 a client happened to reach.
 
 The set is one document in the order store, so it survives restarts. It holds only changed configs.
@@ -41,7 +41,7 @@ def parse_cluster_configs(configs: Mapping[str, str]) -> dict[str, str]:
     """Return the stored form of broker configs.
 
     Raises:
-        InvalidConfig: One is read-only, or its value is invalid.
+        InvalidConfig: A config is read-only, or its value is invalid.
     """
     fixed = [name for name in configs if name not in CLUSTER_CONFIGS]
     if fixed:
@@ -79,7 +79,8 @@ class ClusterConfigs:
         self.changed_topic_defaults: Mapping[str, str] = {}
         """The changed configs that topics can override, by the name of the topic config."""
         self.topic_defaults: Mapping[str, str] = dict(settings.topic_defaults)
-        """The same, on top of the topic defaults that the broker was started with."""
+        """`changed_topic_defaults`, merged over the topic defaults that the broker was started
+        with."""
 
     @property
     def num_partitions(self) -> int:
@@ -102,7 +103,7 @@ class ClusterConfigs:
         return {**self.topic_defaults, **configs} if self.topic_defaults else configs
 
     async def refresh(self) -> None:
-        """Read the set from the order store.
+        """Read the configs from the order store.
 
         Raises:
             Unavailable: The order store did not respond.
@@ -111,7 +112,7 @@ class ClusterConfigs:
         self._take(_decode(await self._order.read_cell(CONFIGS_CELL)))
 
     async def load(self) -> None:
-        """Read the set before clients connect. If the order store is down, `run` reads it later.
+        """Read the configs at startup. If the order store is down, `run` reads them later.
 
         Raises:
             Corrupt: The cell's contents are invalid.
@@ -122,7 +123,7 @@ class ClusterConfigs:
             logger.warning("the cluster's configs are not known yet: %s", error)
 
     async def run(self) -> None:
-        """Follow other brokers' changes until cancelled. A single broker reads the set once."""
+        """Follow other brokers' changes until cancelled. A single broker reads the configs once."""
         while not (self._is_read and self._order.is_exclusive):
             await asyncio.sleep(REFRESH_S)
             try:
@@ -131,7 +132,7 @@ class ClusterConfigs:
                 logger.info("cannot read the cluster's configs: %s", error)
 
     async def change(self, plan: Callable[[Mapping[str, str]], Mapping[str, str | None]]) -> None:
-        """Change the set. `plan` computes the changes from the current one; None removes a config.
+        """Update the configs. `plan` maps the current configs to changes; None removes a config.
 
         Raises:
             Unavailable: The order store did not respond, or every attempt lost to another broker.
@@ -156,15 +157,19 @@ class ClusterConfigs:
     def _take(self, configs: Mapping[str, str]) -> None:
         self._is_read = True
         # A newer broker may know more configs than this one.
-        known = {name: value for name, value in configs.items() if name in CLUSTER_CONFIGS}
-        if known == self.changed:
+        supported = {name: value for name, value in configs.items() if name in CLUSTER_CONFIGS}
+        if supported == self.changed:
             return
-        self.changed = known
+        self.changed = supported
         self.changed_topic_defaults = {
-            TOPIC_CONFIG_OF[name]: value for name, value in known.items() if name in TOPIC_CONFIG_OF
+            TOPIC_CONFIG_OF[name]: value
+            for name, value in supported.items()
+            if name in TOPIC_CONFIG_OF
         }
         self.topic_defaults = {**dict(self._settings.topic_defaults), **self.changed_topic_defaults}
-        logger.info("the cluster's configs: %s", known, extra={"fields": {"configs": known}})
+        logger.info(
+            "the cluster's configs: %s", supported, extra={"fields": {"configs": supported}}
+        )
         self._on_change(self)
 
 

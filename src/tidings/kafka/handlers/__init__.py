@@ -8,7 +8,7 @@ the slow ones.
 - `api_versions`, `metadata`, `cluster`, `find_coordinator`: the first requests of a client.
 - `controller`, `config_resources`, `reassignments`: requests from cluster management tools.
 - `topics`, `configs`, `delete_records`, `log_dirs`, `group_admin`: administration.
-- `users` manages password users; `sasl` responds to unnecessary logins.
+- `users` manages SCRAM users, and `sasl` rejects unexpected SASL requests.
 - `acls` and `client_quotas`: client permissions and quotas.
 - `streams_groups`: Kafka Streams groups. `streams_topology` decodes and encodes their topologies.
 - `share_groups` and `share_fetch`: share group membership and record delivery.

@@ -47,12 +47,12 @@ _DONE: Values = {"error_code": ErrorCode.none, "error_message": None}
 
 async def describe_acls(broker: Broker, context: Context, request: Entity) -> Values:
     """Return the ACLs that a filter matches, by resource."""
-    wanted = _filter(request)
+    acl_filter = _filter(request)
     try:
         await _check(broker, context, DESCRIBE_CLUSTER)
     except (Refused, TidingsError) as refusal:
         return {**error_fields(refusal), "resources": []}
-    matching = (await _matching(broker, [wanted], Pace()))[wanted]
+    matching = (await _matching(broker, [acl_filter], Pace()))[acl_filter]
     by_resource = itertools.groupby(
         matching, lambda acl: (acl.resource_type, acl.resource_name, acl.pattern_type)
     )
@@ -145,19 +145,24 @@ async def _matching(
     return by_filter
 
 
-def _only_match(wanted: AclFilter) -> Acl | None:
+def _only_match(acl_filter: AclFilter) -> Acl | None:
     """Return the single ACL that an exact filter matches, or None for a broader filter."""
-    name, principal, host = wanted.resource_name, wanted.principal, wanted.host
+    name, principal, host = acl_filter.resource_name, acl_filter.principal, acl_filter.host
     if name is None or principal is None or host is None:
         return None
-    kinds = wanted.resource_type, wanted.pattern_type, wanted.operation, wanted.permission
-    if wanted.pattern_type is PatternType.MATCH or any(kind.name == "ANY" for kind in kinds):
+    kinds = (
+        acl_filter.resource_type,
+        acl_filter.pattern_type,
+        acl_filter.operation,
+        acl_filter.permission,
+    )
+    if acl_filter.pattern_type is PatternType.MATCH or any(kind.name == "ANY" for kind in kinds):
         return None
     return Acl(kinds[0], name, kinds[1], principal, host, kinds[2], kinds[3])
 
 
 async def _check(broker: Broker, context: Context, right: Right) -> None:
-    """Authorize the client, and catch up with other brokers' changes.
+    """Authorize the client, and catch up with changes made by other brokers.
 
     Raises:
         Refused: The client is not authorized, or ACLs are disabled.
@@ -210,7 +215,7 @@ def _acl(creation: Entity) -> Acl:
         raise InvalidRequest(f"invalid ACL: {error}") from error
 
 
-def _filter(wanted: Entity) -> AclFilter:
+def _filter(fields: Entity) -> AclFilter:
     """Decode the filter of a request.
 
     Raises:
@@ -218,13 +223,13 @@ def _filter(wanted: Entity) -> AclFilter:
     """
     try:
         return AclFilter(
-            ResourceType(wanted.resource_type_filter),
-            wanted.resource_name_filter,
-            PatternType(field(wanted, "pattern_type_filter", PatternType.LITERAL)),
-            wanted.principal_filter,
-            wanted.host_filter,
-            Operation(wanted.operation),
-            Permission(wanted.permission_type),
+            ResourceType(fields.resource_type_filter),
+            fields.resource_name_filter,
+            PatternType(field(fields, "pattern_type_filter", PatternType.LITERAL)),
+            fields.principal_filter,
+            fields.host_filter,
+            Operation(fields.operation),
+            Permission(fields.permission_type),
         )
     except ValueError as error:
         raise InvalidRequest(f"invalid ACL filter: {error}") from error

@@ -1,4 +1,4 @@
-"""Runs the changes of one request concurrently, in bounded groups."""
+"""Runs the changes in one request with bounded concurrency."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable

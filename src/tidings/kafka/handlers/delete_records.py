@@ -20,7 +20,7 @@ from tidings.protocol.wire.schema import Entity
 from tidings.types import Offset, TopicPartition
 
 TO_HIGH_WATERMARK = -1
-"""The offset that stands for the high watermark, and so deletes all records."""
+"""The special offset that means the high watermark, and so deletes all records."""
 
 TIMEOUT_S_MIN = 5.0
 """The minimum timeout of a deletion.
@@ -66,9 +66,9 @@ async def _answer(
     context: Context,
     deadline: float,
     outage: ErrorCode,
-    wanted: tuple[str, Entity],
+    requested: tuple[str, Entity],
 ) -> dict[str, Any]:
-    topic, partition = wanted
+    topic, partition = requested
     name = TopicPartition(topic, partition.partition_index)
     if not context.allows(DELETE_TOPIC, topic):
         return _answered(partition, DELETE_TOPIC.refusal)

@@ -72,7 +72,7 @@ _OLDER_STATES = {
     GroupState.ASSIGNING: GroupState.PREPARING_REBALANCE,
     GroupState.RECONCILING: GroupState.COMPLETING_REBALANCE,
 }
-"""The closest classic state, for clients that know only classic states."""
+"""Maps newer group states to the closest classic state, for older clients."""
 
 _OPERATIONS_NOT_REQUESTED = -(2**31)
 
@@ -245,8 +245,8 @@ def _listed(group_id: str, description: Description) -> dict[str, str]:
 
 
 def _filter_of(request: Entity, name: str) -> list[str]:
-    wanted: Sequence[str] = field(request, name, default=())
-    return [value.lower() for value in wanted]
+    values: Sequence[str] = field(request, name, default=())
+    return [value.lower() for value in values]
 
 
 async def delete_groups(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:

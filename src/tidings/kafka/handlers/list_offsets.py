@@ -57,12 +57,12 @@ async def list_offsets(broker: Broker, context: Context, request: Entity) -> dic
     outage = await _barrier_error(broker.log)
     is_committed = field(request, "isolation_level", 0) == _READ_COMMITTED
     twice = await _named_twice(request.topics)
-    asked = _Query(broker, context, twice, outage, is_committed)
+    query = _Query(broker, context, twice, outage, is_committed)
     return {
         "topics": (
             {
                 "name": topic.name,
-                "partitions": _answers(asked, topic),
+                "partitions": _answers(query, topic),
             }
             for topic in request.topics
         )
@@ -96,9 +96,9 @@ class _Query(NamedTuple):
     is_committed: bool
 
 
-async def _answers(asked: _Query, topic: Entity) -> AsyncIterator[dict[str, Any]]:
+async def _answers(query: _Query, topic: Entity) -> AsyncIterator[dict[str, Any]]:
     for partition in topic.partitions:
-        yield await _answer(asked, topic.name, partition)
+        yield await _answer(query, topic.name, partition)
 
 
 async def _barrier_error(log: Log) -> TidingsError | None:
@@ -110,15 +110,15 @@ async def _barrier_error(log: Log) -> TidingsError | None:
     return None
 
 
-async def _answer(asked: _Query, topic: str, partition: Entity) -> dict[str, Any]:
+async def _answer(query: _Query, topic: str, partition: Entity) -> dict[str, Any]:
     try:
-        error_code, result = await _find(asked, topic, partition)
-        stable = asked.broker.log.state.stable_offset(
+        error_code, result = await _find(query, topic, partition)
+        stable = query.broker.log.state.stable_offset(
             TopicPartition(topic, partition.partition_index)
         )
         # The start offset does not depend on whether later records are committed.
         if (
-            asked.is_committed
+            query.is_committed
             and result.offset >= stable
             and partition.timestamp not in _BEGINNINGS
         ):
@@ -136,28 +136,28 @@ async def _answer(asked: _Query, topic: str, partition: Entity) -> dict[str, Any
     }
 
 
-async def _find(asked: _Query, topic: str, partition: Entity) -> tuple[ErrorCode, Found]:
-    log, context = asked.broker.log, asked.context
+async def _find(query: _Query, topic: str, partition: Entity) -> tuple[ErrorCode, Found]:
+    log, context = query.broker.log, query.context
     if not context.allows(DESCRIBE_TOPIC, topic):
         return DESCRIBE_TOPIC.refusal, NOTHING
-    if (topic, partition.partition_index) in asked.twice:
+    if (topic, partition.partition_index) in query.twice:
         return ErrorCode.invalid_request, NOTHING
     version = context.api_version
     name = TopicPartition(topic, partition.partition_index)
     timestamp_ms = partition.timestamp
     if timestamp_ms < 0 and version < _VERSION_MIN.get(timestamp_ms, version + 1):
         return ErrorCode.unsupported_version, NOTHING
-    if asked.outage is not None:
-        raise asked.outage
+    if query.outage is not None:
+        raise query.outage
     if not log.state.has_partition(name):
         return ErrorCode.unknown_topic_or_partition, NOTHING
     epoch = field(partition, "current_leader_epoch", NO_LEADER_EPOCH)
     epoch_code = check_leader_epoch(epoch)
     if epoch_code != ErrorCode.none:
         return epoch_code, NOTHING
-    # Taken before the search, so that v0 skips no record that arrives during it.
+    # Read before the search, so that v0 skips no record that arrives during the search.
     end = Found(log.state.end_offset(name))
-    result = await _offset(asked.broker, name, timestamp_ms)
+    result = await _offset(query.broker, name, timestamp_ms)
     return ErrorCode.none, end if version == 0 and result == NOTHING else result
 
 

@@ -60,15 +60,15 @@ async def alter_replica_log_dirs(broker: Broker, context: Context, request: Enti
                 "partitions": (
                     {
                         "partition_index": partition,
-                        "error_code": _move(broker, wanted.path, topic.name, partition)
+                        "error_code": _move(broker, log_dir.path, topic.name, partition)
                         if is_allowed
                         else ALTER_CLUSTER.refusal,
                     }
                     for partition in topic.partitions
                 ),
             }
-            for wanted in request.dirs
-            for topic in wanted.topics
+            for log_dir in request.dirs
+            for topic in log_dir.topics
         )
     }
 
@@ -83,12 +83,12 @@ def _move(broker: Broker, path: str, topic: str, partition: int) -> ErrorCode:
 
 async def _topics(broker: Broker, context: Context, request: Entity) -> AsyncIterator[Values]:
     topics = broker.log.state.topics
-    wanted: Iterable[tuple[str, Iterable[int] | None]] = (
+    requested: Iterable[tuple[str, Iterable[int] | None]] = (
         ((name, None) for name in sorted(topics))
         if request.topics is None
         else ((topic.topic, topic.partitions) for topic in request.topics)
     )
-    async for name, indexes in Pace().over(wanted):
+    async for name, indexes in Pace().over(requested):
         if (topic := topics.get(name)) is None:
             continue
         partitions = [
@@ -119,7 +119,7 @@ def _partition(broker: Broker, topic: str, index: int) -> Values:
     return {
         "partition_index": index,
         "partition_size": partition.size_bytes if partition else 0,
-        # The lag of a replica; there are none.
+        # The replica lag is always zero.
         "offset_lag": 0,
         "is_future_key": False,
     }

@@ -28,7 +28,7 @@ async def offset_for_leader_epoch(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
     """Return the end offset of an epoch for each partition of the request."""
-    # As in Kafka, where brokers send each other this request.
+    # As in Kafka, CLUSTER_ACTION suffices, because brokers send each other this request.
     is_broker = context.shows(CLUSTER_ACTION)
     failure = await _barrier(broker.log)
     return {

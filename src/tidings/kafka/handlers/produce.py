@@ -60,7 +60,7 @@ With -1 and 1, a record is on disk before it is acknowledged.
 """
 
 TIMEOUT_S_MIN = 1.0
-"""The minimum append timeout. Clients intend their timeout only for the wait for replicas."""
+"""The minimum append timeout. A client's timeout is meant to cover only replication."""
 
 BYTES_ON_LOOP_MAX = 2 * 1024 * 1024
 """A request with more decompressed record bytes would block the event loop for too long."""
@@ -69,10 +69,11 @@ PARTITIONS_ON_LOOP_MAX = 200
 """A request with more partitions would block the event loop for too long."""
 
 TRANSACTIONAL_ID_BYTES_PER_ENTRY = 512 * 1024
-"""The space for repeated transactional ids (up to 32 KiB each): half of an entry."""
+"""The space for transactional ids in an entry: half of it. Each batch repeats its id, which can
+take 32 KiB."""
 
 JOINS_FROM = 12
-"""The first version that adds its partitions to the transaction (KIP-890)."""
+"""The first version in which Produce implicitly adds partitions to the transaction (KIP-890)."""
 
 ABORTABLE_FROM = 11
 """The first version whose clients know TRANSACTION_ABORTABLE."""
@@ -108,7 +109,7 @@ PASSING = (
     ErrorCode.request_timed_out,
     ErrorCode.network_exception,
 )
-"""The errors after which a producer resends a batch."""
+"""The retriable errors, after which a producer resends a batch."""
 
 
 class Item(NamedTuple):
@@ -199,14 +200,14 @@ def wanted(broker: Broker, context: Context, request: Entity) -> Iterator[Wanted
     for topic_data in request.topic_data:
         state = broker.log.state
         topic = named_topic(state, topic_data, "name")
-        known = state.topics.get(topic.name)
-        rules = rules_of(broker.configs.of_topic(known.configs)) if known else None
+        topic_state = state.topics.get(topic.name)
+        rules = rules_of(broker.configs.of_topic(topic_state.configs)) if topic_state else None
         for data in topic_data.partition_data:
             refusal = refused
             is_named = topic.unknown is not ErrorCode.unknown_topic_id
             if refusal is None and is_named and not context.allows(WRITE_TOPIC, topic.name):
                 refusal = _MAY_NOT_WRITE
-            if refusal is None and known and topic.name in INTERNAL_TOPICS:
+            if refusal is None and topic_state and topic.name in INTERNAL_TOPICS:
                 refusal = _INTERNAL_TOPIC
             name = TopicPartition(topic.name, data.index)
             if refusal is None and not broker.log.state.has_partition(name):
@@ -222,7 +223,7 @@ def note_refused(
     if len(records) >= HEADER_BYTES:
         header = read_header(records)
         if header.magic == MAGIC and header.is_idempotent:
-            # The bound keeps the names of topics that cannot exist from filling memory.
+            # Truncate the name, so that overlong topic names cannot fill memory.
             key = topic.name[: NAME_CHARACTERS_MAX + 1] or topic.topic_id
             broker.log.note_refused(key, data.index, _stamp_of(header), may_skip=may_skip)
 

@@ -77,7 +77,7 @@ async def _produce_in_parts(
         batches = new_batches(context, request, items)
         pending = PendingAppend(broker, batches, timeout_s_of(request), list)
         if len(part) < part_size:
-            # It is the last one, so later requests cannot overtake any.
+            # This is the last part, so later requests can no longer overtake this one.
             context.turn.end()
         outcomes = await pending.wait()
         appended = list(produced(broker, context, request, items, outcomes))

@@ -101,18 +101,18 @@ async def alter_partition_reassignments(
 
 
 async def _reassign(
-    broker: Broker, context: Context, wanted: Entity, *, may_resize: bool
+    broker: Broker, context: Context, requested: Entity, *, may_resize: bool
 ) -> list[Values]:
     """Reassign a topic's partitions in one write, and return the result of each."""
-    topic = broker.log.state.topics.get(wanted.name)
+    topic = broker.log.state.topics.get(requested.name)
     outcomes: dict[int, Values] = {}
     valid: dict[int, Sequence[int]] = {}
-    async for partition in Pace().over(wanted.partitions):
+    async for partition in Pace().over(requested.partitions):
         index = partition.partition_index
         try:
             if topic is None or not 0 <= index < topic.partition_count:
-                raise _unknown(wanted.name, index)
-            row = partition_row(broker, context, wanted.name, topic, index)
+                raise _unknown(requested.name, index)
+            row = partition_row(broker, context, requested.name, topic, index)
             _check(broker, partition.replicas, row["replica_nodes"], may_resize=may_resize)
             valid[index] = partition.replicas
         except Refused as refusal:
@@ -122,20 +122,20 @@ async def _reassign(
 
 
 def _check(
-    broker: Broker, wanted: Sequence[int] | None, present: Sequence[int], *, may_resize: bool
+    broker: Broker, replicas: Sequence[int] | None, present: Sequence[int], *, may_resize: bool
 ) -> None:
     """Validate the assignment of a partition.
 
     Raises:
         Refused: The assignment is invalid, or the request cancels a reassignment.
     """
-    if wanted is None:
+    if replicas is None:
         raise Refused(
             ErrorCode.no_reassignment_in_progress,
             "nothing to cancel: reassignments complete immediately",
         )
-    check_brokers(broker, wanted)
-    if not may_resize and len(wanted) != len(present):
+    check_brokers(broker, replicas)
+    if not may_resize and len(replicas) != len(present):
         raise Refused(
             ErrorCode.invalid_replication_factor,
             f"the partition has {len(present)} replicas, and the request forbids changing that",

@@ -2,7 +2,7 @@
 
 v2  a member may request an exact number of records, and renew its locks
 
-`tidings.kafka.groups.sharing` does the work; this module has sessions and fields.
+`tidings.kafka.groups.sharing` does the work. This module handles sessions and wire fields.
 """
 
 import uuid
@@ -47,9 +47,9 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
         return await _answer(broker, context, request, error=session)
     # As in Kafka, the response confirms new partitions, even if they have no records.
     added: dict[TopicIdPartition, FetchedShare] = {}
-    async for some in slices(_each_partition(request)):
-        added |= {name: _NO_RECORDS for name, _ in some if name not in session.partitions}
-        session.partitions |= dict.fromkeys([name for name, _ in some])
+    async for chunk in slices(_each_partition(request)):
+        added |= {name: _NO_RECORDS for name, _ in chunk if name not in session.partitions}
+        session.partitions |= dict.fromkeys([name for name, _ in chunk])
     # Remove them last, because a forgotten partition may also carry its final acknowledgements.
     for topic in request.forgotten_topics_data:
         for name in _names(topic, topic.partitions):
@@ -63,7 +63,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
         allowed: list[TopicIdPartition] = []
         async for names in slices(list(session.partitions)):
             allowed += [name for name in names if _may_read(broker, context, name)]
-        wish = Wish(
+        limits = Wish(
             records_max=request.max_records,
             bytes_max=min(request.max_bytes, context.answer_bytes_max),
             wait_ms=0 if acknowledgements else request.max_wait // _MILLISECOND,
@@ -72,7 +72,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
         refused = dict.fromkeys(
             session.partitions, FetchedShare(ErrorCode.topic_authorization_failed)
         )
-        handed = await broker.sharing.fetch(who, _in_turn(broker, allowed), wish)
+        handed = await broker.sharing.fetch(who, _in_turn(broker, allowed), limits)
         for name in allowed:
             del refused[name]
         handed = {**added, **refused, **handed}
@@ -171,7 +171,7 @@ def _acknowledgement(batch: Entity) -> Acknowledgement | None:
     return Acknowledgement(batch.first_offset, batch.last_offset, verdicts)
 
 
-_VERDICTS = frozenset(int(each) for each in Verdict)
+_VERDICTS = frozenset(int(verdict) for verdict in Verdict)
 
 
 async def _acknowledge(
@@ -191,7 +191,7 @@ async def _acknowledge(
         if not _may_read(broker, context, name):
             outcomes[name] = ErrorCode.topic_authorization_failed
         elif batches is None or (
-            not may_renew and any(Verdict.RENEW in one.verdicts for one in batches)
+            not may_renew and any(Verdict.RENEW in batch.verdicts for batch in batches)
         ):
             outcomes[name] = ErrorCode.invalid_request
         else:
@@ -212,30 +212,33 @@ async def _answer(
     handed: Mapping[TopicIdPartition, FetchedShare] | None = None,
 ) -> dict[str, Any]:
     """Build the response to either API. The encoder omits fields that the API lacks."""
-    acknowledgements, got = outcomes or {}, handed or {}
+    acknowledgements, shares = outcomes or {}, handed or {}
     topics: dict[bytes, list[dict[str, Any]]] = {}
     leaders: dict[int, None] = {}
     is_fetch = hasattr(request, "max_records")
-    async for name in Pace().over(dict.fromkeys((*acknowledgements, *got))):
-        outcome, found = acknowledgements.get(name, ErrorCode.none), got.get(name, FetchedShare())
+    async for name in Pace().over(dict.fromkeys((*acknowledgements, *shares))):
+        outcome, share = (
+            acknowledgements.get(name, ErrorCode.none),
+            shares.get(name, FetchedShare()),
+        )
         leader = _NO_LEADER
-        if ErrorCode.not_leader_or_follower in (outcome, found.error):
+        if ErrorCode.not_leader_or_follower in (outcome, share.error):
             leader = _leader_of(broker, name)
             leaders[leader["leader_id"]] = None
         topics.setdefault(name[0], []).append(
             {
                 "partition_index": name[1],
-                "error_code": found.error if is_fetch else outcome,
+                "error_code": share.error if is_fetch else outcome,
                 "acknowledge_error_code": int(outcome),
                 "current_leader": leader,
-                "records": _records(found),
+                "records": _records(share),
                 "acquired_records": [
                     {
-                        "first_offset": each.first,
-                        "last_offset": each.last,
-                        "delivery_count": each.delivery_count,
+                        "first_offset": acquired.first,
+                        "last_offset": acquired.last,
+                        "delivery_count": acquired.delivery_count,
                     }
-                    for each in _merged(found.acquired, field(request, "batch_size", 0))
+                    for acquired in _merged(share.acquired, field(request, "batch_size", 0))
                 ],
             }
         )
@@ -248,9 +251,14 @@ async def _answer(
             for topic_id, partitions in topics.items()
         ],
         "node_endpoints": [
-            {"node_id": each.node_id, "host": each.host, "port": each.port, "rack": each.rack}
-            for each in broker.brokers.live(context.listener)
-            if each.node_id in leaders
+            {
+                "node_id": live_broker.node_id,
+                "host": live_broker.host,
+                "port": live_broker.port,
+                "rack": live_broker.rack,
+            }
+            for live_broker in broker.brokers.live(context.listener)
+            if live_broker.node_id in leaders
         ],
     }
 
@@ -280,8 +288,8 @@ def _leader_of(broker: Broker, name: TopicIdPartition) -> dict[str, int]:
     return {"leader_id": leader_id, "leader_epoch": LEADER_EPOCH}
 
 
-def _records(found: FetchedShare) -> bytes:
+def _records(share: FetchedShare) -> bytes:
     out = bytearray()
-    for batch in found.batches:
+    for batch in share.batches:
         add_stamped(out, batch.data, batch.base_offset)
     return bytes(out)

@@ -51,7 +51,7 @@ async def share_group_heartbeat(
         return error_fields(refusal)
     is_new = request.member_epoch == JOINS and request.group_id not in broker.log.state.groups
     if is_new and broker.sharing.partitions.is_storage_full:
-        # Otherwise its members would wait for records without any error.
+        # Otherwise the group's members would silently wait for records forever.
         return error_fields(Refused(ErrorCode.group_max_size_reached, STORAGE_FULL))
     settings = broker.group_configs.of(request.group_id)
     heartbeat = ConsumerHeartbeat(
@@ -65,10 +65,10 @@ async def share_group_heartbeat(
         topics=request.subscribed_topic_names,
     )
     try:
-        answer = await broker.coordinator.share_heartbeat(request.group_id, heartbeat)
+        result = await broker.coordinator.share_heartbeat(request.group_id, heartbeat)
     except TidingsError as error:
         return {"error_code": code_of_failure(error), "error_message": str(error)}
-    return heartbeat_response(answer, settings.share_heartbeat_interval_ms)
+    return heartbeat_response(result, settings.share_heartbeat_interval_ms)
 
 
 def _check_heartbeat(context: Context, request: Entity) -> None:
@@ -133,14 +133,14 @@ def _offsets_of(
         _check_right(context, DESCRIBE_GROUP, group.group_id)
     except REFUSALS as refusal:
         return {"group_id": group.group_id, "topics": [], **error_fields(refusal)}
-    wanted: dict[str, list[int]] = {}
+    requested: dict[str, list[int]] = {}
     if group.topics is None:
         for _, topic_id, number in stored:
             name = broker.log.state.topic_ids.get(topic_id)
             if name is not None and context.shows(DESCRIBE_TOPIC, name):
-                wanted.setdefault(name, []).append(number)
+                requested.setdefault(name, []).append(number)
     else:
-        wanted = {topic.topic_name: list(topic.partitions) for topic in group.topics}
+        requested = {topic.topic_name: list(topic.partitions) for topic in group.topics}
     return {
         "group_id": group.group_id,
         "error_code": ErrorCode.none,
@@ -154,7 +154,7 @@ def _offsets_of(
                     for number in sorted(numbers)
                 ),
             }
-            for name, numbers in wanted.items()
+            for name, numbers in requested.items()
         ),
     }
 
@@ -261,9 +261,9 @@ async def alter_share_group_offsets(
 async def _begin_group(broker: Broker, group_id: str) -> None:
     """Create a share group if it is missing, so that its first members use the altered offsets."""
     if await broker.coordinator.describe(group_id) is None:
-        answer = await broker.coordinator.begin_share_group(group_id)
-        if answer.error is not GroupError.NONE:
-            raise Refused(code_of_refusal(answer.error), answer.reason or "try again")
+        result = await broker.coordinator.begin_share_group(group_id)
+        if result.error is not GroupError.NONE:
+            raise Refused(code_of_refusal(result.error), result.reason or "try again")
 
 
 async def _altered(
@@ -303,14 +303,14 @@ async def delete_share_group_offsets(
         codes: dict[str, ErrorCode] = {}
         topic_ids = set()
         async for topic in Pace().over(request.topics):
-            known = broker.log.state.topics.get(topic.topic_name)
+            topic_state = broker.log.state.topics.get(topic.topic_name)
             codes[topic.topic_name] = ErrorCode.none
             if not context.allows(READ_TOPIC, topic.topic_name):
                 codes[topic.topic_name] = READ_TOPIC.refusal
-            elif known is None:
+            elif topic_state is None:
                 codes[topic.topic_name] = ErrorCode.unknown_topic_or_partition
             else:
-                topic_ids.add(known.topic_id)
+                topic_ids.add(topic_state.topic_id)
         await broker.sharing.forget(
             lambda key: key.group_id == request.group_id and key.topic_id in topic_ids
         )

@@ -31,10 +31,13 @@ def read_topology(context: Context, topology: Entity) -> Topology:
     Raises:
         Refused: The topology is invalid, or has topics that the client may not describe.
     """
-    parts = sorted(map(_subtopology, topology.subtopologies), key=lambda each: each.subtopology_id)
-    for one, other in pairwise(parts):
-        if one.subtopology_id == other.subtopology_id:
-            raise _invalid(f"duplicate subtopology id {one.subtopology_id}")
+    parts = sorted(
+        map(_subtopology, topology.subtopologies),
+        key=lambda subtopology: subtopology.subtopology_id,
+    )
+    for part, other in pairwise(parts):
+        if part.subtopology_id == other.subtopology_id:
+            raise _invalid(f"duplicate subtopology id {part.subtopology_id}")
     parsed = Topology(topology.epoch, parts)
     names = names_of(parsed)
     if len(names) > TOPICS_MAX:

@@ -76,7 +76,7 @@ class _NewTopic(NamedTuple):
     replication_factor: int
     configs: Mapping[str, str]
     assigned: Mapping[int, Sequence[int]]
-    """The brokers of each partition, if the client chose them."""
+    """The replica assignment of each partition, if the client specified one."""
 
 
 async def create_topics(broker: Broker, context: Context, request: Entity) -> Values:
@@ -105,7 +105,7 @@ async def create_internal_topics(
 
     A topic that already exists is not an error: another client may have created it.
     """
-    wanted = [
+    requested = [
         SimpleNamespace(
             name=topic.name,
             num_partitions=topic.partition_count,
@@ -115,7 +115,7 @@ async def create_internal_topics(
         )
         for topic in topics
     ]
-    refusals, _ = await _create_all(broker, context, wanted, validate_only=False)
+    refusals, _ = await _create_all(broker, context, requested, validate_only=False)
     return {
         name: str(refusal)
         for name, refusal in refusals.items()
@@ -151,7 +151,7 @@ def _named_twice(who: Values) -> Values:
 
 
 class _Plans:
-    """The new topics of one request."""
+    """The planned topics of one request."""
 
     def __init__(self, existing: Iterable[str]) -> None:
         self.by_name: dict[str, _NewTopic] = {}
@@ -346,16 +346,16 @@ async def _assign(broker: Broker, topic: Topic, assigned: Mapping[int, Sequence[
 async def delete_topics(broker: Broker, context: Context, request: Entity) -> Values:
     """Delete topics by name or, from v6 on, by id."""
     await broker.log.barrier()
-    wanted = [(topic.name, _id(topic)) for topic in field(request, "topics", _NOTHING)]
-    wanted += [(name, None) for name in field(request, "topic_names", _NOTHING)]
-    duplicates = await repeated(wanted)
+    requested = [(topic.name, _id(topic)) for topic in field(request, "topics", _NOTHING)]
+    requested += [(name, None) for name in field(request, "topic_names", _NOTHING)]
+    duplicates = await repeated(requested)
     responses = [
         _named_twice(_answer_key(*reference))
         for reference in duplicates
         if reference != (None, None)
     ]
     resolved: dict[str, Topic] = {}
-    async for reference in Pace().over(wanted):
+    async for reference in Pace().over(requested):
         if reference in duplicates and reference != (None, None):
             continue
         try:
@@ -429,11 +429,11 @@ async def create_partitions(broker: Broker, context: Context, request: Entity) -
     """Add partitions to topics, or only validate the request."""
     await broker.log.barrier()
     duplicates = await repeated(topic.name for topic in request.topics)
-    wanted = [topic for topic in request.topics if topic.name not in duplicates]
+    requested = [topic for topic in request.topics if topic.name not in duplicates]
     grow = partial(_create_partitions, broker, context, validate_only=request.validate_only)
     return {
         "results": [_named_twice({"name": name}) for name in duplicates]
-        + await together(grow, wanted)
+        + await together(grow, requested)
     }
 
 
@@ -456,24 +456,24 @@ async def _create_partitions(
     return {"name": topic.name, "error_code": ErrorCode.none, "error_message": None}
 
 
-def _check_growth(broker: Broker, wanted: Entity) -> None:
-    topic = broker.log.state.topics.get(wanted.name)
+def _check_growth(broker: Broker, requested: Entity) -> None:
+    topic = broker.log.state.topics.get(requested.name)
     if topic is None:
-        raise UnknownTopicOrPartition(f"topic {wanted.name} does not exist")
-    if not topic.partition_count < wanted.count <= PARTITION_COUNT_MAX:
+        raise UnknownTopicOrPartition(f"topic {requested.name} does not exist")
+    if not topic.partition_count < requested.count <= PARTITION_COUNT_MAX:
         raise Refused(
             ErrorCode.invalid_partitions,
-            f"{wanted.name} has {topic.partition_count} partitions; request a new total above that "
-            f"and at most {PARTITION_COUNT_MAX}, not {wanted.count}",
+            f"{requested.name} has {topic.partition_count} partitions; request a new total above "
+            f"that and at most {PARTITION_COUNT_MAX}, not {requested.count}",
         )
-    if wanted.assignments is None:
+    if requested.assignments is None:
         return
-    added = wanted.count - topic.partition_count
-    if len(wanted.assignments) != added:
+    added = requested.count - topic.partition_count
+    if len(requested.assignments) != added:
         raise Refused(
             ErrorCode.invalid_replica_assignment,
-            f"{added} partitions would be added, but {len(wanted.assignments)} are assigned",
+            f"{added} partitions would be added, but {len(requested.assignments)} are assigned",
         )
     factor = replication_factor(topic.configs)
-    for assignment in wanted.assignments:
+    for assignment in requested.assignments:
         _check_assignment(broker, assignment.broker_ids, factor)

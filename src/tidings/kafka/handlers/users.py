@@ -71,10 +71,12 @@ async def alter_user_scram_credentials(
         return {"results": ({"user": name, **fields} for name in names)}
     await broker.catch_up()
     changes: dict[str, _Change | Refused] = {}
-    async for wish in Pace().over((*request.deletions, *request.upsertions)):
-        previous = changes.get(wish.name)
+    async for alteration in Pace().over((*request.deletions, *request.upsertions)):
+        previous = changes.get(alteration.name)
         if not isinstance(previous, Refused):
-            changes[wish.name] = _change(broker.users, wish, is_repeated=previous is not None)
+            changes[alteration.name] = _change(
+                broker.users, alteration, is_repeated=previous is not None
+            )
     return {
         "results": (
             {"user": name, **await _carry_out(broker.users, name, change)}
@@ -83,21 +85,23 @@ async def alter_user_scram_credentials(
     }
 
 
-def _change(users: "Users", wish: Entity, *, is_repeated: bool) -> "_Change | Refused":
-    """Return the change that a deletion or upsertion requests, or its error."""
+def _change(users: "Users", alteration: Entity, *, is_repeated: bool) -> "_Change | Refused":
+    """Convert a deletion or upsertion to a credential change, or return its error."""
     if is_repeated:
         return Refused(
-            ErrorCode.duplicate_resource, f"a request can change the user {wish.name!r} only once"
+            ErrorCode.duplicate_resource,
+            f"a request can change the user {alteration.name!r} only once",
         )
     try:
-        scram = _scram(wish.mechanism)
-        _check_name(wish.name)
-        new = _credential(scram, wish) if hasattr(wish, "salt") else None
+        scram = _scram(alteration.mechanism)
+        _check_name(alteration.name)
+        new = _credential(scram, alteration) if hasattr(alteration, "salt") else None
     except Refused as refusal:
         return refusal
-    if new is None and scram not in users.credentials(wish.name):
+    if new is None and scram not in users.credentials(alteration.name):
         return Refused(
-            ErrorCode.resource_not_found, f"the user {wish.name!r} has no password for {scram}"
+            ErrorCode.resource_not_found,
+            f"the user {alteration.name!r} has no password for {scram}",
         )
     return {scram: new}
 
@@ -114,7 +118,7 @@ async def _carry_out(users: "Users", name: str, change: "_Change | Refused") -> 
 
 
 def _scram(number: int) -> "Scram":
-    """Return the SCRAM mechanism with Kafka's number."""
+    """Return the SCRAM mechanism for a Kafka mechanism id."""
     # Imported lazily, so that a broker without security starts faster.
     from tidings.protocol.login.scram import Scram  # noqa: PLC0415
 
@@ -137,7 +141,7 @@ def _check_name(name: str) -> None:
         raise Refused(ErrorCode.unacceptable_credential, str(error)) from error
 
 
-def _credential(scram: "Scram", wish: Entity) -> "Credential":
+def _credential(scram: "Scram", upsertion: Entity) -> "Credential":
     """Return the stored form of a salted password, which may have any length, as in Kafka."""
     # Imported lazily: see above.
     from tidings.protocol.login.scram import (  # noqa: PLC0415
@@ -148,12 +152,14 @@ def _credential(scram: "Scram", wish: Entity) -> "Credential":
     )
 
     problem = None
-    if not ITERATIONS_MIN <= wish.iterations <= ITERATIONS_MAX:
-        problem = f"iterations must be {ITERATIONS_MIN} to {ITERATIONS_MAX}, not {wish.iterations}"
-    elif len(wish.salt) > SALT_BYTES_MAX:
-        problem = f"the salt has {len(wish.salt)} bytes (limit: {SALT_BYTES_MAX})"
-    elif not wish.salted_password:
+    if not ITERATIONS_MIN <= upsertion.iterations <= ITERATIONS_MAX:
+        problem = (
+            f"iterations must be {ITERATIONS_MIN} to {ITERATIONS_MAX}, not {upsertion.iterations}"
+        )
+    elif len(upsertion.salt) > SALT_BYTES_MAX:
+        problem = f"the salt has {len(upsertion.salt)} bytes (limit: {SALT_BYTES_MAX})"
+    elif not upsertion.salted_password:
         problem = "the salted password is empty"
     if problem is not None:
         raise Refused(ErrorCode.unacceptable_credential, problem)
-    return credential(scram, wish.salted_password, wish.salt, wish.iterations)
+    return credential(scram, upsertion.salted_password, upsertion.salt, upsertion.iterations)

@@ -34,10 +34,10 @@ class BlobProbe:
     """Probes one blob store."""
 
     def __init__(self, blobs: BlobStore, puts: StoreMetrics) -> None:
-        """`puts` records the outcomes of the broker's own puts."""
+        """`puts` tracks the outcomes of the broker's regular writes."""
         self._blobs = blobs
         self._puts = puts
-        # Consecutive probes whose outcome contradicts `trouble`.
+        # The number of consecutive probes whose outcome contradicts `trouble`.
         self._against = 0
         self.trouble: str | None = None
         """Why the store is unavailable, or None if it is available."""

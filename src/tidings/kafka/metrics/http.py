@@ -13,7 +13,7 @@ _PLAIN = "text/plain; charset=utf-8"
 
 
 class Page(NamedTuple):
-    """A response."""
+    """An HTTP response."""
 
     status: int
     body: bytes

@@ -31,7 +31,7 @@ READY_TIMEOUT_S = 2.0
 
 
 class Metrics:
-    """A broker's request and store metrics, which are created before the broker."""
+    """A broker's request and store metrics. They are created before the broker itself."""
 
     def __init__(self) -> None:
         self.requests = RequestMetrics(time.perf_counter)
@@ -59,14 +59,14 @@ class Metrics:
         connections.produce_rounds.observe = self.requests.observe_round
 
         async def metrics() -> Page:
-            found = [
+            all_families = [
                 *families(broker, connections),
                 *around.families(),
                 *self.requests.families(),
                 *appends.families(),
                 *self.stores.families(),
             ]
-            return Page(200, render(found), CONTENT_TYPE)
+            return Page(200, render(all_families), CONTENT_TYPE)
 
         async def health() -> Page:
             return Page(200, b"ok\n")

@@ -56,8 +56,8 @@ class Authorizer:
         self._shared: object = None
         self._version = -1
         self._decisions: dict[tuple[Client, ResourceType, str], Operations] = {}
-        # Granted rights, and refusals that were logged, by the current ACLs. `_grants` repeats part
-        # of `_decisions`, to make Produce requests faster.
+        # Caches of granted permissions and logged denials, valid for the current ACLs. `_grants`
+        # duplicates part of `_decisions` to speed up Produce requests.
         self._grants: set[_Decision] = set()
         self._refusals: set[_Decision] = set()
 
@@ -90,7 +90,7 @@ class Authorizer:
         return False
 
     def shows(self, client: Client, right: Right, name: str = CLUSTER_NAME) -> bool:
-        """Like `allows`, but without logging, for a resource that the client did not name."""
+        """Like `allows`, but does not log denials. Use it to filter listings."""
         if not self.is_on:
             return True
         return bool(self._allowed(client, right.resource_type, name) >> right.operation & 1)
@@ -109,8 +109,8 @@ class Authorizer:
         self, client: Client, resource_type: ResourceType, name: str = CLUSTER_NAME
     ) -> Operations:
         """Return a client's authorized operations on a resource."""
-        known = OPERATIONS_OF[resource_type]
-        return known & self._allowed(client, resource_type, name) if self.is_on else known
+        applicable = OPERATIONS_OF[resource_type]
+        return applicable & self._allowed(client, resource_type, name) if self.is_on else applicable
 
     def _allowed(self, client: Client, resource_type: ResourceType, name: str) -> Operations:
         self._renew()
@@ -135,7 +135,7 @@ class Authorizer:
         if shared is self._shared and shared.version_of(DOCUMENTS) == self._version:
             return
         self._shared, self._version = shared, shared.version_of(DOCUMENTS)
-        # The content of such a document never changes.
+        # An ACL document is immutable.
         names = {name for name in shared.by_name if name.startswith(DOCUMENTS)}
         for name in self._known.keys() - names:
             self._acls.remove(self._known.pop(name))

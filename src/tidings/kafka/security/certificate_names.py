@@ -62,18 +62,18 @@ def distinguished_name(certificate: bytes) -> str:
     Raises:
         ValueError: The data is not a certificate.
     """
-    (whole,) = _values(certificate)
-    fields = list(_values(next(_values(whole.content)).content))
+    (outer,) = _values(certificate)
+    fields = list(_values(next(_values(outer.content)).content))
     place = _BEFORE_SUBJECT + (fields[0].kind == _VERSION)
     return name_of(fields[place].encoded)
 
 
 def name_of(subject: bytes) -> str:
     """Decode a DER-encoded distinguished name."""
-    (whole,) = _values(subject)
+    (outer,) = _values(subject)
     parts = [
         "+".join(_attribute(*_values(attribute.content)) for attribute in _values(part.content))
-        for part in _values(whole.content)
+        for part in _values(outer.content)
     ]
     return ",".join(reversed(parts))
 

@@ -39,20 +39,20 @@ class Passwords:
         """Whether the user exists and has this password."""
         if not password or len(password) > PASSWORD_CHARACTERS_MAX:
             return False
-        scram, found = self._users.find_any(name)
+        scram, stored = self._users.find_any(name)
         digest = hmac.digest(self._key, password.encode(errors="replace"), "sha256")
         former_key, former_digest = self._right.get(name, (b"", b""))
-        if former_key == found.stored_key and hmac.compare_digest(former_digest, digest):
+        if former_key == stored.stored_key and hmac.compare_digest(former_digest, digest):
             return True
         salted = await asyncio.get_running_loop().run_in_executor(
-            self._thread, partial(salted_password, scram, password, found.salt, found.iterations)
+            self._thread, partial(salted_password, scram, password, stored.salt, stored.iterations)
         )
-        derived = credential(scram, salted, found.salt, found.iterations)
-        if not hmac.compare_digest(derived.stored_key, found.stored_key):
+        derived = credential(scram, salted, stored.salt, stored.iterations)
+        if not hmac.compare_digest(derived.stored_key, stored.stored_key):
             return False
         if len(self._right) >= REMEMBERED_MAX:
             self._right.clear()
-        self._right[name] = (found.stored_key, digest)
+        self._right[name] = (stored.stored_key, digest)
         return True
 
     def close(self) -> None:

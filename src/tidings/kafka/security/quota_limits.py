@@ -112,7 +112,7 @@ class Limits:
         return iter(self._values.items())
 
     def concerns(self, user: str) -> bool:
-        """Whether any quota may apply to a user's requests."""
+        """Whether any quota may apply to this user."""
         return _DEFAULT in self._users or user in self._users
 
     def of(self, entity: Entity) -> Values:

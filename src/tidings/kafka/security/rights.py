@@ -134,4 +134,5 @@ NEEDED: dict[str, tuple[Right, ...]] = {
     "alter_share_group_offsets": (READ_GROUP, READ_TOPIC),
     "delete_share_group_offsets": (DELETE_GROUP, READ_TOPIC),
 }
-"""The rights by kio API name. If an API has several, docs/acls.md says when each applies."""
+"""The required permissions, by kio API name. If an API has several, docs/acls.md says when each
+applies."""

@@ -112,7 +112,8 @@ class TokenChecker:
             # The last two occur because joserfc accepts any JSON value as a header.
             raise LoginRefused(f"its token was rejected: {error}") from error
         lifetime_s = claims["exp"] - self._now_ms() / 1000
-        # At least a second, for a token that is valid only within the clock skew.
+        # Allow at least one second, for a token that is valid only thanks to the clock skew
+        # tolerance.
         return Accepted(str(claims[self._settings.user_claim]), b"", max(1.0, lifetime_s))
 
     async def _claims(self, token: str) -> dict[str, Any]:
@@ -145,15 +146,16 @@ class TokenChecker:
         from joserfc.jwt import ClaimsOption, JWTClaimsRegistry  # noqa: PLC0415 -- an extra
 
         settings = self._settings
-        wanted = dict.fromkeys(("exp", "iat", settings.user_claim), ClaimsOption(essential=True))
+        required = dict.fromkeys(("exp", "iat", settings.user_claim), ClaimsOption(essential=True))
         if settings.issuer is not None:
-            wanted["iss"] = ClaimsOption(essential=True, value=settings.issuer)
+            required["iss"] = ClaimsOption(essential=True, value=settings.issuer)
         if settings.audiences:
-            wanted["aud"] = ClaimsOption(essential=True, values=list(settings.audiences))
+            required["aud"] = ClaimsOption(essential=True, values=list(settings.audiences))
         now_s = self._now_ms() // 1000
-        JWTClaimsRegistry(now=now_s, leeway=CLOCK_SKEW_S, **wanted).validate(claims)
+        JWTClaimsRegistry(now=now_s, leeway=CLOCK_SKEW_S, **required).validate(claims)
         if not settings.audiences and claims.get("aud") is not None:
-            # Otherwise another service could log in here with the tokens that it receives.
+            # Otherwise another service could log in here by replaying tokens that were issued for
+            # it.
             raise LoginRefused(
                 f"its token is only for the audience {claims['aud']!r}. If that is this broker,"
                 " name it with --sasl-oauthbearer-expected-audience"
@@ -195,8 +197,8 @@ def read_keys(place: str) -> "Sequence[Key]":
     """
     try:
         if urlsplit(place).scheme in ("http", "https"):
-            with urlopen(place, timeout=FETCH_TIMEOUT_S) as answer:  # noqa: S310 -- see above
-                data = answer.read(KEYS_BYTES_MAX)
+            with urlopen(place, timeout=FETCH_TIMEOUT_S) as response:  # noqa: S310 -- see above
+                data = response.read(KEYS_BYTES_MAX)
         else:
             data = Path(place.removeprefix("file://")).read_bytes()
         document = json.loads(data)
@@ -214,13 +216,13 @@ def read_keys(place: str) -> "Sequence[Key]":
     return keys
 
 
-def _key(told: dict[str, Any], place: str) -> "Key | None":
+def _key(jwk: dict[str, Any], place: str) -> "Key | None":
     """Import a key. Return None for a type that joserfc does not support, as RFC 7517 requires."""
     from joserfc.errors import JoseError  # noqa: PLC0415 -- an extra
     from joserfc.jwk import JWKRegistry  # noqa: PLC0415
 
     try:
-        return JWKRegistry.import_key(told)
+        return JWKRegistry.import_key(jwk)
     except (JoseError, ValueError, KeyError, TypeError) as error:
         logger.info("a key of %s cannot be used: %r", place, error)
         return None

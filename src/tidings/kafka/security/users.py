@@ -39,7 +39,7 @@ SECRET_DOCUMENT = "login-secret"  # noqa: S105 -- its name
 SECRET_BYTES = 32
 
 NAME_CHARACTERS_MAX = 1000
-"""The longest name that fits a document name after its prefix."""
+"""The maximum user name length: what fits in a document name after the prefix."""
 
 Credentials = Mapping[Scram, Credential]
 
@@ -54,7 +54,7 @@ class Users:
         """`rng` must be cryptographically secure, like `random.SystemRandom`."""
         self._log = log
         self._rng = rng
-        # Used until a broker has stored one, together with the first user.
+        # A temporary secret, used until a broker stores one along with the first user.
         self._secret = rng.randbytes(SECRET_BYTES)
         # The most common salt size and iteration count, and the documents' version at that time.
         self._shape: tuple[int, dict[Scram, tuple[int, int]]] = (-1, {})
@@ -92,8 +92,8 @@ class Users:
                 mechanism: Counter() for mechanism in Scram
             }
             for name in self.names():
-                for variant, one in self.credentials(name).items():
-                    shapes[variant][len(one.salt), one.iterations] += 1
+                for variant, stored in self.credentials(name).items():
+                    shapes[variant][len(stored.salt), stored.iterations] += 1
             usual = {
                 mechanism: counts.most_common(1)[0][0]
                 for mechanism, counts in shapes.items()
@@ -119,24 +119,24 @@ class Users:
 
         Raises:
             InvalidRequest: The name is empty or too long.
-            Conflict: Concurrent changes to this user won every attempt.
-            Unavailable, Indeterminate: The change was not stored, or may not have been.
+            Conflict: Every attempt lost to a concurrent change. Unavailable, Indeterminate: The
+            change was not stored, or may not have been.
         """
         check_name(name)
         for _ in range(_TRIES_MAX):
             shared = self._log.state.shared.by_name
             document = shared.get(DOCUMENTS + name)
             merged = {**self.credentials(name), **changes}
-            kept = {scram: one for scram, one in merged.items() if one is not None}
-            wanted = {DOCUMENTS + name: _encode(kept) if kept else None}
+            kept = {scram: stored for scram, stored in merged.items() if stored is not None}
+            documents = {DOCUMENTS + name: _encode(kept) if kept else None}
             versions = {DOCUMENTS + name: document.version if document else 0}
             if introduces:
-                wanted[INTRODUCTIONS + name] = b""
+                documents[INTRODUCTIONS + name] = b""
             if kept and SECRET_DOCUMENT not in shared:
-                wanted[SECRET_DOCUMENT] = self._secret
+                documents[SECRET_DOCUMENT] = self._secret
                 versions[SECRET_DOCUMENT] = 0
             try:
-                await self._log.save_documents(wanted, versions=versions)
+                await self._log.save_documents(documents, versions=versions)
             except Conflict:
                 continue
             return
@@ -153,7 +153,7 @@ class Users:
 
 
 _TRIES_MAX = 10
-"""The maximum number of attempts while others change the same user."""
+"""The maximum number of attempts when the same user is changed concurrently."""
 
 
 def check_name(name: str) -> None:

@@ -1,4 +1,4 @@
-"""The brokers that an operator assigned to a partition.
+"""Replica assignments that an operator has set for partitions.
 
 Any broker can serve any partition, and the stores provide replication. An assignment only directs
 clients: they see its first live broker as the partition leader. Assignments are shared by all

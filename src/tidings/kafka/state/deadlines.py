@@ -33,7 +33,7 @@ class Deadlines:
     """A broker's request timeouts."""
 
     def __init__(self) -> None:
-        # By the number of the step at whose beginning they expire.
+        # Keyed by the number of the step at which they expire.
         self._due: dict[int, TimeoutBucket] = {}
 
     @cached_property
@@ -58,7 +58,7 @@ class Deadlines:
                 expirable.recall()
 
     def give_up(self) -> None:
-        """Time out every request in progress now."""
+        """Time out all in-flight requests immediately."""
         for bucket in list(self._due.values()):
             for expirable in list(bucket):
                 del bucket[expirable]

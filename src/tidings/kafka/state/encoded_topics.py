@@ -9,7 +9,7 @@ VIEWS_MAX = 20
 """The maximum number of cluster views in the cache."""
 
 Known = dict[str, tuple[Topic, bytes]]
-"""By topic name: the topic at the time of encoding, and its bytes."""
+"""Maps a topic name to the topic's state at encoding time and its encoded bytes."""
 
 
 class EncodedTopics:
@@ -20,13 +20,13 @@ class EncodedTopics:
         self._partition_count = 0
 
     def seen_from(self, view: object) -> Known:
-        """Return the topics cached for `view`, the non-topic state that affects the encoding."""
-        known = self._known.get(view)
-        if known is None:
+        """Return the cached topics for `view`, the cluster state that affects their encoding."""
+        cached = self._known.get(view)
+        if cached is None:
             if len(self._known) >= VIEWS_MAX:
                 self._forget()
-            known = self._known[view] = {}
-        return known
+            cached = self._known[view] = {}
+        return cached
 
     def keep(self, view: object, name: str, topic: Topic, data: bytes) -> None:
         """Cache an encoded topic."""

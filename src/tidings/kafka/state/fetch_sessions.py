@@ -50,16 +50,16 @@ This is the only way to notice that a log start offset has moved.
 """
 
 OPENS_SESSION = 0
-"""The epoch in a request for a new session."""
+"""The epoch with which a client requests a new session."""
 
 NO_EPOCH = -1
-"""The epoch of clients that want no session, or close one."""
+"""The epoch with which a client declines or closes a session."""
 
 EPOCH_MAX = 2**31 - 1
 
 
 class Wanted(NamedTuple):
-    """One partition that a client fetches."""
+    """A partition in a fetch request."""
 
     topic: NamedTopic
     name: TopicPartition
@@ -107,13 +107,15 @@ class Session:
             await asyncio.sleep(0)
             self._change(wanted[start : start + PARTITIONS_PER_TURN])
 
-    def _change(self, wanted: Iterable[Wanted], forgotten: Iterable[TopicPartition] = ()) -> None:
+    def _change(
+        self, partitions: Iterable[Wanted], forgotten: Iterable[TopicPartition] = ()
+    ) -> None:
         for name in forgotten:
             if self.wanted.pop(name, None) is not None:
                 self._due.pop(name, None)
                 self._told.pop(name, None)
                 self.watch.discard(name)
-        for item in wanted:
+        for item in partitions:
             if item.name not in self.wanted:
                 self.watch.add(item.name)
             self.wanted[item.name] = item
@@ -134,7 +136,7 @@ class Session:
         return self.woken(self._due)
 
     async def wait(self) -> Mapping[TopicPartition, None]:
-        """Wait for records; return their partitions, due until `news` finds them fully read."""
+        """Wait for records and return their partitions. They stay due until they are fully read."""
         names = await self.watch.wait()
         self._due.update({name: None for name in names if name in self.wanted})
         return names
@@ -178,7 +180,7 @@ class FetchSessions:
         is_committed: bool,
         has_ids: bool,
     ) -> Session | None:
-        """Open a session for these partitions, given the results that the client is sent.
+        """Open a session for these partitions, given the results of the first response.
 
         Returns None if a session is not worthwhile, or the limits are reached.
         """
@@ -206,8 +208,8 @@ class FetchSessions:
             if now_s - session.used_s < IDLE_S:
                 break
             self.close(session.session_id)
-        known = self._partition_count + partition_count
-        return len(self._sessions) < SESSIONS_MAX and known <= PARTITIONS_MAX
+        total = self._partition_count + partition_count
+        return len(self._sessions) < SESSIONS_MAX and total <= PARTITIONS_MAX
 
     @property
     def _partition_count(self) -> int:
@@ -239,9 +241,9 @@ class FetchSessions:
             session.close()
 
 
-async def has_long_name(wanted: Iterable[Wanted]) -> bool:
+async def has_long_name(partitions: Iterable[Wanted]) -> bool:
     """Whether a request has a topic name that is too long to exist, and would waste memory."""
-    async for chunk in slices(wanted):
+    async for chunk in slices(partitions):
         if any(len(item.name.topic) > NAME_MAX for item in chunk):
             return True
     return False

@@ -22,8 +22,8 @@ class Refusals:
 
     def may_be_named(self, principal: str) -> bool:
         """Whether another denial may be logged."""
-        known = self._counts.get(principal)
-        return known is None or known[1] < NAMED_MAX or known[0] <= _now_s()
+        entry = self._counts.get(principal)
+        return entry is None or entry[1] < NAMED_MAX or entry[0] <= _now_s()
 
     def count(self, principal: str) -> None:
         """Count a denial, whether or not it is logged."""

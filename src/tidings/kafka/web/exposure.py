@@ -17,7 +17,7 @@ def is_here(host: str) -> bool:
 
 
 def leads_to(address: str, listener: str) -> bool:
-    """Whether everyone who can reach `address` can also reach `listener`."""
+    """Whether every host that can reach `address` can also reach `listener`."""
     return is_here(address) or ip_address(listener).is_unspecified or address == listener
 
 

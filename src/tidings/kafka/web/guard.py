@@ -1,4 +1,4 @@
-"""Gives the visitors of a page the permissions that they would have as Kafka clients.
+"""Gives web users the same permissions that they would have as Kafka clients.
 
 A local visitor could also connect to any Kafka listener, and a remote visitor to any remotely
 reachable one. The page requires the same authentication as the listeners that its visitors can
@@ -44,9 +44,10 @@ class Protection(NamedTuple):
 
 
 def protection(broker: Broker, host: str, is_right: CheckPassword) -> Protection:
-    """Return protection that requires a login, and HTTPS unless the address is loopback.
+    """Return settings that require a login, and HTTPS unless the address is loopback.
 
-    If the broker has no certificate, plain HTTP is used, just as Kafka logins then use no TLS.
+    If the broker has no certificate, plain HTTP is used, since Kafka logins are then unencrypted
+    too.
     """
     complaints = RejectionLog()
 
@@ -65,7 +66,7 @@ def protection(broker: Broker, host: str, is_right: CheckPassword) -> Protection
 def protection_like(
     broker: Broker, listeners: Sequence[Listening], host: str, what: str
 ) -> Protection:
-    """Return the protection for a page, based on the listeners that its visitors can reach."""
+    """Return a page's security settings, based on the listeners that its visitors can reach."""
     settings = broker.settings
     reachable = [listener for listener in listeners if leads_to(host, listener.address.host)]
     if not reachable and not settings.is_secure:

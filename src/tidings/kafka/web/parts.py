@@ -1,4 +1,4 @@
-"""Runs a broker's HTTP services (*parts*) other than metrics, such as the console, one per port."""
+"""Runs a broker's HTTP services (*parts*), such as the console, each on its own port."""
 
 import errno
 import socket
@@ -34,7 +34,7 @@ class WebPart(NamedTuple):
     names: Sequence[str] = ()
     """Allowed host names, besides localhost and the broker's advertised hosts."""
     beside: Callable[[Broker, WebAddress], Coroutine[None, None, None]] | None = None
-    """A background task, given the part's address. It is restarted if it fails."""
+    """A background task that is called with the part's address. It is restarted if it fails."""
     knows_logins: bool = False
     """Whether the application enforces authentication itself; see `tidings.web.guard.Guard`."""
 
@@ -53,9 +53,9 @@ def listen_for(parts: Sequence[WebPart]) -> Sequence[ListeningPart]:
         InvalidRequest: An address cannot be bound. The message says what to do.
     """
     with ExitStack() as stack:
-        found = [ListeningPart(part, stack.enter_context(_listen(part))) for part in parts]
+        listening = [ListeningPart(part, stack.enter_context(_listen(part))) for part in parts]
         stack.pop_all()
-        return found
+        return listening
 
 
 def _listen(part: WebPart) -> socket.socket:
@@ -76,14 +76,14 @@ async def serving_parts(
 
     Visitors have the rights that they would have as clients.
     """
-    found: dict[str, WebAddress] = {}
-    told = [each.told.host for each in listeners]
+    addresses: dict[str, WebAddress] = {}
+    advertised_hosts = [listener.told.host for listener in listeners]
     async with AsyncExitStack() as stack:
         for part, listening in parts:
             host, port = plain_address(listening.getsockname())
             make = part.application(broker, listeners)
             guard = protection_like(broker, listeners, host, part.name)
-            guard = guard._replace(names=[*told, *part.names])
+            guard = guard._replace(names=[*advertised_hosts, *part.names])
             await stack.enter_async_context(
                 serving(
                     listening,
@@ -97,5 +97,5 @@ async def serving_parts(
             if part.beside is not None:
                 background = partial(part.beside, broker, address)
                 await stack.enter_async_context(supervised(f"the {part.name}", background))
-            found[part.name] = address
-        yield found
+            addresses[part.name] = address
+        yield addresses

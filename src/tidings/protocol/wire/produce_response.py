@@ -73,9 +73,9 @@ def encode(version: int, topics: Sequence[ProducedTopic]) -> bytes:
 
 def throttled(version: int, body: Sequence[bytes | memoryview], delay_ms: int) -> list[bytes]:
     """Return a body of `encode` that tells the client to wait."""
-    whole = b"".join(body)
-    end = len(whole) - (version >= FLEXIBLE_FROM)
-    return [whole[: end - len(_NO_THROTTLE)] + _COUNT.pack(delay_ms) + whole[end:]]
+    data = b"".join(body)
+    end = len(data) - (version >= FLEXIBLE_FROM)
+    return [data[: end - len(_NO_THROTTLE)] + _COUNT.pack(delay_ms) + data[end:]]
 
 
 def _write_topics(out: bytearray, version: int, topics: Sequence[ProducedTopic]) -> None:

@@ -59,28 +59,28 @@ class Rule(msgspec.Struct, forbid_unknown_fields=True):
 
 def routes(access: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
-    known = PerVisitor(TimedCache[list[Rule] | None])
+    caches = PerVisitor(TimedCache[list[Rule] | None])
 
     async def listed(request: Request) -> Response:
         """Return one page of the rules that match a search."""
         words, begin = Search(request.query_params.get("find", "")), number_of(request, "from") or 0
         async with access.cluster() as cluster:
-            rules = await known.own().get(lambda: _rules(cluster, AclFilter()))
+            rules = await caches.own().get(lambda: _rules(cluster, AclFilter()))
         return Json(_told(rules, words, begin))
 
     async def concerning(request: Request) -> Response:
         """Return the rules that apply to a topic."""
         topic = request.path_params["topic"]
-        wanted = AclFilter(ResourceType.TOPIC, topic, PatternType.MATCH)
+        acl_filter = AclFilter(ResourceType.TOPIC, topic, PatternType.MATCH)
         async with access.cluster() as cluster:
-            return Json(_told(await _rules(cluster, wanted)))
+            return Json(_told(await _rules(cluster, acl_filter)))
 
     async def add(request: Request) -> Response:
         rules = await body_of(request, list[Rule])
         added = [acl for rule in rules for acl in _acls_of(rule)]
         async with access.cluster() as cluster:
             await client.add_acls(cluster, added)
-        known.clear()
+        caches.clear()
         return Json({}, 201)
 
     async def remove(request: Request) -> Response:
@@ -89,7 +89,7 @@ def routes(access: ConnectionPool) -> list[Route]:
         async with access.cluster() as cluster:
             for acl in acls:
                 await client.remove_acls(cluster, AclFilter(*msgspec.structs.astuple(acl)))
-        known.clear()
+        caches.clear()
         return Json({})
 
     return [
@@ -100,10 +100,10 @@ def routes(access: ConnectionPool) -> list[Route]:
     ]
 
 
-async def _rules(cluster: Cluster, wanted: AclFilter) -> list[Rule] | None:
+async def _rules(cluster: Cluster, acl_filter: AclFilter) -> list[Rule] | None:
     """Return the matching ACLs grouped into rules, or None if authorization is disabled."""
     try:
-        return list(_joined(await client.acls(cluster, wanted)))
+        return list(_joined(await client.acls(cluster, acl_filter)))
     except BrokerRefused as refused:
         if refused.code is ErrorCode.security_disabled:
             return None
@@ -116,16 +116,16 @@ def _joined(acls: Iterable[Acl]) -> Iterator[Rule]:
         return acl.principal, *fields[:5], acl.permission
 
     ordered = sorted(acls, key=lambda acl: (but_for_the_operation(acl), acl.operation))
-    for _, some in itertools.groupby(ordered, but_for_the_operation):
-        alike = list(some)
+    for _, group in itertools.groupby(ordered, but_for_the_operation):
+        group_acls = list(group)
         yield Rule(
-            alike[0].principal,
-            [word(acl.operation) for acl in alike],
-            word(alike[0].resource_type),
-            alike[0].resource_name,
-            alike[0].pattern_type is PatternType.PREFIXED,
-            alike[0].host,
-            alike[0].permission is Permission.DENY,
+            group_acls[0].principal,
+            [word(acl.operation) for acl in group_acls],
+            word(group_acls[0].resource_type),
+            group_acls[0].resource_name,
+            group_acls[0].pattern_type is PatternType.PREFIXED,
+            group_acls[0].host,
+            group_acls[0].permission is Permission.DENY,
         )
 
 

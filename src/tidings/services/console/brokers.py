@@ -88,8 +88,8 @@ def routes(access: ConnectionPool, metrics_url: str | None) -> list[Route]:
         """Return the configs of one broker, with their descriptions."""
         async with access.cluster() as cluster:
             node_id = (await cluster.metadata([])).controller_id
-            asked = await cluster.broker(node_id)
-            configs_now = await describe_configs(cluster, Owner.BROKER, str(node_id), at=asked)
+            connection = await cluster.broker(node_id)
+            configs_now = await describe_configs(cluster, Owner.BROKER, str(node_id), at=connection)
         return Json(
             {
                 "broker": node_id,
@@ -100,9 +100,9 @@ def routes(access: ConnectionPool, metrics_url: str | None) -> list[Route]:
 
     async def change(request: Request) -> Response:
         """Change cluster-wide configs. Null resets a config to its default."""
-        wanted = plain(await body_of(request, dict[str, str | None]))
+        changes = plain(await body_of(request, dict[str, str | None]))
         async with access.cluster() as cluster:
-            await change_configs(cluster, Owner.BROKER, ALL_BROKERS, wanted)
+            await change_configs(cluster, Owner.BROKER, ALL_BROKERS, changes)
         return Json({})
 
     return [
@@ -129,11 +129,11 @@ async def _brokers(cluster: Cluster) -> dict[str, object]:
         "controller": metadata.controller_id,
         "brokers": [
             {
-                "node_id": each.node_id,
-                "address": write_address(each.host, each.port),
-                "rack": each.rack,
+                "node_id": broker.node_id,
+                "address": write_address(broker.host, broker.port),
+                "rack": broker.rack,
             }
-            for each in sorted(metadata.brokers, key=lambda each: int(each.node_id))
+            for broker in sorted(metadata.brokers, key=lambda broker: int(broker.node_id))
         ],
     }
 

@@ -59,10 +59,10 @@ def routes(access: ConnectionPool, history: LagHistory) -> list[Route]:
             every = await group_details.listed_groups(cluster)
             matching = [listed for listed in every if words.matches(listed.group)]
             if sort == "lag":
-                some = partial(_rows, cluster, every[:READERS_MAX])
-                lags = {row["group"]: _lag_of(row) for row in await figures.own().get(some)}
+                first_rows = partial(_rows, cluster, every[:READERS_MAX])
+                lags = {row["group"]: _lag_of(row) for row in await figures.own().get(first_rows)}
                 # Groups whose lag was not read come last.
-                matching.sort(key=lambda each: -lags.get(each.group, -2))
+                matching.sort(key=lambda listed_group: -lags.get(listed_group.group, -2))
             rows = await _rows(cluster, matching[page])
         with_pace = [{**row, "pace": _told(history.pace(str(row["group"])))} for row in rows]
         return Json({"groups": with_pace, "count": len(matching)})
@@ -95,11 +95,11 @@ def routes(access: ConnectionPool, history: LagHistory) -> list[Route]:
         )
 
     async def move(request: Request) -> Response:
-        group, wanted = _id_of(request), await body_of(request, Move)
+        group, body = _id_of(request), await body_of(request, Move)
         async with access.cluster() as cluster:
-            offsets = await _chosen(cluster, group, wanted)
-            moved = await _moved(cluster, offsets, wanted)
-            if not wanted.is_try:
+            offsets = await _chosen(cluster, group, body)
+            moved = await _moved(cluster, offsets, body)
+            if not body.is_try:
                 await group_details.commit_all(cluster, group, moved)
                 history.moved(group)
                 figures.clear()
@@ -183,33 +183,31 @@ async def _reader(cluster: Cluster, group: ListedGroup, topic: str) -> dict[str,
     return {**group._asdict(), **_lag(offsets)}
 
 
-async def _chosen(cluster: Cluster, group: str, wanted: Move) -> Sequence[GroupOffset]:
+async def _chosen(cluster: Cluster, group: str, body: Move) -> Sequence[GroupOffset]:
     """Return the partitions to reset, including those without a committed offset."""
     also: list[Place] = []
-    if wanted.topic is not None:
-        leaders = (await summary(cluster, wanted.topic)).leaders
-        also = [(wanted.topic, number) for number in leaders]
+    if body.topic is not None:
+        leaders = (await summary(cluster, body.topic)).leaders
+        also = [(body.topic, number) for number in leaders]
     return [
         position
         for position in await group_details.group_offsets(cluster, group, also)
-        if wanted.topic in (None, position.topic) and wanted.partition in (None, position.partition)
+        if body.topic in (None, position.topic) and body.partition in (None, position.partition)
     ]
 
 
-async def _moved(
-    cluster: Cluster, offsets: Sequence[GroupOffset], wanted: Move
-) -> dict[Place, int]:
+async def _moved(cluster: Cluster, offsets: Sequence[GroupOffset], body: Move) -> dict[Place, int]:
     """Return each partition's new offset, clamped to its start and end offsets."""
-    if wanted.to == "time":
-        return await group_details.offsets_at(cluster, offsets, max(wanted.value, 0))
+    if body.to == "time":
+        return await group_details.offsets_at(cluster, offsets, max(body.value, 0))
     targets: dict[Place, int] = {}
     for position in offsets:
         now = position.start if position.committed is None else position.committed
         target = {
             "start": position.start,
             "end": position.end,
-            "offset": wanted.value,
-            "by": now + wanted.value,
-        }[wanted.to]
+            "offset": body.value,
+            "by": now + body.value,
+        }[body.to]
         targets[position.topic, position.partition] = min(max(target, position.start), position.end)
     return targets

@@ -64,7 +64,7 @@ class NewRecord(msgspec.Struct, forbid_unknown_fields=True):
     copy_of: Copied | None = None
 
 
-async def append(cluster: Cluster, schemas: Schemas, topic: str, wanted: NewRecord) -> None:
+async def append(cluster: Cluster, schemas: Schemas, topic: str, new_record: NewRecord) -> None:
     """Append a record.
 
     Raises:
@@ -73,20 +73,20 @@ async def append(cluster: Cluster, schemas: Schemas, topic: str, wanted: NewReco
         HTTPException: There is no record to copy.
         BrokerRefused: The broker rejected the record.
     """
-    leaders = await cluster.leaders(topic, partition=wanted.partition)
-    old, copies = _NOTHING, wanted.copy_of.copies if wanted.copy_of is not None else ()
-    if wanted.copy_of is not None:
-        place = wanted.copy_of.partition, wanted.copy_of.offset
+    leaders = await cluster.leaders(topic, partition=new_record.partition)
+    old, copies = _NOTHING, new_record.copy_of.copies if new_record.copy_of is not None else ()
+    if new_record.copy_of is not None:
+        place = new_record.copy_of.partition, new_record.copy_of.offset
         old = (await record_at(cluster, topic, *place)).fields
-    key = old.key if "key" in copies else await wanted.key.data(schemas, old.key)
-    value = old.value if "value" in copies else await wanted.value.data(schemas, old.value)
-    headers = [(name, await content.data(schemas)) for name, content in wanted.headers]
+    key = old.key if "key" in copies else await new_record.key.data(schemas, old.key)
+    value = old.value if "value" in copies else await new_record.value.data(schemas, old.value)
+    headers = [(name, await content.data(schemas)) for name, content in new_record.headers]
     if "headers" in copies:
         headers = list(old.headers)
     # A serialized value starts with its schema id, so no header may name another schema.
     written = [
         header_name(part)
-        for part, content in (("key", wanted.key), ("value", wanted.value))
+        for part, content in (("key", new_record.key), ("value", new_record.value))
         if content.subject and part not in copies
     ]
     headers = [(name, content) for name, content in headers if name not in written]

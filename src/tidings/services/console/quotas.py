@@ -29,13 +29,13 @@ def routes(access: ConnectionPool) -> list[Route]:
             return Json([quota._asdict() for quota in await client.quotas(cluster)])
 
     async def change(request: Request) -> Response:
-        wanted = await body_of(request, QuotaChange)
+        body = await body_of(request, QuotaChange)
         limits = {
             name: None if text is None else _number(name, text)
-            for name, text in wanted.limits.items()
+            for name, text in body.limits.items()
         }
         async with access.cluster() as cluster:
-            await client.change_quota(cluster, wanted.clients, limits)
+            await client.change_quota(cluster, body.clients, limits)
         return Json({})
 
     return [Route("/api/quotas", listed), Route("/api/quotas", change, methods=["PATCH"])]

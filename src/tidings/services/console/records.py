@@ -81,7 +81,7 @@ def routes(access: ConnectionPool) -> list[Route]:
         )
         async with access.cluster() as cluster:
             record = await record_at(cluster, topic, partition, offset)
-            known = await schemas.visible(cluster)
+            visible_schemas = await schemas.visible(cluster)
         if part := choice_of(request, "download", ("", "key", "value")):
             data = record.fields.key if part == "key" else record.fields.value
             name = f"{topic}-{partition}-{offset}-{part}"
@@ -91,22 +91,22 @@ def routes(access: ConnectionPool) -> list[Route]:
                 headers={"Content-Disposition": f'attachment; filename="{name}"'},
             )
         loop = asyncio.get_running_loop()
-        tell = partial(for_page, record, known, WHOLE_CHARACTERS)
+        tell = partial(for_page, record, visible_schemas, WHOLE_CHARACTERS)
         return Json(await loop.run_in_executor(None, tell))
 
     async def schemas_of(request: Request) -> Response:
         """Return the latest key and value schemas of a topic."""
         async with access.cluster() as cluster:
-            known = await schemas.visible(cluster)
+            visible_schemas = await schemas.visible(cluster)
         topic = request.path_params["topic"]
-        return Json({part: known.latest(f"{topic}-{part}") for part in ("key", "value")})
+        return Json({part: visible_schemas.latest(f"{topic}-{part}") for part in ("key", "value")})
 
     async def produce(request: Request) -> Response:
         """Append a record."""
-        wanted = await body_of(request, NewRecord)
+        record = await body_of(request, NewRecord)
         async with access.cluster() as cluster:
-            known = await schemas.visible(cluster)
-            await append(cluster, known, request.path_params["topic"], wanted)
+            visible_schemas = await schemas.visible(cluster)
+            await append(cluster, visible_schemas, request.path_params["topic"], record)
         return Json({}, 201)
 
     path = "/api/topics/{topic}/records"
@@ -142,16 +142,18 @@ def _failed(error: Exception) -> bytes:
 
 async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> AsyncIterator[Line]:
     topic, query = request.path_params["topic"], request.query_params
-    wanted = _filter(await schemas.visible(cluster), request, for_page)
+    record_filter = _filter(await schemas.visible(cluster), request, for_page)
     leaders = await _leaders(cluster, request)
     order = choice_of(request, "order", (_NEWEST, _OLDEST, _LIVE))
     if order == _LIVE:
-        async for line in _follow(cluster, topic, leaders, wanted):
+        async for line in _follow(cluster, topic, leaders, record_filter):
             yield line
         return
     rest = query.get("rest")
     spans = _read_spans(rest, leaders) if rest else await _spans(cluster, topic, leaders, request)
-    browsing = TopicSearch(cluster, topic, leaders, spans, wanted, newest_first=order != _OLDEST)
+    browsing = TopicSearch(
+        cluster, topic, leaders, spans, record_filter, newest_first=order != _OLDEST
+    )
     left = min(number_of(request, "count", COUNT) or COUNT, COUNT_MAX)
     if left < 0:
         raise HTTPException(400, "count must not be negative.")
@@ -163,7 +165,7 @@ async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> Async
         for match in matches:
             yield match.kept
         yield _progress(browsing)
-    warnings = wanted.selection.warnings()
+    warnings = record_filter.selection.warnings()
     yield _progress(browsing) | ({"warnings": warnings} if warnings else {})
 
 
@@ -181,13 +183,13 @@ async def _file(access: ConnectionPool, schemas: Schemas, request: Request) -> A
     topic = request.path_params["topic"]
     try:
         async with access.cluster() as cluster:
-            known = await schemas.visible(cluster)
+            visible_schemas = await schemas.visible(cluster)
             leaders = await _leaders(cluster, request)
             spans = await _spans(cluster, topic, leaders, request)
             starts = {number: span.start for number, span in spans.items()}
             ends = {number: span.stop for number, span in spans.items()}
-            wanted = _filter(known, request, for_file)
-            async for matches in follow(cluster, topic, leaders, starts, wanted, ends=ends):
+            record_filter = _filter(visible_schemas, request, for_file)
+            async for matches in follow(cluster, topic, leaders, starts, record_filter, ends=ends):
                 yield b"".join(match.kept for match in matches)
     except FAILURES as error:
         # The file ends early with a message.
@@ -248,10 +250,10 @@ async def _spans(
 
 
 async def _follow(
-    cluster: Cluster, topic: str, leaders: Mapping[int, int], wanted: Filter[Line]
+    cluster: Cluster, topic: str, leaders: Mapping[int, int], record_filter: Filter[Line]
 ) -> AsyncIterator[Line]:
     positions = await admin.offsets(cluster, topic, leaders, admin.LATEST)
-    async for matches in follow(cluster, topic, leaders, positions, wanted):
+    async for matches in follow(cluster, topic, leaders, positions, record_filter):
         newest: list[Match[Line]] = matches[-LIVE_STEP_MAX:]
         for match in newest:
             yield match.kept

@@ -46,22 +46,22 @@ class Schemas:
         `header` is the record header that names the schema. For invalid data, `text` is empty.
         """
         try:
-            found = self.registered.to_json(data, header, is_exact=is_exact)
+            decoded = self.registered.to_json(data, header, is_exact=is_exact)
         except ImportError:
             return Registered("", "a schema. " + extras.REGISTRY.missing_message("Decoding it"))
-        if found is None:
+        if decoded is None:
             return None
-        name = _name_of(found.schema)
-        if found.reason:
-            return Registered("", f"{name}, which it does not fit: {found.reason}")
-        return Registered(found.text, name, found.schema.subject, found.schema.version)
+        name = _name_of(decoded.schema)
+        if decoded.reason:
+            return Registered("", f"{name}, which it does not fit: {decoded.reason}")
+        return Registered(decoded.text, name, decoded.schema.subject, decoded.schema.version)
 
     def latest(self, subject: str) -> dict[str, object] | None:
         """Return a subject's latest schema, or None if it or the `registry` extra is missing."""
-        found = self.registered.version(subject) if extras.REGISTRY.is_installed() else None
-        if found is None:
+        version = self.registered.version(subject) if extras.REGISTRY.is_installed() else None
+        if version is None:
             return None
-        return {"subject": subject, "version": found.version, "schema": _name_of(found)}
+        return {"subject": subject, "version": version.version, "schema": _name_of(version)}
 
     def encode(self, subject: str, version: int, text: str, like: bytes | None) -> bytes:
         """Serialize JSON with a schema. Call it in a thread.

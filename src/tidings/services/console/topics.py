@@ -77,55 +77,55 @@ class KnownTopics:
 
 def routes(access: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
-    known = PerVisitor(KnownTopics)
+    caches = PerVisitor(KnownTopics)
 
     async def listed(request: Request) -> Response:
         async with access.cluster() as cluster:
-            return Json(await _listed(cluster, known.own(), request))
+            return Json(await _listed(cluster, caches.own(), request))
 
     async def create(request: Request) -> Response:
         """Create a topic. With `is_try`, only validate it and return the error, if any."""
-        wanted = await body_of(request, NewTopic)
+        body = await body_of(request, NewTopic)
         try:
             async with access.cluster() as cluster:
                 await admin.create_topic(
                     cluster,
-                    wanted.name,
-                    wanted.partitions,
-                    wanted.replicas,
-                    plain(wanted.configs),
-                    is_try=wanted.is_try,
+                    body.name,
+                    body.partitions,
+                    body.replicas,
+                    plain(body.configs),
+                    is_try=body.is_try,
                 )
         except (BrokerRefused, InvalidRequest) as refusal:
-            if wanted.is_try:
+            if body.is_try:
                 return Json({"refusal": str(refusal)})
             raise
-        if wanted.is_try:
+        if body.is_try:
             return Json({"refusal": None})
-        known.clear()
+        caches.clear()
         return Json({}, 201)
 
     async def described(request: Request) -> Response:
         async with access.cluster() as cluster:
             topic = request.path_params["topic"]
-            return Json(await _described(cluster, known.own().counts, topic))
+            return Json(await _described(cluster, caches.own().counts, topic))
 
     async def change(request: Request) -> Response:
         topic = request.path_params["topic"]
-        wanted = await body_of(request, TopicChange)
+        body = await body_of(request, TopicChange)
         async with access.cluster() as cluster:
             await _check_id(cluster, request)
-            if wanted.configs:
-                await change_configs(cluster, Owner.TOPIC, topic, plain(wanted.configs))
-            if wanted.partitions is not None:
-                await topics.add_partitions(cluster, topic, wanted.partitions)
-        known.clear()
+            if body.configs:
+                await change_configs(cluster, Owner.TOPIC, topic, plain(body.configs))
+            if body.partitions is not None:
+                await topics.add_partitions(cluster, topic, body.partitions)
+        caches.clear()
         return Json({})
 
     async def delete(request: Request) -> Response:
         async with access.cluster() as cluster:
             await admin.delete_topic(cluster, request.path_params["topic"], _id_in(request))
-        known.clear()
+        caches.clear()
         return Json({})
 
     async def empty(request: Request) -> Response:
@@ -137,7 +137,7 @@ def routes(access: ConnectionPool) -> list[Route]:
                 await topics.delete_all_records(cluster, topic)
             else:
                 await topics.delete_records(cluster, topic, await _places(cluster, topic, time_ms))
-        known.clear()
+        caches.clear()
         return Json({})
 
     async def configs(_request: Request) -> Response:
@@ -169,11 +169,11 @@ async def _check_id(cluster: Cluster, request: Request) -> None:
 
     Unlike DeleteTopics, these Kafka requests identify topics only by name.
     """
-    topic, wanted = request.path_params["topic"], _id_in(request)
-    if wanted is None:
+    topic, expected_id = request.path_params["topic"], _id_in(request)
+    if expected_id is None:
         return
     current = (await topics.summaries(cluster, [topic])).get(topic)
-    if current is not None and current.topic_id != wanted:
+    if current is not None and current.topic_id != expected_id:
         raise HTTPException(409, f"{topic} was deleted and created again. Reload the page.")
 
 
@@ -186,11 +186,11 @@ async def _places(cluster: Cluster, topic: str, time_ms: int) -> dict[int, int]:
     return {number: ends[number] if at < 0 else at for number, at in offsets.items()}
 
 
-async def _listed(cluster: Cluster, known: KnownTopics, request: Request) -> object:
+async def _listed(cluster: Cluster, cache: KnownTopics, request: Request) -> object:
     """Return one page of the topics that match a search, with their statistics."""
     query = request.query_params
     words, sort = Search(query.get("find", "")), query.get("sort", "name")
-    every = await known.summaries.get(lambda: topics.summaries(cluster))
+    every = await cache.summaries.get(lambda: topics.summaries(cluster))
     matching = [
         topic
         for topic in every.values()
@@ -201,17 +201,17 @@ async def _listed(cluster: Cluster, known: KnownTopics, request: Request) -> obj
     begin = number_of(request, "from") or 0
     page = range(begin, begin + COUNT_MAX)
     if sort == "name":
-        rows = await _figures(cluster, known.counts, matching[page.start : page.stop])
+        rows = await _figures(cluster, cache.counts, matching[page.start : page.stop])
     elif sort == "partitions":
         matching.sort(key=lambda topic: -len(topic.leaders))
-        rows = await _figures(cluster, known.counts, matching[page.start : page.stop])
+        rows = await _figures(cluster, cache.counts, matching[page.start : page.stop])
     elif sort in ("records", "per_s", "size_bytes"):
-        figures = await known.figures.get(
-            lambda: _figures(cluster, known.counts, list(every.values()))
+        figures = await cache.figures.get(
+            lambda: _figures(cluster, cache.counts, list(every.values()))
         )
         names = {topic.name for topic in matching}
         chosen = [row for row in figures if row.name in names]
-        chosen.sort(key=lambda each: -(getattr(each, sort) or 0))
+        chosen.sort(key=lambda topic: -(getattr(topic, sort) or 0))
         rows = chosen[page.start : page.stop]
     else:
         raise HTTPException(400, f"Topics cannot be sorted by {sort!r}.")
@@ -229,27 +229,27 @@ class _Measured(NamedTuple):
 
 
 async def _measured(
-    cluster: Cluster, counts: RecordCounts, found: Sequence[TopicSummary]
+    cluster: Cluster, counts: RecordCounts, summaries: Sequence[TopicSummary]
 ) -> _Measured:
-    starts = await topics.offsets_of(cluster, found, admin.EARLIEST)
-    ends = await topics.offsets_of(cluster, found, admin.LATEST)
-    sizes = await topics.sizes(cluster, found)
-    records = await counts.count(cluster, found, starts, ends, sizes or {})
+    starts = await topics.offsets_of(cluster, summaries, admin.EARLIEST)
+    ends = await topics.offsets_of(cluster, summaries, admin.LATEST)
+    sizes = await topics.sizes(cluster, summaries)
+    records = await counts.count(cluster, summaries, starts, ends, sizes or {})
     return _Measured(starts, ends, sizes, records)
 
 
 async def _figures(
     cluster: Cluster,
     counts: RecordCounts,
-    found: Sequence[TopicSummary],
+    summaries: Sequence[TopicSummary],
     measured: _Measured | None = None,
 ) -> list[TopicFigures]:
-    if not found:
+    if not summaries:
         return []
-    _, ends, sizes, records = measured or await _measured(cluster, counts, found)
-    recent = await topics.offsets_of(cluster, found, SystemClock().now_ms() - RATE_MS)
+    _, ends, sizes, records = measured or await _measured(cluster, counts, summaries)
+    recent = await topics.offsets_of(cluster, summaries, SystemClock().now_ms() - RATE_MS)
     figures = []
-    for topic in found:
+    for topic in summaries:
         places = [(topic.name, number) for number in topic.leaders if (topic.name, number) in ends]
         new = sum(ends[place] - recent[place] for place in places if recent.get(place, -1) >= 0)
         figures.append(

@@ -25,8 +25,13 @@ def routes(access: ConnectionPool) -> list[Route]:
                 for name, _, state in await transactions.transactional_ids(cluster)
                 if state in _OPEN
             ]
-            found = [await transactions.describe(cluster, name) for name in ids[:COUNT_MAX]]
-        return Json({"transactions": [each._asdict() for each in found], "count": len(ids)})
+            described = [await transactions.describe(cluster, name) for name in ids[:COUNT_MAX]]
+        return Json(
+            {
+                "transactions": [transaction._asdict() for transaction in described],
+                "count": len(ids),
+            }
+        )
 
     async def abort(request: Request) -> Response:
         name = request.query_params.get("id")

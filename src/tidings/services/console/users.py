@@ -32,37 +32,38 @@ def routes(access: ConnectionPool) -> list[Route]:
         """Return one page of the users that match a search."""
         words, begin = Search(request.query_params.get("find", "")), number_of(request, "from") or 0
         async with access.cluster() as cluster:
-            known = await client.users(cluster)
-        found = [name for name in known if words.matches(name)]
-        some = [
-            {"name": name, "mechanisms": known[name]} for name in found[begin : begin + COUNT_MAX]
+            mechanisms = await client.users(cluster)
+        matching = [name for name in mechanisms if words.matches(name)]
+        page = [
+            {"name": name, "mechanisms": mechanisms[name]}
+            for name in matching[begin : begin + COUNT_MAX]
         ]
-        return Json({"users": some, "count": len(found)})
+        return Json({"users": page, "count": len(matching)})
 
     async def set_password(request: Request) -> Response:
         """Add a user, or change an existing user's password."""
-        wanted = await body_of(request, NewPassword)
-        if not wanted.name or not wanted.password:
+        body = await body_of(request, NewPassword)
+        if not body.name or not body.password:
             raise HTTPException(400, "A name and a password are required.")
         is_new = request.method == "POST"
         async with access.cluster() as cluster:
-            if (wanted.name in await client.users(cluster)) == is_new:
+            if (body.name in await client.users(cluster)) == is_new:
                 raise HTTPException(
-                    *(409, f"User {wanted.name} already exists.")
+                    *(409, f"User {body.name} already exists.")
                     if is_new
-                    else (404, f"User {wanted.name} does not exist.")
+                    else (404, f"User {body.name} does not exist.")
                 )
-            await client.set_password(cluster, wanted.name, wanted.password)
+            await client.set_password(cluster, body.name, body.password)
         return Json({}, 201 if is_new else 200)
 
     async def delete(request: Request) -> Response:
         """Delete a user and, if `acls` is set, all ACLs for that user."""
         name = request.query_params.get("name", "")
         async with access.cluster() as cluster:
-            known = await client.users(cluster)
-            if name not in known:
+            mechanisms = await client.users(cluster)
+            if name not in mechanisms:
                 raise HTTPException(404, f"User {name} does not exist.")
-            await client.delete_user(cluster, name, known[name])
+            await client.delete_user(cluster, name, mechanisms[name])
             if request.query_params.get("acls"):
                 await remove_acls(cluster, AclFilter(principal=user(name)))
         return Json({})

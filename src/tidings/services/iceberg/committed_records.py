@@ -26,11 +26,11 @@ class Committed:
         """A partition without an offset starts at its first record."""
         self._log = log
         self._topic = topic
-        known = log.state.topics.get(topic)
-        if known is None:
+        topic_state = log.state.topics.get(topic)
+        if topic_state is None:
             raise UnknownTopicOrPartition(f"topic {topic} does not exist")
-        self._topic_id = known.topic_id
-        names = [TopicPartition(topic, number) for number in range(known.partition_count)]
+        self._topic_id = topic_state.topic_id
+        names = [TopicPartition(topic, number) for number in range(topic_state.partition_count)]
         self._ends = [log.state.stable_offset(name) for name in names]
         self.missed = 0
         """The number of records that were deleted before they could be read."""
@@ -66,7 +66,7 @@ class Committed:
                 self._partition += 1
                 continue
             try:
-                found = await self._log.fetch(name, Offset(offset), FETCH_BYTES_MAX)
+                fetched = await self._log.fetch(name, Offset(offset), FETCH_BYTES_MAX)
             except OffsetOutOfRange:
                 self._check_topic()
                 start = self._log.state.log_start_offset(name)
@@ -76,7 +76,7 @@ class Committed:
                 self.offsets[number] = start
                 continue
             self._check_topic()
-            batches = self._committed_of(name, offset, found)
+            batches = self._committed_of(name, offset, fetched)
             if batches:
                 return batches
             # Compaction has removed the remaining records.
@@ -94,15 +94,15 @@ class Committed:
             raise UnknownTopicOrPartition(f"the topic {self._topic} was deleted")
 
     def _committed_of(
-        self, name: TopicPartition, offset: int, found: Sequence[RecordBatch]
+        self, name: TopicPartition, offset: int, batches: Sequence[RecordBatch]
     ) -> list[StoredBatch]:
         """Return the batches before the end offset. Markers and aborted batches have no data."""
         end = self._ends[name.partition]
-        found = [batch for batch in found if batch.base_offset < end]
-        if not found:
+        batches = [batch for batch in batches if batch.base_offset < end]
+        if not batches:
             return []
         aborted = self._log.state.aborted_between(
-            name, found[0].base_offset, Offset(found[-1].last_offset + 1)
+            name, batches[0].base_offset, Offset(batches[-1].last_offset + 1)
         )
         return [
             StoredBatch(
@@ -112,7 +112,7 @@ class Committed:
                 batch.last_offset,
                 b"" if _is_hidden(batch, aborted) else bytes(batch.data),
             )
-            for batch in found
+            for batch in batches
         ]
 
 

@@ -7,10 +7,10 @@ from tidings.types import TopicPartition
 
 def behind(state: State, topic: str, document: TableDocument) -> int:
     """Return the number of committed offsets that are not yet in the table."""
-    known = state.topics.get(topic)
-    if known is None:
+    topic_state = state.topics.get(topic)
+    if topic_state is None:
         return 0
-    missing = known.partition_count - len(document.offsets)
+    missing = topic_state.partition_count - len(document.offsets)
     return sum(
         max(state.stable_offset(TopicPartition(topic, number)) - offset, 0)
         for number, offset in enumerate([*document.offsets, *[0] * missing])

@@ -28,7 +28,7 @@ def families(log: Log, clock: Clock, writer: Writer) -> Iterator[Family]:
         return
     topics = [name.removeprefix(TABLES) for name in names]
     # A deleted topic's document remains until it is cleaned up.
-    tables = {topic: found for topic in topics if (found := newest_table(log.state, topic))}
+    tables = {topic: table for topic in topics if (table := newest_table(log.state, topic))}
     for name, meaning, value in _GAUGES:
         samples = [Sample(value(table), {"topic": topic}) for topic, table in tables.items()]
         yield Family(name, "gauge", meaning, samples)

@@ -35,14 +35,14 @@ def table_status(broker: Broker, client: Client, topic: str) -> TableStatus | No
     Also returns None if this broker has no catalog.
     """
     state = broker.log.state
-    known = state.topics.get(topic)
+    topic_state = state.topics.get(topic)
     if (
-        known is None
+        topic_state is None
         or not broker.catalog
         or not broker.authorizer.shows(client, READ_TOPIC, topic)
     ):
         return None
-    status = TableStatus(known.configs.get(TABLE_ENABLE) == "true", broker.catalog)
+    status = TableStatus(topic_state.configs.get(TABLE_ENABLE) == "true", broker.catalog)
     table = newest_table(state, topic)
     if table is None:
         return status

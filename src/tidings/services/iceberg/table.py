@@ -78,17 +78,17 @@ async def read_newest(log: Log, blobs: BlobStore, topic: str, topic_id: bytes) -
         Unavailable: A store did not respond.
         Corrupt: The metadata file is missing.
     """
-    known = known_table(log, topic, topic_id)
+    latest = known_table(log, topic, topic_id)
     for _ in range(TRIES_MAX):
-        if known.document is None:
-            return Loaded(None, known.version, None)
-        base = await blobs.get(known.document.metadata)
+        if latest.document is None:
+            return Loaded(None, latest.version, None)
+        base = await blobs.get(latest.document.metadata)
         if base is not None:
-            return Loaded(known.document, known.version, base)
+            return Loaded(latest.document, latest.version, base)
         # This broker may be far behind.
         await log.barrier()
-        before, known = known, known_table(log, topic, topic_id)
-        if known == before:
+        before, latest = latest, known_table(log, topic, topic_id)
+        if latest == before:
             raise Corrupt(f"the metadata file of the table {topic} is missing: {before.document}")
     raise Unavailable(f"the table {topic} changed {TRIES_MAX} times while it was read: try again")
 
@@ -253,8 +253,8 @@ class Table:
         return await read_newest(self._log, self._blobs, self._topic, self.topic_id)
 
     def _check_topic(self) -> None:
-        known = self._log.state.topics.get(self._topic)
-        if known is None or known.topic_id != self.topic_id:
+        topic_state = self._log.state.topics.get(self._topic)
+        if topic_state is None or topic_state.topic_id != self.topic_id:
             raise UnknownTopicOrPartition(f"the topic {self._topic} was deleted")
 
     async def _commit(
@@ -304,11 +304,11 @@ async def _fill(addition: Addition, reading: Committed) -> tuple[bool, bool]:
     """Add records until the addition is full. Return whether it has rows and whether it is full."""
     has_rows = False
     while batches := await reading.next():
-        taken = len(batches)
+        added_count = len(batches)
         if any(batch.data for batch in batches):
-            taken = await addition.add(batches)
-            has_rows |= any(batch.data for batch in batches[:taken])
-        reading.take(batches[:taken])
-        if taken < len(batches):
+            added_count = await addition.add(batches)
+            has_rows |= any(batch.data for batch in batches[:added_count])
+        reading.take(batches[:added_count])
+        if added_count < len(batches):
             return has_rows, True
     return has_rows, False

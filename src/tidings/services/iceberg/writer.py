@@ -122,9 +122,9 @@ class Writer:
     async def _tidy(self, tables: list[str]) -> None:
         """Release the state, files and worker that are no longer needed."""
         for topic in [
-            each
-            for each in (*self._tables, *self._without_since_s, *self._rebuild_since_s)
-            if each not in tables
+            name
+            for name in (*self._tables, *self._without_since_s, *self._rebuild_since_s)
+            if name not in tables
         ]:
             self._forget(topic)
         if await self._cleaner.look(self._is_preferred):
@@ -142,14 +142,14 @@ class Writer:
         for topic in tables:
             if not (is_for_all or self._is_preferred(topic)):
                 continue
-            known = self._log.state.topics.get(topic)
-            kept_ms = retention_of(known) if known else None
-            if known is not None and kept_ms is not None:
+            topic_state = self._log.state.topics.get(topic)
+            kept_ms = retention_of(topic_state) if topic_state else None
+            if topic_state is not None and kept_ms is not None:
                 before_ms = self._clock.now_ms() - kept_ms
-                await self._attempt(topic, self._table(topic, known).drop(before_ms))
+                await self._attempt(topic, self._table(topic, topic_state).drop(before_ms))
 
     def _forget(self, topic: str) -> None:
-        for known in (
+        for by_topic in (
             self._tables,
             self._looked_at,
             self._paused_until_s,
@@ -157,24 +157,24 @@ class Writer:
             self._rebuild_since_s,
             self._unfinished,
         ):
-            known.pop(topic, None)
+            by_topic.pop(topic, None)
 
     async def _look(self, topic: str) -> None:
         """Write a table if it is due."""
-        known = self._log.state.topics.get(topic)
-        if known is None or self._paused_until_s.get(topic, 0) > _now_s():
+        topic_state = self._log.state.topics.get(topic)
+        if topic_state is None or self._paused_until_s.get(topic, 0) > _now_s():
             return
-        if known.configs.get(TABLE_REBUILD) == "true":
+        if topic_state.configs.get(TABLE_REBUILD) == "true":
             # No broker adds records meanwhile, or the rebuild would have to start over.
             since_s = self._rebuild_since_s.setdefault(topic, _now_s())
             if self._is_preferred(topic) or _now_s() - since_s > REBUILD_STAND_IN_S:
-                await self._attempt(topic, self._table(topic, known).rebuild())
+                await self._attempt(topic, self._table(topic, topic_state).rebuild())
             return
         self._rebuild_since_s.pop(topic, None)
-        document = known_table(self._log, topic, known.topic_id).document
-        if not self._is_due(topic, known, document):
+        document = known_table(self._log, topic, topic_state.topic_id).document
+        if not self._is_due(topic, topic_state, document):
             return
-        await self._attempt(topic, self._write(topic, known))
+        await self._attempt(topic, self._write(topic, topic_state))
 
     async def _attempt(self, topic: str, work: Awaitable[None]) -> None:
         """Run an operation on a table, and pause the table if it fails."""
@@ -193,7 +193,7 @@ class Writer:
             self._paused_until_s[topic] = _now_s() + PAUSE_S
             logger.exception("the table of %s will be written later", topic)
 
-    def _is_due(self, topic: str, known: Topic, document: TableDocument | None) -> bool:
+    def _is_due(self, topic: str, topic_state: Topic, document: TableDocument | None) -> bool:
         if document is not None and not behind(self._log.state, topic, document):
             return False
         is_preferred = self._is_preferred(topic)
@@ -204,28 +204,28 @@ class Writer:
         if topic in self._unfinished:
             return True
         waited_ms = abs(self._clock.now_ms() - document.committed_ms)
-        interval_ms = interval_of(known)
+        interval_ms = interval_of(topic_state)
         if is_preferred:
             return waited_ms >= interval_ms
         return waited_ms > max(STAND_IN_INTERVALS * interval_ms, 1000 * STAND_IN_S)
 
-    def _table(self, topic: str, known: Topic) -> Table:
+    def _table(self, topic: str, topic_state: Topic) -> Table:
         table = self._tables.get(topic)
-        if table is None or table.topic_id != known.topic_id:
+        if table is None or table.topic_id != topic_state.topic_id:
             self._forget(topic)
-            files = Files(self._log, self._blobs, self._clock, self._rng, known.topic_id)
+            files = Files(self._log, self._blobs, self._clock, self._rng, topic_state.topic_id)
             table = Table(self._log, self._blobs, self._clock, files, self._format, topic=topic)
             self._tables[topic] = table
         return table
 
-    async def _write(self, topic: str, known: Topic) -> None:
-        table = self._table(topic, known)
+    async def _write(self, topic: str, topic_state: Topic) -> None:
+        table = self._table(topic, topic_state)
         # One commit at a time, so that a large backlog does not hold up the others.
         if await table.append():
             self._unfinished[topic] = None
         else:
             self._unfinished.pop(topic, None)
-        document = known_table(self._log, topic, known.topic_id).document
+        document = known_table(self._log, topic, topic_state.topic_id).document
         files_now = document.files if document else 0
         # Old files may have been dropped.
         before = min(self._looked_at.get(topic, 0), files_now)
@@ -233,7 +233,7 @@ class Writer:
         if files_now - before >= MERGE_FILES:
             while await table.merge():
                 pass
-            document = known_table(self._log, topic, known.topic_id).document
+            document = known_table(self._log, topic, topic_state.topic_id).document
             self._looked_at[topic] = document.files if document else 0
 
 

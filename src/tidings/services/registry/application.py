@@ -59,26 +59,26 @@ def registry_application(
     """Return the ASGI application for the registry that `find` returns."""
 
     async def application(scope: Scope, receive: Receive, send: Send) -> None:
-        asked = HttpRequest(scope, receive)
-        response = await _answer(find, asked, rights_of(_client_of(asked)))
+        http_request = HttpRequest(scope, receive)
+        response = await _answer(find, http_request, rights_of(_client_of(http_request)))
         await response(scope, receive, send)
 
     return application
 
 
-def _client_of(asked: HttpRequest) -> Client:
+def _client_of(http_request: HttpRequest) -> Client:
     """Return the sender of a request as an ACL principal and host."""
-    host = asked.client.host if asked.client else ""
-    known = user_of(asked.scope)
+    host = http_request.client.host if http_request.client else ""
+    known = user_of(http_request.scope)
     return Client(host) if known is None else Client(host, user(known.name))
 
 
 async def _answer(
-    find: Callable[[], RequestHandler], asked: HttpRequest, rights: Rights
+    find: Callable[[], RequestHandler], http_request: HttpRequest, rights: Rights
 ) -> Response:
     try:
-        kind = _kind(asked)
-        request = await _read(asked, rights)
+        kind = _kind(http_request)
+        request = await _read(http_request, rights)
         reply = await find().ask(request, may_change=rights.changes)
     except Refused as error:
         return _error(error.status, error.code, str(error))
@@ -106,14 +106,14 @@ def _header(notes: Sequence[str]) -> str:
     return "".join(character if " " <= character <= "~" else "?" for character in text)
 
 
-def _kind(asked: HttpRequest) -> str:
+def _kind(http_request: HttpRequest) -> str:
     """Return the response content type that the Accept header prefers.
 
     Raises:
         Refused: The client accepts none of the supported types.
     """
     accepted: dict[str, float] = {}
-    for part in asked.headers.get("accept", "*/*").split(","):
+    for part in http_request.headers.get("accept", "*/*").split(","):
         name, *options = (piece.strip() for piece in part.split(";"))
         weight = next((option[2:] for option in options if option.startswith("q=")), "1")
         accepted[name.lower()] = float(weight) if re.fullmatch(r"[01](\.\d*)?", weight) else 1
@@ -121,23 +121,23 @@ def _kind(asked: HttpRequest) -> str:
         content_type: max(accepted.get(name, 0) for name in (content_type, "application/*", "*/*"))
         for content_type in CONTENT_TYPES
     }
-    best = max(acceptable, key=lambda each: acceptable[each])
+    best = max(acceptable, key=lambda media_type: acceptable[media_type])
     if not acceptable[best]:
         raise Refused(406, f"The Accept header must allow one of: {', '.join(CONTENT_TYPES)}")
     return best
 
 
-async def _read(asked: HttpRequest, rights: Rights) -> Request:
+async def _read(http_request: HttpRequest, rights: Rights) -> Request:
     if not rights.reads:
         raise Refused(40301, f"Reading schemas requires read access to the topic {TOPIC}")
     # Subjects may contain slashes, so the path is split before it is decoded.
-    path = asked.scope["raw_path"].partition(b"?")[0].decode("latin-1")
+    path = http_request.scope["raw_path"].partition(b"?")[0].decode("latin-1")
     return Request(
-        "GET" if asked.method == "HEAD" else asked.method,
+        "GET" if http_request.method == "HEAD" else http_request.method,
         [unquote(part) for part in path.split("/") if part],
-        parse_qs(asked.scope["query_string"].decode("latin-1"), keep_blank_values=True),
-        await asked.body(),
-        asked.headers.get(_KNOWS_MORE, "").lower() == "true",
+        parse_qs(http_request.scope["query_string"].decode("latin-1"), keep_blank_values=True),
+        await http_request.body(),
+        http_request.headers.get(_KNOWS_MORE, "").lower() == "true",
     )
 
 

@@ -94,15 +94,20 @@ def compare(
 
 
 def _add(
-    found: Findings, reader: ParsedSchema, writer: ParsedSchema, told: str, *, is_lenient: bool
+    findings: Findings,
+    reader: ParsedSchema,
+    writer: ParsedSchema,
+    description: str,
+    *,
+    is_lenient: bool,
 ) -> None:
     """Add the reasons why the reader schema cannot read the writer schema's data."""
     problems = reader.misreads(writer, is_lenient=is_lenient)
-    found.problems.extend(f"{told}: {problem}" for problem in problems)
-    if not problems and len(found.notes) < PROBLEMS_MAX:
-        found.notes.extend(
-            f"every value is compatible, but Confluent Schema Registry would report: {told}: "
-            f"{objection}"
+    findings.problems.extend(f"{description}: {problem}" for problem in problems)
+    if not problems and len(findings.notes) < PROBLEMS_MAX:
+        findings.notes.extend(
+            "every value is compatible, but Confluent Schema Registry would report: "
+            f"{description}: {objection}"
             for objection in reader.objections(writer, is_lenient=is_lenient)
         )
 
@@ -112,8 +117,8 @@ def _parsed(
 ) -> Iterator[tuple[SchemaVersion, ParsedSchema | InvalidSchema]]:
     """Yield versions with their parsed schemas, keeping only a few in memory at a time."""
     for start in range(0, len(versions), AT_ONCE):
-        some = versions[start : start + AT_ONCE]
-        yield from zip(some, registry.parser.parse_all(some), strict=True)
+        chunk = versions[start : start + AT_ONCE]
+        yield from zip(chunk, registry.parser.parse_all(chunk), strict=True)
 
 
 def _to_check(registry: Registry, new: SchemaVersion) -> Sequence[SchemaVersion]:
@@ -121,6 +126,6 @@ def _to_check(registry: Registry, new: SchemaVersion) -> Sequence[SchemaVersion]
     live = registry.catalog.live(new.subject)[::-1]
     group = registry.setting(CONFIG, new.subject).get("compatibilityGroup")
     if group:
-        wanted = new.properties.get(str(group))
-        live = [schema for schema in live if schema.properties.get(str(group)) == wanted]
+        group_value = new.properties.get(str(group))
+        live = [schema for schema in live if schema.properties.get(str(group)) == group_value]
     return live if registry.level(new.subject).is_transitive else live[:1]

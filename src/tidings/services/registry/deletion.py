@@ -83,11 +83,11 @@ def _without(
 def _check_unused(registry: Registry, versions: Sequence[SchemaVersion], *, for_good: bool) -> None:
     """Reject deleting referenced versions. `for_good` also counts soft-deleted referrers."""
     leaving = {(schema.subject, schema.version) for schema in versions}
-    for each in versions:
-        for user in registry.catalog.referring(each.subject, each.version):
+    for version in versions:
+        for user in registry.catalog.referring(version.subject, version.version):
             if (user.subject, user.version) not in leaving and (for_good or not user.deleted):
                 raise Refused(
                     42206,
-                    f"Version {each.version} of subject '{each.subject}' is referenced by version "
-                    f"{user.version} of subject '{user.subject}'",
+                    f"Version {version.version} of subject '{version.subject}' is referenced by "
+                    f"version {user.version} of subject '{user.subject}'",
                 )

@@ -39,14 +39,14 @@ class _Config(msgspec.Struct, rename="camel", forbid_unknown_fields=True, omit_d
 def config(registry: Registry, request: Request, subject: str | None = None) -> Reply:
     """Return the settings of a subject, or the global ones."""
     subject = subject or GLOBAL
-    known = registry.catalog.settings[CONFIG]
+    configs = registry.catalog.settings[CONFIG]
     if request.flag("defaultToGlobal"):
         return Reply(_told(registry.setting(CONFIG, subject)))
-    if subject not in known and subject not in _SHARED:
+    if subject not in configs and subject not in _SHARED:
         raise Refused(
             40408, f"Subject '{subject}' does not have subject-level compatibility configured"
         )
-    return Reply(_told(known.get(subject, {})))
+    return Reply(_told(configs.get(subject, {})))
 
 
 def set_config(registry: Registry, request: Request, subject: str | None = None) -> Reply:
@@ -101,25 +101,25 @@ def _named(subject: str | None) -> dict[str, Json]:
 def mode(registry: Registry, request: Request, subject: str | None = None) -> Reply:
     """Return the mode of a subject, or the global one."""
     subject = subject or GLOBAL
-    known = registry.catalog.settings[MODE]
+    modes = registry.catalog.settings[MODE]
     if request.flag("defaultToGlobal"):
         return Reply({"mode": registry.setting(MODE, subject).get("mode", READWRITE)})
-    if subject not in known and subject not in _SHARED:
+    if subject not in modes and subject not in _SHARED:
         raise Refused(40409, f"Subject '{subject}' does not have subject-level mode configured")
-    return Reply({"mode": known.get(subject, {}).get("mode", READWRITE)})
+    return Reply({"mode": modes.get(subject, {}).get("mode", READWRITE)})
 
 
 def set_mode(registry: Registry, request: Request, subject: str | None = None) -> Reply:
     """Set the mode, which controls whether schemas can be registered and who assigns ids."""
     subject = subject or GLOBAL
-    wanted = str(request.read(dict).get("mode")).upper()
-    if wanted not in MODES:
+    new_mode = str(request.read(dict).get("mode")).upper()
+    if new_mode not in MODES:
         raise Refused(42204, f"Invalid mode. Valid values are {', '.join(MODES)}")
     changes: dict[Key, Json] = {}
-    if wanted == IMPORT and registry.mode(subject) != IMPORT and not request.flag("force"):
+    if new_mode == IMPORT and registry.mode(subject) != IMPORT and not request.flag("force"):
         changes = _clearing(registry, subject)
-    changes[Key(MODE, subject)] = _named(subject) | {"mode": wanted}
-    return Reply({"mode": wanted}, registry.catalog.records(changes))
+    changes[Key(MODE, subject)] = _named(subject) | {"mode": new_mode}
+    return Reply({"mode": new_mode}, registry.catalog.records(changes))
 
 
 def _clearing(registry: Registry, subject: str | None) -> dict[Key, Json]:

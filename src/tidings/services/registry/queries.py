@@ -114,10 +114,10 @@ def _with_id(registry: Registry, request: Request, text: str) -> list[SchemaVers
             owner = registry.catalog.owner(context, int(text))
             return sorted(
                 matching,
-                key=lambda each: (
-                    each.subject != subject,
-                    owner is not None and not same(each, owner),
-                    each.deleted,
+                key=lambda schema: (
+                    schema.subject != subject,
+                    owner is not None and not same(schema, owner),
+                    schema.deleted,
                 ),
             )
     raise Refused(40403, f"Schema {text} not found")
@@ -202,8 +202,8 @@ def referenced_by(registry: Registry, request: Request, subject: str, version: s
 def with_metadata(registry: Registry, request: Request, subject: str) -> Reply:
     """Return the latest version whose metadata has the requested properties."""
     keys, values = request.query.get("key", ()), request.query.get("value", ())
-    wanted = dict(zip(keys, values, strict=False)).items()
+    required = dict(zip(keys, values, strict=False)).items()
     for schema in reversed(registry.versions(subject, deleted=request.flag("deleted"))):
-        if all(schema.properties.get(key) == value for key, value in wanted):
+        if all(schema.properties.get(key) == value for key, value in required):
             return Reply(told(_rendered(registry, request, schema), request))
     raise Refused(40402, f"No version of subject '{subject}' has this metadata.")

@@ -25,9 +25,9 @@ def register(registry: Registry, request: Request, subject: str) -> Reply:
     new = schema_of(registry, subject, body)
     parsed = parse(registry, new)
     # Serializers register even existing schemas by default, so every mode accepts a known one.
-    known = _known(registry, new, parsed)
-    if known is not None and _is_asked_for(registry, known, body):
-        return Reply(_registered(request, known))
+    existing = _known(registry, new, parsed)
+    if existing is not None and _is_asked_for(registry, existing, body):
+        return Reply(_registered(request, existing))
     mode = registry.mode(subject)
     registry.check_writable(subject)
     if (body.id or 0) > 0:
@@ -66,12 +66,12 @@ def register(registry: Registry, request: Request, subject: str) -> Reply:
     return dataclasses.replace(_stored(registry, request, new), notes=findings.notes)
 
 
-def _is_asked_for(registry: Registry, known: SchemaVersion, body: Body) -> bool:
+def _is_asked_for(registry: Registry, existing: SchemaVersion, body: Body) -> bool:
     """Return whether an existing version matches the requested id and version, if specified."""
     id_, version = body.id or 0, body.version or 0
-    if version == LATEST and known != registry.catalog.live(known.subject)[-1]:
+    if version == LATEST and existing != registry.catalog.live(existing.subject)[-1]:
         return False
-    return (id_ <= 0 or id_ == known.id) and (version <= 0 or version == known.version)
+    return (id_ <= 0 or id_ == existing.id) and (version <= 0 or version == existing.version)
 
 
 def _id_of(registry: Registry, new: SchemaVersion, parsed: ParsedSchema) -> int:
@@ -98,9 +98,9 @@ def _import(registry: Registry, request: Request, new: SchemaVersion, body: Body
         id=body.id or 0,
         version=max(body.version or 0, 0) or _next_version(registry, new.subject),
     )
-    there = registry.catalog.version(new.subject, new.version)
-    if there is not None and not there.deleted:
-        if there.id == new.id and same(there, new):
+    existing = registry.catalog.version(new.subject, new.version)
+    if existing is not None and not existing.deleted:
+        if existing.id == new.id and same(existing, new):
             return Reply(_registered(request, new))
         raise Refused(
             42205, f"Version {new.version} of '{new.subject}' already has a different schema"
@@ -108,7 +108,7 @@ def _import(registry: Registry, request: Request, new: SchemaVersion, body: Body
     owners = [
         other
         for other in registry.catalog.with_id(context_of(new.subject), new.id)
-        if other != there
+        if other != existing
     ]
     identities = registry.parser.identities([new, *owners])
     if len(set(identities)) > 1:
@@ -141,12 +141,14 @@ def look_up(registry: Registry, request: Request, subject: str) -> Reply:
             if name == subject:
                 raise
             continue
-        found = _known(registry, schema, parsed, deleted=is_deleted)
-        if found is not None:
+        registered = _known(registry, schema, parsed, deleted=is_deleted)
+        if registered is not None:
             form = request.text("format")
             if form:
-                found = replace(found, schema=registry.parser.parse(found).rendered(form))
-            return Reply(told(found, request))
+                registered = replace(
+                    registered, schema=registry.parser.parse(registered).rendered(form)
+                )
+            return Reply(told(registered, request))
     registry.versions(subject, deleted=is_deleted)
     raise Refused(40403, "Schema not found")
 
@@ -167,10 +169,13 @@ def _known(
         and schema.metadata in (None, version.metadata)
         and schema.rule_set in (None, version.rule_set)
     ]
-    versions.sort(key=lambda each: each.deleted)
-    for each in versions:
-        if each.references == schema.references and each.schema in (schema.schema, parsed.text):
-            return each
+    versions.sort(key=lambda candidate: candidate.deleted)
+    for version in versions:
+        if version.references == schema.references and version.schema in (
+            schema.schema,
+            parsed.text,
+        ):
+            return version
     identities = registry.parser.identities(versions)
     return next(
         (

@@ -109,12 +109,12 @@ class UrlRegistry:
         path = "/".join(quote(part, safe="") for part in request.path)
         url = f"{self._url}/{path}?{urlencode(request.query, doseq=True)}"
         kind = {"Content-Type": "application/vnd.schemaregistry.v1+json"}
-        asked = HttpRequest(url, request.body or None, kind, method=request.method)  # noqa: S310 -- the option allows only HTTP
+        http_request = HttpRequest(url, request.body or None, kind, method=request.method)  # noqa: S310 -- the option allows only HTTP
         if self._token is not None:
-            asked.add_unredirected_header("Authorization", f"Bearer {self._token}")
+            http_request.add_unredirected_header("Authorization", f"Bearer {self._token}")
         try:
-            with self._opener.open(asked, timeout=TIMEOUT_S) as answer:
-                body = answer.read(RESPONSE_BYTES_MAX + 1)
+            with self._opener.open(http_request, timeout=TIMEOUT_S) as response:
+                body = response.read(RESPONSE_BYTES_MAX + 1)
                 if len(body) > RESPONSE_BYTES_MAX:
                     raise Unavailable(f"the response of {self._url} is too large")
                 return Reply(body.decode(errors="replace"))

@@ -92,4 +92,4 @@ def _patterns() -> list[tuple[list[str], dict[str, Handler]]]:
         for path, routes in ROUTES.items()
     ]
     # Literal segments take precedence over parameters.
-    return sorted(patterns, key=lambda each: sum(name.startswith("{") for name in each[0]))
+    return sorted(patterns, key=lambda pattern: sum(name.startswith("{") for name in pattern[0]))

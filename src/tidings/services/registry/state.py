@@ -99,11 +99,11 @@ class Registry:
 
         Subject-level settings take precedence, then context-level settings, then global ones.
         """
-        known = self.catalog.settings[kind]
+        settings = self.catalog.settings[kind]
         context = context_of(subject)
         shared = GLOBAL if context == DEFAULT_CONTEXT else f":{context}:"
-        defaults: dict[str, Json] = known.get(shared) or known.get(ALL_CONTEXTS) or {}
-        own = {} if subject == shared else known.get(subject, {})
+        defaults: dict[str, Json] = settings.get(shared) or settings.get(ALL_CONTEXTS) or {}
+        own = {} if subject == shared else settings.get(subject, {})
         return defaults | {name: value for name, value in own.items() if value is not None}
 
     def level(self, subject: str) -> Level:

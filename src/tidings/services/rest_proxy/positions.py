@@ -158,8 +158,8 @@ class _Handlers:
         places = _places((await body_of(request, Partitions)).partitions) if has_body else None
         async with instance.lock:
             # Some HTTP libraries cannot send a body with GET.
-            wanted = sorted(instance.reader.positions) if places is None else places
-            commits = await instance.reader.committed(wanted)
+            requested = sorted(instance.reader.positions) if places is None else places
+            commits = await instance.reader.committed(requested)
         offsets = [
             {"topic": topic, "partition": number, "offset": offset, "metadata": metadata}
             for (topic, number), (offset, metadata) in commits.items()

@@ -92,9 +92,9 @@ class _Handlers:
             while True:
                 poll = Poll()
                 wait_ms = round(1000 * min(max(deadline_s - loop.time(), 0), FETCH_WAIT_S))
-                wanted = {partition: offset}
+                positions = {partition: offset}
                 for fetched in await fetch(
-                    cluster, topic, leaders, wanted, committed=True, max_wait_ms=wait_ms
+                    cluster, topic, leaders, positions, committed=True, max_wait_ms=wait_ms
                 ):
                     await poll.add(topic, fetched, offset, bytes_max)
                 has_moved = poll.positions.get((topic, partition), offset) > offset

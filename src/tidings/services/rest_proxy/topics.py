@@ -79,10 +79,10 @@ def routes(access: ConnectionPool) -> list[Route]:
     ]
 
 
-def _existing(found: dict[str, TopicSummary], name: str) -> TopicSummary:
-    if name not in found:
+def _existing(by_name: dict[str, TopicSummary], name: str) -> TopicSummary:
+    if name not in by_name:
         raise Failure(TOPIC_NOT_FOUND, "Topic not found.")
-    return found[name]
+    return by_name[name]
 
 
 def _partitions(topic: TopicSummary) -> list[dict[str, Json]]:

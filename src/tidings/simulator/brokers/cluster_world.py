@@ -179,8 +179,8 @@ class ClusterWorld(World[SimBroker]):
             self.auditor.watch(broker.node_id, log)
             log.journal.jump_observers.append(lambda: self.storage.disown(life))
 
-        taken = cast("Any", self.network.listen(broker.node_id, CLIENT_PORT))
-        listening = [Listening(settings.every_listener[0], taken)]
+        client_socket = cast("Any", self.network.listen(broker.node_id, CLIENT_PORT))
+        listening = [Listening(settings.every_listener[0], client_socket)]
         async with serving(
             storage, settings, listening, surround=surround, runtime=runtime
         ) as server:

@@ -102,7 +102,7 @@ class SingleBrokerWorld(World[SingleBroker]):
         """Execute a request, which is cancelled if the broker is killed.
 
         Raises:
-            NoAnswer: The outcome is unknown.
+            NoResponse: The outcome is unknown.
         """
         if self.node.tasks is None:
             raise NoResponse

@@ -199,7 +199,7 @@ def _committed(
     batches: Sequence[RecordBatch], aborted: Sequence[AbortedTransaction]
 ) -> Iterator[KeyedRecord]:
     """Yield the records that a consumer returns, filtered as in Kafka's Java client."""
-    coming = sorted(aborted, key=lambda each: each.first_offset)
+    coming = sorted(aborted, key=lambda transaction: transaction.first_offset)
     hidden: dict[int, None] = {}
     for batch in batches:
         while coming and coming[0].first_offset <= batch.last_offset:

@@ -77,20 +77,20 @@ class ConsumerMember(GroupMember):
         is_slow = not joins(self._generation) and self._delays.random() < SLOW_SHARE
         return self._sends_owned and not is_slow
 
-    def _assigned(self, answer: Entity) -> list[int] | None:
+    def _assigned(self, response: Entity) -> list[int] | None:
         """Return the member's new assignment, or None if it is unchanged."""
-        if answer.assignment is None:
+        if response.assignment is None:
             return None
         assigned: list[int] = []
-        for topic in answer.assignment.topic_partitions:
+        for topic in response.assignment.topic_partitions:
             self._topic_id = topic.topic_id
             assigned += topic.partitions
         return assigned
 
-    async def _take(self, answer: Entity) -> None:
+    async def _take(self, response: Entity) -> None:
         """Stop reading revoked partitions, and begin to read new ones."""
-        self._generation = answer.member_epoch
-        assigned = self._assigned(answer)
+        self._generation = response.member_epoch
+        assigned = self._assigned(response)
         if assigned is None:
             return
         self._judge.owns(self._member_id, self._generation, assigned)

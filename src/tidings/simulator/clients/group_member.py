@@ -194,11 +194,13 @@ class GroupMember:
     async def _read(self) -> None:
         if not self._positions:
             return
-        wanted = {str(partition): offset for partition, offset in self._positions.items()}
+        positions = {str(partition): offset for partition, offset in self._positions.items()}
         async with asyncio.TaskGroup() as tasks:
             beats = tasks.create_task(self._beat_meanwhile())
             try:
-                fetched = await fetch(self._fetches, self._rng.choice(self._world.node_ids), wanted)
+                fetched = await fetch(
+                    self._fetches, self._rng.choice(self._world.node_ids), positions
+                )
             except NoResponse:
                 fetched = {}
             finally:
@@ -207,7 +209,7 @@ class GroupMember:
             raise beats.result()
         for key, pairs in fetched.items():
             # A heartbeat may have revoked the partition meanwhile, and even reassigned it.
-            if self._positions.get(int(key)) == wanted[key]:
+            if self._positions.get(int(key)) == positions[key]:
                 self._positions[int(key)] = pairs[-1][0] + 1
 
     async def _beat_meanwhile(self) -> GroupRequestError | NoResponse:
@@ -284,7 +286,7 @@ async def _committed_offsets(
     """Fetch committed offsets from a broker, which need not be the coordinator.
 
     Raises:
-        NoAnswer, GroupRequestError: The broker did not respond, or returned an error.
+        NoResponse, GroupRequestError: The broker did not respond, or returned an error.
     """
     floor = dict(judge.known)
     response = await calls.ask(

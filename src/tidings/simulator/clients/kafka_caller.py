@@ -31,7 +31,7 @@ class KafkaCaller:
         """Send a request and return the response. `module` is kio's name for the API.
 
         Raises:
-            NoAnswer: The broker was unreachable, or the request timed out.
+            NoResponse: The broker was unreachable, or the request timed out.
         """
         was_sent = False
         try:

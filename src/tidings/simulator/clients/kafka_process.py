@@ -212,7 +212,7 @@ async def fetch(
     """Return the next records of each key as [offset, message].
 
     Raises:
-        NoAnswer: There was no response, or a retriable error.
+        NoResponse: There was no response, or a retriable error.
     """
     partitions = [
         {

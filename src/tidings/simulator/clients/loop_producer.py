@@ -74,11 +74,15 @@ class LoopProducer:
 
     async def end(self, log: Log, clock: Clock, *, is_commit: bool) -> None:
         """End the transaction, and adopt the epoch for the next one."""
-        known = log.state.transactions.by_id.get(self._name)
-        if known is not None and known.status is Status.OPEN and known.identity == self._held:
+        producer = log.state.transactions.by_id.get(self._name)
+        if (
+            producer is not None
+            and producer.status is Status.OPEN
+            and producer.identity == self._held
+        ):
             data = Inline(marker(*self._held, is_commit=is_commit, now_ms=clock.now_ms()))
             self._last_end = EndTransaction(
-                self._name, *self._held, is_commit, data, self._is_new, known.number
+                self._name, *self._held, is_commit, data, self._is_new, producer.number
             )
         for attempt in range(TRIES):
             try:

@@ -226,10 +226,10 @@ async def configure_queue(world: ClusterWorld) -> None:
         "share.record.lock.duration.ms": str(world.plan.session_ms),
         "share.delivery.count.limit": str(DELIVERIES_MAX),
     }
-    wanted = [
+    changes = [
         {"name": name, "config_operation": 0, "value": value} for name, value in configs.items()
     ]
-    resource = {"resource_type": _GROUP_RESOURCE, "resource_name": GROUP, "configs": wanted}
+    resource = {"resource_type": _GROUP_RESOURCE, "resource_name": GROUP, "configs": changes}
     calls = KafkaCaller(world.plan.client_timeout_s)
     while True:
         try:

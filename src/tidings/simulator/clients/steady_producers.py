@@ -287,9 +287,9 @@ class SteadyProducer:
         raise _Replaced
 
 
-async def _hold_error(answer: Coroutine[Any, Any, T]) -> tuple[T | None, TidingsError | None]:
+async def _hold_error(call: Coroutine[Any, Any, T]) -> tuple[T | None, TidingsError | None]:
     try:
-        return await answer, None
+        return await call, None
     except TidingsError as error:
         return None, error
 

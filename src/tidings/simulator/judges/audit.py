@@ -118,6 +118,6 @@ def digest(state: State) -> bytes:
     groups = (list(state.groups.items()), state.deleted_group_version)
     shared = list(state.shared.by_name.items())
     transactions = list(state.transactions.by_id.items())
-    known = (list(state.topics.items()), groups, origins, shared, transactions)
+    contents = (list(state.topics.items()), groups, origins, shared, transactions)
     unneeded = (state.collection, state.blob_numbers)
-    return msgspec.msgpack.encode((slots, known, partitions, pages, unneeded))
+    return msgspec.msgpack.encode((slots, contents, partitions, pages, unneeded))

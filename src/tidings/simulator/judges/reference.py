@@ -126,7 +126,7 @@ class Reference:
     ) -> None:
         """Fold `entries`; then check pages, blobs, the checkpoint, reads and nodes."""
         checkpoint = checkpoint_slot(self._storage.cell(CHECKPOINT_CELL))
-        wanted = {checkpoint, *(node.next_slot for node in held)}
+        slots = {checkpoint, *(node.next_slot for node in held)}
         for number, data in enumerate(entries):
             page = self.state.open_page
             entry = decode_entry(data)
@@ -141,7 +141,7 @@ class Reference:
                     self._check_operation(operation, result, page)
             if self.state.is_at_page_boundary:
                 self._keep_page(self.state.unwritten[page], entries)
-            if self.state.next_slot in wanted:
+            if self.state.next_slot in slots:
                 self._digests[self.state.next_slot] = digest(self.state)
         self._check_pages()
         self._check_blobs()
@@ -374,7 +374,7 @@ class Reference:
             case DoomBlobs(), Done(True):
                 self._trace.count("reservation doomed")
             case ForgetBlobs(ranges), Done(True):
-                for stored in (one for span in ranges for one in _names(span)):
+                for stored in (blob_name for span in ranges for blob_name in _names(span)):
                     if self._storage.was_stored(stored):
                         self._trace.count("orphan deleted")
             case ForgetCheckpoints(), Done(True):

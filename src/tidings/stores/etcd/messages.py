@@ -83,9 +83,9 @@ def transaction(
     conditions: Iterable[bytes], success: Iterable[bytes], failure: Iterable[bytes] = ()
 ) -> bytes:
     """A request: execute `success` if all conditions hold, and `failure` otherwise."""
-    parts = [_bytes(1, each) for each in conditions]
-    parts += [_bytes(2, each) for each in success]
-    parts += [_bytes(3, each) for each in failure]
+    parts = [_bytes(1, condition) for condition in conditions]
+    parts += [_bytes(2, operation) for operation in success]
+    parts += [_bytes(3, operation) for operation in failure]
     return b"".join(parts)
 
 
@@ -111,8 +111,10 @@ def delete_range_request(key: bytes, end: bytes) -> bytes:
 
 def watch_request(key: bytes, end: bytes, start_revision: int) -> bytes:
     """A request: watch for all puts since `start_revision`."""
-    wanted = _bytes(1, key) + _bytes(2, end) + _number(3, start_revision) + _number(5, _NO_DELETES)
-    return _bytes(1, wanted)
+    create_request = (
+        _bytes(1, key) + _bytes(2, end) + _number(3, start_revision) + _number(5, _NO_DELETES)
+    )
+    return _bytes(1, create_request)
 
 
 def authenticate_request(name: str, password: str) -> bytes:
@@ -213,7 +215,7 @@ class RangeResponse:
     def decode(cls, data: bytes) -> "RangeResponse":
         """Decode a RangeResponse message."""
         fields = Fields(data)
-        pairs = [KeyValue.decode(each) for each in fields.all(2)]
+        pairs = [KeyValue.decode(item) for item in fields.all(2)]
         return cls(pairs, fields.number(4), Fields(fields.one(1)).number(3))
 
     @property
@@ -233,8 +235,10 @@ class TxnResponse:
     def decode(cls, data: bytes) -> "TxnResponse":
         """Decode a TxnResponse message."""
         fields = Fields(data)
-        responses = [Fields(each) for each in fields.all(3)]
-        ranges = [RangeResponse.decode(each.one(1)) for each in responses if each.all(1)]
+        responses = [Fields(item) for item in fields.all(3)]
+        ranges = [
+            RangeResponse.decode(response.one(1)) for response in responses if response.all(1)
+        ]
         return cls(bool(fields.number(2)), ranges)
 
 
@@ -251,7 +255,7 @@ class WatchResponse:
     def decode(cls, data: bytes) -> "WatchResponse":
         """Decode a WatchResponse message."""
         fields = Fields(data)
-        events = [Fields(each) for each in fields.all(11)]
+        events = [Fields(event) for event in fields.all(11)]
         return cls(
             is_over=bool(fields.number(4)),
             reason=fields.one(6).decode(errors="replace"),

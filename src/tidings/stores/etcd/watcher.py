@@ -43,14 +43,14 @@ class Follower:
     """Follows one journal."""
 
     def __init__(
-        self, client: EtcdClient, slots: str, heard: OnEntry, *, check_s: float = CHECK_S
+        self, client: EtcdClient, slots: str, on_entry: OnEntry, *, check_s: float = CHECK_S
     ) -> None:
         """Follow the keys with the prefix `slots`. Nothing happens until `run` is called."""
         self._check_s = check_s
         self._client = client
         self._slots = slots.encode()
         self._end = self._slots + b":"
-        self._heard = heard
+        self._heard = on_entry
         # The last revision that the watch fully reported; 0 means start at the newest slot.
         self._revision = 0
         # The last reported slot.

@@ -192,9 +192,9 @@ class Packs:
     def _remember(self, path: Path, contents: _Contents) -> None:
         self._contents[path] = contents
         growing = {pack.path for pack in self._growing.values()}
-        for known in list(self._contents)[:-KNOWN_PACKS_MAX]:
-            if known not in growing:
-                del self._contents[known]
+        for oldest in list(self._contents)[:-KNOWN_PACKS_MAX]:
+            if oldest not in growing:
+                del self._contents[oldest]
 
     # Writing ------------------------------------------------------------------------------------
 

@@ -129,10 +129,10 @@ async def _is_pooled(first: Connection, servers: Servers) -> bool:
         process = await _process_of(first)
         for _ in range(POOLER_PROBES):
             await second.execute("BEGIN")
-            taken = await second.fetchval(_PROCESS)
+            second_process = await second.fetchval(_PROCESS)
             # Commit before querying on `first`, because the pool may have no other process.
             await second.execute("COMMIT")
-            if taken == process or await _process_of(first) != process:
+            if second_process == process or await _process_of(first) != process:
                 return True
         return False
     finally:

@@ -153,7 +153,7 @@ class Connections:
         try:
             async with asyncio.timeout(self._timeout_s), self._permits:
                 session = self._take() or await self.connect()
-                answer = await call(session)
+                result = await call(session)
         except FAILURES as error:
             self._sort_out(error, session)
             raise _failure(error, Unavailable) from error
@@ -163,7 +163,7 @@ class Connections:
                 session.connection.terminate()
             raise
         self._idle.append(session)
-        return answer
+        return result
 
     async def write(self, call: Call[T]) -> T:
         """Run a write, exactly once.
@@ -172,7 +172,7 @@ class Connections:
             Unavailable: The server refused it, or it was never sent.
             Indeterminate: Its outcome is unknown.
         """
-        answer: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        outcome: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         is_sent = False
         try:
             async with asyncio.timeout(self._timeout_s):
@@ -180,8 +180,8 @@ class Connections:
                 is_sent = True
                 session.sent_at = asyncio.get_running_loop().time()
                 self._writing.append(session)
-                self._tasks.create_task(self._carry_out(session, call, answer))
-                return await answer
+                self._tasks.create_task(self._carry_out(session, call, outcome))
+                return await outcome
         except TimeoutError as error:
             self._close_idle()
             if is_sent:
@@ -222,23 +222,23 @@ class Connections:
             self._write_permits.release()
             raise
 
-    async def _carry_out(self, session: Session, call: Call[T], answer: asyncio.Future[T]) -> None:
+    async def _carry_out(self, session: Session, call: Call[T], outcome: asyncio.Future[T]) -> None:
         """Run a call to completion, even if its caller was cancelled."""
         try:
             result = await call(session)
         except FAILURES as error:
             self._sort_out(error, session)
-            if not answer.done():
-                answer.set_exception(error)
+            if not outcome.done():
+                outcome.set_exception(error)
         except BaseException as error:
             session.connection.terminate()
-            if answer.done() or not isinstance(error, Exception):
+            if outcome.done() or not isinstance(error, Exception):
                 raise
-            answer.set_exception(error)
+            outcome.set_exception(error)
         else:
             self._keep(session)
-            if not answer.done():
-                answer.set_result(result)
+            if not outcome.done():
+                outcome.set_result(result)
         finally:
             self._writing.remove(session)
             self._permits.release()
@@ -247,14 +247,18 @@ class Connections:
     async def _give_up_the_dead(self) -> None:
         """Close the connections of pending writes whose process is not on the current primary."""
         waiting = list(self._writing)
-        numbers = [each.process.number for each in waiting if each.process]
+        numbers = [other.process.number for other in waiting if other.process]
         rows = await self.read(lambda session: session.fetch(_STILL_THERE, numbers))
         alive = {Process(row["pid"], row["started"]) for row in rows}
         too_old = asyncio.get_running_loop().time() - POOLED_WRITE_S
-        for each in waiting:
-            is_dead = each.sent_at < too_old if each.process is None else each.process not in alive
+        for session in waiting:
+            is_dead = (
+                session.sent_at < too_old
+                if session.process is None
+                else session.process not in alive
+            )
             if is_dead:
-                each.connection.terminate()
+                session.connection.terminate()
 
     def _take(self) -> Session | None:
         while self._idle:

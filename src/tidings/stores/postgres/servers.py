@@ -137,44 +137,46 @@ class Servers:
 
     async def _choose(self) -> Opened:
         """Try all servers at once; return a connection to the one with the newest timeline."""
-        answers: asyncio.Queue[Opened | Unavailable | InvalidRequest] = asyncio.Queue()
-        found: list[Opened] = []
+        results: asyncio.Queue[Opened | Unavailable | InvalidRequest] = asyncio.Queue()
+        opened: list[Opened] = []
         errors: list[Unavailable | InvalidRequest] = []
         chosen: Opened | None = None
 
         async def ask(place: int) -> None:
             try:
-                answers.put_nowait(await self._open(place))
+                results.put_nowait(await self._open(place))
             except (Unavailable, InvalidRequest) as error:
-                answers.put_nowait(error)
+                results.put_nowait(error)
 
         try:
             async with asyncio.TaskGroup() as tasks:
-                asked = [tasks.create_task(ask(place)) for place in range(len(self.address.urls))]
+                attempts = [
+                    tasks.create_task(ask(place)) for place in range(len(self.address.urls))
+                ]
                 try:
-                    async with asyncio.timeout(None) as patience:
-                        for _ in asked:
-                            answer = await answers.get()
-                            if not isinstance(answer, Opened):
-                                errors.append(answer)
+                    async with asyncio.timeout(None) as deadline:
+                        for _ in attempts:
+                            result = await results.get()
+                            if not isinstance(result, Opened):
+                                errors.append(result)
                                 continue
-                            found.append(answer)
-                            if len(found) == 1:
-                                patience.reschedule(asyncio.get_running_loop().time() + RIVAL_S)
+                            opened.append(result)
+                            if len(opened) == 1:
+                                deadline.reschedule(asyncio.get_running_loop().time() + RIVAL_S)
                 except TimeoutError:
                     pass
-                for task in asked:
+                for task in attempts:
                     task.cancel()
-            if found:
-                chosen = max(found, key=self._rank)
+            if opened:
+                chosen = max(opened, key=self._rank)
         finally:
-            while not answers.empty():
-                answer = answers.get_nowait()
-                if isinstance(answer, Opened):
-                    found.append(answer)
-            for each in found:
-                if each is not chosen:
-                    each.connection.terminate()
+            while not results.empty():
+                result = results.get_nowait()
+                if isinstance(result, Opened):
+                    opened.append(result)
+            for server in opened:
+                if server is not chosen:
+                    server.connection.terminate()
         if chosen is None:
             raise _worst(errors)
         return chosen
@@ -216,12 +218,12 @@ class Servers:
 
     async def _look_at(self, connection: Connection, place: int) -> Opened:
         host = self.address.hosts[place]
-        (about,) = await in_transaction(connection, _ABOUT)
-        if about["is_read_only"]:
+        (status,) = await in_transaction(connection, _ABOUT)
+        if status["is_read_only"]:
             raise Unavailable(
                 f"PostgreSQL at {host} does not accept writes: it is a replica, or read-only"
             )
-        if danger := find_danger(about, trusts_storage=self.address.trusts_storage):
+        if danger := find_danger(status, trusts_storage=self.address.trusts_storage):
             raise Unsafe(danger)
         system, timeline = await self._history(connection)
         if system == self._seen[0] and timeline < self._seen[1]:
@@ -231,8 +233,8 @@ class Servers:
                 " that server"
             )
         process = None
-        if about["process"] == connection.get_server_pid():
-            process = Process(about["process"], about["started"] or "")
+        if status["process"] == connection.get_server_pid():
+            process = Process(status["process"], status["started"] or "")
         return Opened(connection, place, process, system, timeline)
 
     async def _history(self, connection: Connection) -> tuple[int, int]:

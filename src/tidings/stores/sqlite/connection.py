@@ -155,7 +155,7 @@ def connect_writer(path: Path, vfs: str | None = None) -> apsw.Connection:
         Unavailable: It cannot be opened.
     """
     refuse_damaging(apsw.SQLITE_VERSION_NUMBER)
-    found = wal.look(path)
+    wal_state = wal.look(path)
     with translated(), contextlib.ExitStack() as stack:
         # A full copy-on-write file system rejects even this rewrite, but can still be read.
         with contextlib.suppress(apsw.FullError):
@@ -171,9 +171,9 @@ def connect_writer(path: Path, vfs: str | None = None) -> apsw.Connection:
         connection.execute("PRAGMA fullfsync = ON")
         connection.execute("PRAGMA checkpoint_fullfsync = ON")
         is_new = _is_new(connection)
-        if found is not None:
+        if wal_state is not None:
             # This comes before any write, because a new file has all its data in the log.
-            wal.check(found, wal.frames_of(connection))
+            wal.check(wal_state, wal.frames_of(connection))
         if is_new:
             _create(connection)
         _check_identity(connection)

@@ -108,14 +108,14 @@ class Gossip:
         while len(offsets) < len(messages):
             unplaced = [number for number in range(len(messages)) if number not in offsets]
             guess = self._index(key).end_offset
-            taken = await self._counter.take(key, len(unplaced), guess=guess)
+            allocated = await self._counter.take(key, len(unplaced), guess=guess)
 
             async def store(item: tuple[int, int]) -> None:
                 number, offset = item
                 if await self._store(key, offset, {"msg": messages[number]}):
                     offsets[number] = offset
 
-            await for_each(list(zip(unplaced, taken, strict=True)), store)
+            await for_each(list(zip(unplaced, allocated, strict=True)), store)
         return [offsets[number] for number in range(len(messages))]
 
     async def _store(self, key: str, offset: int, record: Record) -> bool:
@@ -155,10 +155,10 @@ class Gossip:
             # Only tombstones. The client never sees them, so it cannot skip them itself.
             start_offset = wanted.stop
 
-    async def _read(self, key: str, index: OffsetIndex, wanted: range) -> dict[int, Record]:
+    async def _read(self, key: str, index: OffsetIndex, offsets: range) -> dict[int, Record]:
         """Return the values at these offsets, and fill the overdue ones with tombstones."""
-        records = await self._records.read(key, wanted)
-        missing = [offset for offset in wanted if offset not in records]
+        records = await self._records.read(key, offsets)
+        missing = [offset for offset in offsets if offset not in records]
         if missing:
             self._freshness.want()
             now = asyncio.get_running_loop().time()
@@ -230,9 +230,11 @@ class Gossip:
                 for key, offset in body.get("committed", {}).items():
                     self._prune(key, offset)
             case "gossip_digest":
-                theirs = body["ends"]
-                ahead = {k: end for k, end in self._known_ends().items() if end > theirs.get(k, 0)}
-                self._learn_ends(theirs)
+                peer_ends = body["ends"]
+                ahead = {
+                    k: end for k, end in self._known_ends().items() if end > peer_ends.get(k, 0)
+                }
+                self._learn_ends(peer_ends)
                 if ahead:
                     self._network.send(source, {"type": "gossip", "ends": ahead})
             case _:

@@ -56,17 +56,17 @@ class LocalIndex:
     async def _append(self, key: str, messages: Sequence[Json]) -> Sequence[int]:
         offsets = self._offsets.setdefault(key, [])
         guess = offsets[-1] + 1 if offsets else 0
-        taken = await self._counter.take(key, len(messages), guess=guess)
+        allocated = await self._counter.take(key, len(messages), guess=guess)
 
         async def store(item: tuple[int, Json]) -> None:
             offset, message = item
             await self._store(key, offset, {"msg": message})
 
-        await for_each(list(zip(taken, messages, strict=True)), store)
+        await for_each(list(zip(allocated, messages, strict=True)), store)
         # All at once, so that a poll never sees the later ones of a batch without the earlier.
-        for offset in taken:
+        for offset in allocated:
             insort(offsets, offset)
-        return taken
+        return allocated
 
     async def _store(self, key: str, offset: int, record: Record) -> None:
         backoff = Backoff(self._rng)
@@ -90,8 +90,8 @@ class LocalIndex:
     async def _poll_key(self, key: str, start_offset: int) -> list[tuple[int, Json]]:
         offsets = self._offsets.get(key, [])
         first = bisect_left(offsets, start_offset)
-        wanted = offsets[first : first + POLL_RECORDS_MAX]
-        return message_records(gapless(wanted, await self._records.read(key, wanted)))
+        batch = offsets[first : first + POLL_RECORDS_MAX]
+        return message_records(gapless(batch, await self._records.read(key, batch)))
 
     async def commit_offsets(self, offsets: Mapping[str, int]) -> None:
         """See `Design.commit_offsets`."""

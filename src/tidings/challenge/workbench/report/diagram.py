@@ -34,14 +34,14 @@ def picture(story: Story) -> Markup:
 def choose_columns(story: Story) -> list[int]:
     """Return the affected offsets and their neighbors. A cycle has none."""
     affected = [offset for offset in story.anomaly.offsets if offset >= 0]
-    known = sorted({o for step in story.steps for o, _ in step.pairs if o >= 0} | {*affected})
-    if not known:
+    observed = sorted({o for step in story.steps for o, _ in step.pairs if o >= 0} | {*affected})
+    if not observed:
         return []
     if not affected:
-        return known[:COLUMNS_MAX]
-    first = max(0, known.index(min(affected)) - NEIGHBORS)
-    last = known.index(max(affected)) + NEIGHBORS
-    near = known[first : last + 1]
+        return observed[:COLUMNS_MAX]
+    first = max(0, observed.index(min(affected)) - NEIGHBORS)
+    last = observed.index(max(affected)) + NEIGHBORS
+    near = observed[first : last + 1]
     return near if len(near) <= COLUMNS_MAX else _ends(near)
 
 

@@ -41,10 +41,10 @@ _TIMES |= {
 
 
 def reader(schema: ParsedSchema, payload: bytes) -> Read | None:
-    """Return a reader for many values of a schema, or None if they must be decoded singly."""
+    """Return a bulk reader for a schema, or None if its values must be decoded individually."""
     del payload
     assert isinstance(schema, AvroSchema), "its format is Avro"
-    # Serializers write a whole value of the type `bytes` without its length.
+    # Serializers omit the length prefix of a top-level `bytes` value.
     is_supported = schema.schema.kind != "bytes" and is_known(schema.schema)
     return partial(column, schema=schema.schema) if is_supported else None
 
@@ -55,7 +55,7 @@ def is_known(schema: AvroType) -> bool:
 
 
 def _parts(schema: AvroType, depth: int) -> Iterator[bool]:
-    """Yield for each part of a schema whether `column` supports it."""
+    """Yield, for each nested type of a schema, whether `column` supports it."""
     match schema.kind:
         case "union":
             kinds = [part.kind for part in schema.parts]
@@ -75,7 +75,7 @@ def column(values: Cursors, schema: AvroType) -> pa.Array:
     """Read a value of this type at each cursor.
 
     Raises:
-        Irregular, ArrowException: Some value must be decoded singly.
+        Irregular, ArrowException: At least one value must be decoded individually.
     """
     match schema.kind:
         case "record":
@@ -120,14 +120,14 @@ def _number(numbers: pa.Int64Array, logical: str) -> pa.Array:
 def _optional(values: Cursors, schema: AvroType) -> pa.Array:
     kinds = [part.kind for part in schema.parts]
     member = values.signed()
-    there = 1 - kinds.index("null")
+    branch = 1 - kinds.index("null")
     if pc.any(pc.not_equal(pc.bit_wise_and(member, -2), 0)).as_py():
         raise Irregular
-    mask = pc.equal(member, there)
+    mask = pc.equal(member, branch)
     if pc.all(mask).as_py():
-        return column(values, schema.parts[there])
+        return column(values, schema.parts[branch])
     selected = values.some(mask)
-    present = column(selected, schema.parts[there])
+    present = column(selected, schema.parts[branch])
     values.follow(selected, mask)
     return spread(present, mask)
 

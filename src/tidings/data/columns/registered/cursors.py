@@ -15,12 +15,12 @@ LONGEST = 10
 """The maximum length of a varint, in bytes."""
 
 ITEMS_MAX = 1000
-"""A record with a longer list is decoded singly."""
+"""Records with a longer list are decoded individually."""
 
 PARTS_MAX = 5000
-"""A record whose schema has more parts than this is decoded singly.
+"""Records whose schema has more nested types than this are decoded individually.
 
-A few types that each contain the next one twice can expand to billions of parts.
+The limit is needed because a few types that each contain the next one twice expand exponentially.
 """
 
 
@@ -54,7 +54,7 @@ class Cursors:
 
     @property
     def are_done(self) -> bool:
-        """Whether all values were read to their ends."""
+        """Whether every cursor has reached the end of its value."""
         return bool(self.at.equals(self._ends))
 
     @property
@@ -137,21 +137,22 @@ class Cursors:
         return Cursors(self._data, before, self.at, self._rounded)
 
     def note_rounded(self, mask: pa.BooleanArray) -> None:
-        """Note the cursors whose last value has lost precision."""
+        """Mark the cursors whose last value lost precision."""
         self._rounded += self.at.filter(mask).to_pylist()
 
     def rounded_rows(self) -> list[int]:
-        """Return the rows in which `note_rounded` was called, on these cursors or derived ones."""
+        """Return the rows marked by `note_rounded`, on these cursors or on derived ones."""
         ends = self._ends.to_pylist() if self._rounded else []
         return [bisect_left(ends, position) for position in self._rounded]
 
     def follow(self, others: "Cursors", mask: pa.BooleanArray) -> None:
-        """Advance to the positions of cursors that `some` returned for the same mask."""
+        """Advance the masked cursors to the positions of a subset that `some` returned."""
         self.at = pc.replace_with_mask(self.at, mask, others.at)
 
 
 Read = Callable[[Cursors], pa.Array]
-"""Reads records of one schema. Raises Irregular or ArrowException if one must be decoded singly."""
+"""Reads records of one schema in bulk. Raises Irregular or ArrowException if any record must be
+decoded individually."""
 
 
 def are_few_and_known(parts: Iterator[bool]) -> bool:
@@ -165,10 +166,10 @@ def unfolded(numbers: pa.Int64Array) -> pa.Int64Array:
     return pc.bit_wise_xor(half, pc.negate(pc.bit_wise_and(numbers, 1)))
 
 
-def spread(some: pa.Array, mask: pa.BooleanArray) -> pa.Array:
-    """Place values where a mask is true, and nulls elsewhere."""
+def spread(selected: pa.Array, mask: pa.BooleanArray) -> pa.Array:
+    """Scatter values to the positions where a mask is true, with nulls elsewhere."""
     places = pc.subtract(pc.cumulative_sum(mask.cast(_WHOLE)), 1)
-    return some.take(pc.if_else(mask, places, pa.scalar(None, _WHOLE)))
+    return selected.take(pc.if_else(mask, places, pa.scalar(None, _WHOLE)))
 
 
 def joined(rows: Sequence[pa.Int64Array], items: Sequence[pa.Array], count: int) -> pa.ListArray:
@@ -184,5 +185,5 @@ def joined(rows: Sequence[pa.Int64Array], items: Sequence[pa.Array], count: int)
         mask = pc.is_in(pa.array(range(count), _WHOLE), value_set=places)
         sizes = pc.replace_with_mask(sizes, mask, counts.field("counts").take(order))
     ends = pa.concat_arrays([pa.array([0], _WHOLE), pc.cumulative_sum(sizes)]).cast(pa.int32())
-    # Stable, so that the items of a row keep their order.
+    # The sort is stable, so the items of a row keep their order.
     return pa.ListArray.from_arrays(ends, pa.concat_arrays(items).take(pc.sort_indices(places)))

@@ -47,14 +47,16 @@ class Declaration:
     """Adds the types of one schema to a profile."""
 
     def __init__(self) -> None:
-        # A few types that each contain the next one twice can expand to billions of fields.
+        # Without a limit, a few types that each contain the next one twice could expand to billions
+        # of fields.
         self._fields_left = FIELDS_MAX
 
     def _enter(self, profile: Profile, field_count: int) -> bool:
         """Count an object and return True, unless its fields would exceed the field limit."""
         self._fields_left -= field_count
         if self._fields_left >= 0:
-            # An empty message still differs from a missing one, and only a string can show that.
+            # An empty message differs from a missing one, and only a string can represent the
+            # difference.
             profile.counts[OBJECT if field_count else UNION] += 1
         return self._fields_left >= 0
 

@@ -69,7 +69,7 @@ def is_known(kind: Descriptor) -> bool:
 
 
 def _parts(kind: Descriptor, depth: int) -> Iterator[bool]:
-    """Yield for each part of a message type whether `column` supports it."""
+    """Yield, for each nested field of a message type, whether `column` supports it."""
     if kind.full_name == _TIMESTAMP and depth:
         yield True
         return
@@ -87,7 +87,7 @@ def column(values: Cursors, kind: Descriptor) -> pa.Array:
     """Read a complete message at each cursor.
 
     Raises:
-        Irregular, ArrowException: At least one message must be decoded singly.
+        Irregular, ArrowException: At least one message must be decoded individually.
     """
     reading = _Messages(values)
     columns = {
@@ -164,11 +164,11 @@ def _next_tags(values: Cursors) -> pa.Int64Array:
 
 def _tag_of(field: Field) -> int:
     if field.type in _FIXED:
-        how = _FIXED32 if _FIXED[field.type].bit_width == 32 else _FIXED64
+        wire_type = _FIXED32 if _FIXED[field.type].bit_width == 32 else _FIXED64
     else:
         is_long = field.type in (Field.TYPE_STRING, Field.TYPE_BYTES, Field.TYPE_MESSAGE)
-        how = _BYTES if is_long else _VARINT
-    return int(field.number) << 3 | how
+        wire_type = _BYTES if is_long else _VARINT
+    return int(field.number) << 3 | wire_type
 
 
 def _packed(values: Cursors, field: Field) -> pa.ListArray:

@@ -30,7 +30,7 @@ class Layout(NamedTuple):
 
     declared: Profile
     decode: Callable[[bytes], Any]
-    """Decodes one payload. The libraries raise all kinds of exceptions for an invalid one."""
+    """Decodes one payload. An invalid payload may raise any exception, depending on the library."""
     read: Read | None = None
     """Reads many payloads at once."""
     is_json: bool = False
@@ -51,7 +51,7 @@ _INVALID = Layout(Profile(), _undecodable)
 
 
 class Schemas:
-    """The registered schemas. They are loaded when the first record seems to need one."""
+    """The registered schemas, loaded lazily when a record first appears to have a schema id."""
 
     def __init__(self, load: Callable[[], Catalog]) -> None:
         self._load = load

@@ -1,4 +1,4 @@
-"""Sealed frames on an authenticated connection.
+"""Sends and receives authenticated (*sealed*) frames on a connection.
 
     bytes     what
     4         size of the body in bytes, big-endian
@@ -6,8 +6,9 @@
     size      body
     32        HMAC-SHA-256(key of this direction, number of the frame in 8 bytes + all of the above)
 
-The seal proves that a frame comes unaltered from this node, on this connection, at this position.
-TCP's own checksum misses one damaged packet in some ten thousand, and authenticates nothing.
+The seal proves that a frame is unaltered, and binds it to its sender, connection and position.
+TCP's own checksum misses about one in tens of thousands of damaged packets, and authenticates
+nothing.
 """
 
 import hmac
@@ -31,7 +32,7 @@ class Kind(IntEnum):
 
 
 class Channel:
-    """A connection after its handshake."""
+    """A connection that has completed its handshake."""
 
     def __init__(self, reader: StreamReader, writer: StreamWriter, keys: Keys) -> None:
         self._reader = reader
@@ -63,7 +64,7 @@ class Channel:
 
     @property
     def is_idle(self) -> bool:
-        """Whether all written bytes have left this process."""
+        """Whether the write buffer is empty."""
         return not self._writer.transport.get_write_buffer_size()
 
     @property

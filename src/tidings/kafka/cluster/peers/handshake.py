@@ -1,7 +1,7 @@
-"""The handshake in which two nodes prove to each other that they know the secret.
+"""The handshake in which two nodes prove to each other that they know the cluster secret.
 
-The node that connects is the *dialer*, the other one the *acceptor*. Four frames, each a length in
-four bytes (big-endian, this field not counted) and that many bytes:
+The node that connects is the *dialer*, the other one the *acceptor*. They exchange four frames,
+each with a 4-byte big-endian length prefix that does not count itself:
 
     dialer    → hello     MessagePack array: version, cluster, node id, nonce (32 random bytes),
                           SHA-256 of its certificate (empty if it has none)
@@ -31,7 +31,8 @@ import msgspec
 from tidings.kafka.cluster.peers.settings import HANDSHAKE_FRAME_BYTES_MAX, NODE_ID_CHARACTERS_MAX
 
 VERSION = 1
-"""Nodes with different versions reject each other, and read everything from the stores."""
+"""The protocol version. Nodes with different versions reject each other, and fall back to reading
+from the stores."""
 
 NONCE_BYTES = 32
 
@@ -103,11 +104,11 @@ async def dial(
     """
     own = _hello_frame(identity, rng)
     _write(writer, own)
-    theirs = await _read_frame(reader)
-    hello = _check_hello(theirs, identity)
+    peer_hello = await _read_frame(reader)
+    hello = _check_hello(peer_hello, identity)
     if hello.node_id != target:
         raise Refused(f"reached {hello.node_id} instead of {target}")
-    transcript = own + theirs
+    transcript = own + peer_hello
     _write(writer, _frame(_proof(identity.secret, Role.DIALER, transcript)))
     await _check_proof(reader, identity.secret, Role.ACCEPTOR, transcript)
     return _keys(identity.secret, Role.DIALER, transcript, hello.certificate)
@@ -119,13 +120,13 @@ async def accept(
     """Perform the handshake as the acceptor, and return the peer's node id and the keys.
 
     Raises:
-        Knocked: The peer sent nothing.
+        Probed: The peer sent nothing.
         Refused: The peer is not a node of this cluster, or this node should have dialed it.
         EOFError: The peer closed the connection.
         OSError: The connection broke.
     """
     try:
-        theirs = await _read_frame(reader)
+        peer_hello = await _read_frame(reader)
     except IncompleteReadError as error:
         if error.partial:
             raise
@@ -133,12 +134,12 @@ async def accept(
     except ConnectionResetError:
         # This is how a load balancer's health check ends.
         raise Probed from None
-    hello = _check_hello(theirs, identity)
+    hello = _check_hello(peer_hello, identity)
     if not dials(hello.node_id, identity.node_id):
         raise Refused(f"{identity.node_id} does not expect a connection from {hello.node_id}")
     own = _hello_frame(identity, rng)
     _write(writer, own)
-    transcript = theirs + own
+    transcript = peer_hello + own
     await _check_proof(reader, identity.secret, Role.DIALER, transcript)
     _write(writer, _frame(_proof(identity.secret, Role.ACCEPTOR, transcript)))
     keys = _keys(identity.secret, Role.ACCEPTOR, transcript, hello.certificate)
@@ -163,8 +164,8 @@ def _frame(body: bytes) -> bytes:
 def refuse_closed(writer: StreamWriter) -> None:
     """Check that the connection is still writable.
 
-    Once closed, asyncio's transports ignore writes and uvloop's raise RuntimeError, even if the
-    program has not yet been told that the connection ended.
+    After a close, asyncio's transports ignore writes and uvloop's raise RuntimeError, even before
+    the program is notified that the connection has ended.
 
     Raises:
         OSError: The connection is closed.

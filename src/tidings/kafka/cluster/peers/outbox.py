@@ -7,7 +7,7 @@ from tidings.kafka.cluster.peers.settings import QUEUE_BYTES_MAX, QUEUE_MESSAGES
 
 
 class Outbox:
-    """A queue whose writer never waits. New messages are more useful than old ones."""
+    """A non-blocking queue that prefers new messages to old ones."""
 
     def __init__(self) -> None:
         self._messages: deque[bytes] = deque()

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from tidings.ports import MESSAGE_BYTES_MAX
 
 SECRET_BYTES_MIN = 16
-"""An impostor can test secrets offline, so they must be too long to guess."""
+"""The minimum secret length. An attacker can test guesses offline, so the secret must be long."""
 
 NODE_ID_CHARACTERS_MAX = 200
 """The maximum length of a node name."""
@@ -25,7 +25,7 @@ HANDSHAKES_MAX = 64
 
 
 class PeerAddress(NamedTuple):
-    """Where a node listens for others."""
+    """The address on which a node accepts peer connections."""
 
     host: str
     port: int

@@ -4,7 +4,7 @@ The node with the smaller name connects (`handshake.dials`), so that there is on
 If a node connects again, the new connection replaces the old one, which may belong to a process
 that died.
 
-Correctness does not depend on delivery: if a message is lost, nodes read its data from the stores.
+Correctness does not depend on delivery: if a message is lost, nodes read the data from the stores.
 """
 
 import asyncio
@@ -65,7 +65,7 @@ class TcpPeers:
         settings: PeerSettings | None = None,
         encryption: Callable[[], Encryption] | None = None,
     ) -> None:
-        """Create the node, which is alone until `tell` is called.
+        """Create the node. It has no peers until `tell` is called.
 
         Args:
             node_id: The node's unique name.
@@ -101,9 +101,8 @@ class TcpPeers:
         self._guests: dict[asyncio.StreamWriter, None] = {}
         # The tasks that maintain outgoing connections.
         self._dialers: dict[str, asyncio.Task[None]] = {}
-        self.refused = 0  # incoming connections that were not from a node, since the start
-        # Called with a node whose connection broke and whose port is closed; once for each
-        # connection.
+        self.refused = 0  # the number of rejected incoming connections
+        # Called once per broken connection, if the peer's port is closed too.
         self.end_observers: list[Callable[[str], None]] = []
         # The loop time from which a rejected connection may be logged again.
         self._complain_at = 0.0
@@ -114,8 +113,8 @@ class TcpPeers:
     def tell(self, addresses: Mapping[str, PeerAddress]) -> None:
         """Set all nodes and their addresses; may be called at any time, also before `run`.
 
-        Nodes that are left out are dropped. This node may be included or not. If a node has moved,
-        its open connection is kept until it breaks.
+        Nodes that are omitted are dropped. Including this node is optional. If a node's address has
+        changed, its open connection is kept until it breaks.
         """
         former = self._addresses
         self._addresses = {
@@ -163,7 +162,7 @@ class TcpPeers:
                     await asyncio.get_running_loop().create_future()
                 finally:
                     server.close()
-                    # A node that was accepted at the last moment is refused.
+                    # Reject a node that was accepted just before shutdown.
                     self._tasks = None
         finally:
             self.close()
@@ -202,7 +201,7 @@ class TcpPeers:
             await self._connect(name)
             if loop.time() - began > self._settings.retry_max_s:
                 pause_s = self._settings.retry_min_s
-            # Random, so that many nodes do not connect to a restarted one at once.
+            # Add jitter, so that nodes do not all reconnect to a restarted one at once.
             await asyncio.sleep(pause_s * (0.5 + self._rng.random() / 2))
             pause_s = min(2 * pause_s, self._settings.retry_max_s)
 
@@ -239,7 +238,7 @@ class TcpPeers:
             writer.transport.abort()
             return
         if len(self._guests) >= HANDSHAKES_MAX:
-            # A real node finishes within milliseconds, and idle strangers must not lock it out.
+            # A real node finishes within milliseconds, and idle connections must not lock it out.
             oldest = next(iter(self._guests))
             del self._guests[oldest]
             oldest.transport.abort()
@@ -298,7 +297,7 @@ class TcpPeers:
         return name in self._addresses and name not in self._links
 
     async def _knock(self, name: str, address: PeerAddress) -> None:
-        """Check whether a node whose connection broke still listens; if not, notify observers.
+        """Probe whether a disconnected node is still listening, and notify observers if it is not.
 
         Only previously connected nodes are probed, because a firewall may refuse connections for a
         node that is alive.
@@ -335,12 +334,12 @@ class TcpPeers:
 
 
 def _lose(_source: str, _message: bytes) -> None:
-    """Drop a message if no receiver is set."""
+    """Discard a message. Used until a receiver is set."""
 
 
 @contextmanager
 def _aborting(writer: asyncio.StreamWriter) -> Iterator[None]:
-    """Abort the connection when the block ends, however it ends."""
+    """Abort the connection on leaving the block."""
     try:
         yield
     finally:

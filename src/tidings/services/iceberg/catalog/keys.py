@@ -72,15 +72,15 @@ class Keys:
         return Key(key_id, _secret_of(key_id, await self._common_secret()), purpose.expires_ms)
 
     async def _common_secret(self) -> bytes:
-        found = self._log.state.shared.by_name.get(SECRET)
-        if found is None:
+        document = self._log.state.shared.by_name.get(SECRET)
+        if document is None:
             try:
                 secret = self._rng.randbytes(SECRET_BYTES)
                 await self._log.save_documents({SECRET: secret}, versions={SECRET: 0})
             except Conflict:
                 pass
-            found = self._log.state.shared.by_name[SECRET]
-        return found.content
+            document = self._log.state.shared.by_name[SECRET]
+        return document.content
 
     async def open(self, key_id: str, use: type[T]) -> tuple[T, str] | None:
         """Return the purpose and secret of a key, or None if it is invalid or has expired."""

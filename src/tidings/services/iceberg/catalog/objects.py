@@ -149,9 +149,9 @@ def _part(data: bytes, request: Request) -> Response:
         "ETag": f'"{request.url.path.rpartition("/")[2]}"',
     }
     status, part = 200, slice(0, len(data))
-    wanted = _RANGE.fullmatch(request.headers.get("range", ""))
-    if wanted is not None and wanted[0] != "bytes=-":
-        first, last = wanted.groups()
+    match = _RANGE.fullmatch(request.headers.get("range", ""))
+    if match is not None and match[0] != "bytes=-":
+        first, last = match.groups()
         start = int(first) if first else max(len(data) - int(last), 0)
         end = min(int(last) + 1, len(data)) if first and last else len(data)
         if start >= end:

@@ -60,18 +60,18 @@ class Visitors:
         name = "anybody"
         if check_of(request.scope) is not None:
             form = dict(parse_qsl((await request.body()).decode(errors="replace")))
-            given = User(form.get("client_id", ""), form.get("client_secret", ""))
-            name = (await self._logged_in(request, given if given.name else None)).name
+            credentials = User(form.get("client_id", ""), form.get("client_secret", ""))
+            name = (await self._logged_in(request, credentials if credentials.name else None)).name
         key = await self._keys.make(UserKey, name)
         return Token(f"{key.key_id}.{key.secret}")
 
     @staticmethod
-    async def _logged_in(request: Request, given: User | None) -> User:
-        given = given or credentials_of(request.headers.get("authorization", ""))
+    async def _logged_in(request: Request, credentials: User | None) -> User:
+        credentials = credentials or credentials_of(request.headers.get("authorization", ""))
         is_user = check_of(request.scope)
-        if given is None or is_user is None or not await is_user(given, _host(request)):
+        if credentials is None or is_user is None or not await is_user(credentials, _host(request)):
             raise NoUser("Log in with the name and password of a user of the broker.")
-        return given
+        return credentials
 
 
 def _host(request: Request) -> str:

@@ -59,8 +59,10 @@ class FileWriter:
         return self.schema
 
     def _evolved(self, converter: Converter) -> tuple[Schema, int]:
-        known = {**_FIXED, **{column.name: column.type for column in converter.columns}}
-        columns = {name: known[name] for name in converter.schema.names if known[name]}
+        column_types = {**_FIXED, **{column.name: column.type for column in converter.columns}}
+        columns = {
+            name: column_types[name] for name in converter.schema.names if column_types[name]
+        }
         return evolved(columns, self.schema, self.last_column_id)
 
     def write(
@@ -108,7 +110,7 @@ class Addition:
         """Add records, and return the number of batches accepted before the addition was full."""
         if self._is_full():
             return 0
-        for taken, rows in rows_of(batches):
+        for batch_count, rows in rows_of(batches):
             # A copy is compact, whereas the original has room for the worst case.
             self._batches.append(
                 pa.record_batch([pa.concat_arrays([column]) for column in rows.columns], RAW)
@@ -116,7 +118,7 @@ class Addition:
             self._row_count += len(rows)
             self._size_bytes += rows.nbytes
             if self._is_full():
-                return taken
+                return batch_count
         return len(batches)
 
     def _is_full(self) -> bool:

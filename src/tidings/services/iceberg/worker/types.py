@@ -80,17 +80,17 @@ def evolved(columns: Mapping[str, Type], before: Schema | None, last_id: int) ->
 
 
 def _iceberg_type(type_: Type, before: IcebergType | None, ids: Iterator[int]) -> IcebergType:
-    def field(name: str, part: Type, known: NestedField | None) -> NestedField:
-        if known is not None and _is_retyped(known, part):
-            known = None
-        field_id = known.field_id if known else next(ids)
-        part_type = _iceberg_type(part, known.field_type if known else None, ids)
+    def field(name: str, part: Type, existing: NestedField | None) -> NestedField:
+        if existing is not None and _is_retyped(existing, part):
+            existing = None
+        field_id = existing.field_id if existing else next(ids)
+        part_type = _iceberg_type(part, existing.field_type if existing else None, ids)
         return NestedField(field_id, name, part_type, required=False, doc=_doc(part))
 
     match type_:
         case Struct(fields):
-            known = {old.name: old for old in getattr(before, "fields", ())}
-            return StructType(*(field(name, fields[name], known.get(name)) for name in fields))
+            old_fields = {old.name: old for old in getattr(before, "fields", ())}
+            return StructType(*(field(name, fields[name], old_fields.get(name)) for name in fields))
         case List(item):
             element = field("element", item, getattr(before, "element_field", None))
             return ListType(element.field_id, element.field_type, element_required=False)
