@@ -212,8 +212,8 @@ UPKEEP_MUTANTS = [
     Mutant(
         "a rewrite drops the unreleased sections of a deleted topic",
         REWRITING,
-        "            return each.collected_offset\n",
-        "            return each.sealed_offset\n",
+        "            return condemned.collected_offset\n",
+        "            return condemned.sealed_offset\n",
     ),
     Mutant(
         "pages are forgotten before their blobs are deleted",

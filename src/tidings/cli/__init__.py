@@ -31,7 +31,7 @@ import tidings
 from tidings.cli.startup import prepare_process
 from tidings.inputs.escaping import visible
 
-# kio imports hypothesis if it is installed, and that import takes longer than the command itself.
+# kio imports hypothesis if it is installed, which would take longer than the command itself.
 sys.modules.setdefault("hypothesis", None)  # type: ignore[arg-type] # as import documents it
 
 _COMMANDS = {
@@ -75,7 +75,7 @@ class _Commands(click.Group):
         try:
             return super().invoke(ctx)
         except click.ClickException as error:
-            # The message may quote a name that a client chose.
+            # The message may quote a client-supplied name.
             error.message = visible(error.message)  # type: ignore[misc] # click never does
             raise
         except OSError as error:

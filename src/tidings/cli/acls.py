@@ -179,9 +179,9 @@ def _check_operations(kinds: Sequence[ResourceType], operations: Iterable[Operat
     applicable = operations_on(*kinds)
     for operation in operations:
         if operation not in applicable:
-            named = " or ".join(dict.fromkeys(word(kind) for kind in kinds))
+            kind_names = " or ".join(dict.fromkeys(word(kind) for kind in kinds))
             raise click.UsageError(
-                f"The operation {word(operation)} does not apply to a {named}. Use "
+                f"The operation {word(operation)} does not apply to a {kind_names}. Use "
                 f"{', '.join(map(word, applicable))}."
             )
 

@@ -44,7 +44,8 @@ _FAULTS = tuple(Fault)
 _PARTITIONS = tuple(PartitionKind)
 
 _KEYS_MAX = 1000
-"""Each key is twice as popular as the previous one. More keys would overflow a float."""
+"""The maximum key count. Each key is twice as popular as the previous one, so more keys would
+overflow a float."""
 
 
 def _own_node(design: str) -> tuple[str, ...]:

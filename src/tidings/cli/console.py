@@ -90,8 +90,8 @@ def console(
 
     try:
         listening = listen_or_explain(host, port, "--port")
-        here = write_address(host, listening.getsockname()[1])
-        say(f"The console for {address} is at http://{here}")
+        local_address = write_address(host, listening.getsockname()[1])
+        say(f"The console for {address} is at http://{local_address}")
         with logs("text", "warning"):
             asyncio.run(_serve(listening, names, make, reach_brokers))
     except InvalidRequest as error:

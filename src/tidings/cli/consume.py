@@ -330,7 +330,7 @@ class _Reader:
             await self._load_schemas(record)
         if self._filter.keep(record) is not None:
             self._print(cursor, record)
-        # Advance only after printing: if stdout was closed, the group must get the record again.
+        # Advance only after printing, so that the group rereads the record if stdout was closed.
         cursor.positions[record.partition] = record.offset + 1
         self._read_count += 1
         if self._read_count % COMMIT_EVERY == 0:

@@ -106,15 +106,15 @@ def copy(
     Pass URLs with passwords in environment variables, which process listings do not show.
     """
     try:
-        places = (
+        locations = (
             _place("--from", source, source_blobs),
             _place("--to", destination, destination_blobs),
         )
-        _check_not_nested(*places)
+        _check_not_nested(*locations)
         if not keep_source and not yes and _is_interactive():
-            _confirm_move(*places)
+            _confirm_move(*locations)
         with logs("text", "warning"), asyncio.Runner(loop_factory=loop_factory()) as runner:
-            runner.run(_without_groups(_copy(*places, keeps_source=keep_source)))
+            runner.run(_without_groups(_copy(*locations, keeps_source=keep_source)))
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     except TidingsError as error:
@@ -206,20 +206,20 @@ async def _without_groups(work: Coroutine[None, None, None]) -> None:
         raise first from None
 
 
-def _open_source(place: Place) -> AbstractAsyncContextManager[Source]:
-    if isinstance(place, Path):
-        return open_folder_source(place, SystemRandom(), _report)
-    return open_shared_source(place)
+def _open_source(location: Place) -> AbstractAsyncContextManager[Source]:
+    if isinstance(location, Path):
+        return open_folder_source(location, SystemRandom(), _report)
+    return open_shared_source(location)
 
 
 @asynccontextmanager
-async def _open_destination(place: Place, source: Source) -> AsyncIterator[Destination]:
-    if isinstance(place, ClusterPlace):
-        async with open_shared_destination(place) as shared:
+async def _open_destination(location: Place, source: Source) -> AsyncIterator[Destination]:
+    if isinstance(location, ClusterPlace):
+        async with open_shared_destination(location) as shared:
             yield shared
         return
-    async with open_folder_destination(place, source.identity) as folder:
-        make_private(place)
+    async with open_folder_destination(location, source.identity) as folder:
+        make_private(location)
         yield folder
 
 

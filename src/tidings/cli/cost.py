@@ -220,9 +220,9 @@ def _asked(traffic: Traffic, limits: Limits) -> dict[str, float]:
     }
 
 
-def _named(who: str, bill: Bill) -> dict[str, float]:
-    lines = {f"{who}: {name}, USD": dollars for name, dollars in bill.items()}
-    return lines | {f"{who} total, USD": sum(bill.values())}
+def _named(system: str, bill: Bill) -> dict[str, float]:
+    lines = {f"{system}: {name}, USD": dollars for name, dollars in bill.items()}
+    return lines | {f"{system} total, USD": sum(bill.values())}
 
 
 def _say(columns: dict[str, dict[str, float]], *, as_json: bool) -> None:

@@ -62,10 +62,10 @@ def export(
 ) -> None:
     """Write the records of TOPIC to a Parquet file, for DuckDB, Polars or pandas.
 
-    It has the columns partition, offset, time, key, headers and value. If all values are JSON
+    The file has the columns partition, offset, time, key, headers and value. If all values are JSON
     objects or have a registered schema, value has a column for each field. If any value does not
-    fit, the column raw has its original bytes. Records of open and aborted transactions are left
-    out.
+    fit, the column raw has its original bytes. Records of open and aborted transactions are
+    omitted.
     """
     try:
         extras.ARROW.require("Exporting")

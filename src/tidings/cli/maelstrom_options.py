@@ -1,4 +1,4 @@
-"""Options that `tidings challenge` accepts because people copy them from Maelstrom's docs.
+"""Maelstrom options that `tidings challenge` accepts, so that copied commands work.
 
 Maelstrom shares its command line with Jepsen and with other workloads. Most of these options have
 no effect on the kafka workload in Maelstrom either.

@@ -71,10 +71,10 @@ def say_table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
         [visible(title) for title in titles],
         *([visible(str(cell)) for cell in row] for row in row_list),
     ]
-    widths = [max(len(line[place]) for line in lines) for place in range(len(titles))]
+    widths = [max(len(line[column]) for line in lines) for column in range(len(titles))]
     is_number = [
-        bool(row_list) and all(isinstance(row[place], int) for row in row_list)
-        for place in range(len(titles))
+        bool(row_list) and all(isinstance(row[column], int) for row in row_list)
+        for column in range(len(titles))
     ]
     for line in lines:
         cells = [

@@ -22,8 +22,8 @@ _NUMBER = re.compile(r"-?[0-9]{1,18}")
 _AMBIGUOUS_MS = 1000
 """Negative numbers of smaller magnitude are rejected as ambiguous.
 
-Some tools use -1 and -2 for the end and the beginning, and others -10 for the last ten records.
-Nobody means a timestamp in the last second of 1969.
+Some tools use -1 and -2 for the end and the beginning, and others use -10 for the last ten records.
+A timestamp in the last second of 1969 is never what the user means.
 """
 
 

@@ -99,7 +99,7 @@ def refuse(path: Path, owner: str, options: dict[str, bool]) -> None:
 
 
 def check_application(path: Path, promised: Promise | None, report: Path | None) -> int:
-    """Judge the history of an application, and return the exit status.
+    """Check an application's history, and return the exit status.
 
     Raises:
         InvalidRequest: There is no promise, or the source topic has no records.

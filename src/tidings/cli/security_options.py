@@ -31,7 +31,7 @@ from tidings.inputs.text import decode_text
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
 PASSWORD_VARIABLE = "TIDINGS_PASSWORD"  # noqa: S105 -- its name
-"""There is no option for the password, because options are visible in the process list."""
+"""The environment variable for the password. An option would be visible in the process list."""
 
 _FILE = FilePath(exists=True, dir_okay=False)
 
@@ -133,7 +133,7 @@ def is_password_missing() -> bool:
     )
 
 
-def bootstrap_addresses(given: Sequence[Address]) -> Sequence[Address]:
+def bootstrap_addresses(addresses: Sequence[Address]) -> Sequence[Address]:
     """Return the value of `--broker`, or else `bootstrap.servers` from the properties file.
 
     Raises:
@@ -141,14 +141,14 @@ def bootstrap_addresses(given: Sequence[Address]) -> Sequence[Address]:
     """
     context = click.get_current_context()
     file = context.meta.get(_KEPT, {}).get("command_config")
-    around: click.Context | None = context
-    while around is not None:
-        if around.get_parameter_source("broker") not in {None, ParameterSource.DEFAULT}:
-            return given
-        around = around.parent
+    ancestor: click.Context | None = context
+    while ancestor is not None:
+        if ancestor.get_parameter_source("broker") not in {None, ParameterSource.DEFAULT}:
+            return addresses
+        ancestor = ancestor.parent
     try:
         written = read_client_file(file).get("bootstrap.servers") if file else None
-        return read_addresses(written) if written else given
+        return read_addresses(written) if written else addresses
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
 

@@ -60,11 +60,11 @@ def serve(context: click.Context, /, *, config: Path | None, **values: object) -
     """
     del config
     _check_passwords(values)
-    place = cluster_place(context, values) or _data(context, values)
+    location = cluster_place(context, values) or _data(context, values)
     settings = broker_settings(context, values | _main_listener(context, values))
     if _is_replaced(context, values, settings):
         settings = _without_unnamed(settings)
-    _check_single_broker(context, place)
+    _check_single_broker(context, location)
     check_first_users(settings)
     check_super_users(settings)
     form = str(values["log_format"])
@@ -81,8 +81,8 @@ def serve(context: click.Context, /, *, config: Path | None, **values: object) -
             ]
             warn_of_readable(secret_files(values, settings))
             say_ready = partial(report_ready, form, cast("Path | None", values["ready_file"]))
-            between = _trouble(values, place)
-            broker.run(settings, place, say_ready=say_ready, parts=parts, between=between)
+            between = _trouble(values, location)
+            broker.run(settings, location, say_ready=say_ready, parts=parts, between=between)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     except TidingsError as error:
@@ -92,11 +92,11 @@ def serve(context: click.Context, /, *, config: Path | None, **values: object) -
         if expected is None or unknown is not None:
             raise
         raise click.ClickException(
-            f"The broker had to stop: {_reasons(expected, place)}"
+            f"The broker had to stop: {_reasons(expected, location)}"
         ) from group
 
 
-def _trouble(values: dict[str, object], place: object) -> broker.Between | None:
+def _trouble(values: dict[str, object], location: object) -> broker.Between | None:
     """Return the fault injector for --trouble, or None.
 
     Raises:
@@ -105,7 +105,7 @@ def _trouble(values: dict[str, object], place: object) -> broker.Between | None:
     plan = cast("Plan | None", values["trouble"])
     if plan is None:
         return None
-    if not (place is None or isinstance(place, Path)):
+    if not (location is None or isinstance(location, Path)):
         raise click.UsageError("--trouble works only with a single broker, not in a cluster.")
     # Imported late: few brokers use --trouble.
     from tidings.testing.trouble.continuous_mode import EndlessTrouble  # noqa: PLC0415
@@ -122,13 +122,17 @@ def _check_passwords(values: dict[str, object]) -> None:
             raise click.UsageError(str(error)) from error
 
 
-def _check_single_broker(context: click.Context, place: object) -> None:
+def _check_single_broker(context: click.Context, location: object) -> None:
     """Reject a multi-broker Kafka configuration if the broker has no shared stores.
 
     Otherwise the brokers would start as independent logs behind one bootstrap server list.
     """
     translation = kafka_translation(context)
-    if translation and translation.cluster_hint and (place is None or isinstance(place, Path)):
+    if (
+        translation
+        and translation.cluster_hint
+        and (location is None or isinstance(location, Path))
+    ):
         raise translation.cluster_hint.error(
             "this setting describes a multi-broker cluster, but Tidings brokers form a cluster "
             "only through shared stores. Give all brokers the same --store (TIDINGS_SERVE_STORE), "
@@ -136,13 +140,13 @@ def _check_single_broker(context: click.Context, place: object) -> None:
         )
 
 
-def _reasons(group: BaseExceptionGroup[TidingsError], place: object) -> str:
+def _reasons(group: BaseExceptionGroup[TidingsError], location: object) -> str:
     """Describe why the broker stopped, and suggest `tidings verify` for a corrupt data folder."""
     reasons = list(_leaves(group))
     text = "; ".join(dict.fromkeys(str(reason) for reason in reasons))
-    if not isinstance(place, Path) or not any(isinstance(reason, Corrupt) for reason in reasons):
+    if not isinstance(location, Path) or not any(isinstance(reason, Corrupt) for reason in reasons):
         return text
-    return f"{text}. `tidings verify {place}` shows what is damaged, and which records are lost."
+    return f"{text}. `tidings verify {location}` shows what is damaged, and which records are lost."
 
 
 def _leaves(
@@ -166,13 +170,13 @@ def _main_listener(context: click.Context, values: dict[str, object]) -> dict[st
     Raises:
         UsageError: --listen conflicts with a --host or --port from the same source.
     """
-    place = cast("Places", values["listen"]).get(UNNAMED)
-    if place is None:
+    endpoint = cast("Places", values["listen"]).get(UNNAMED)
+    if endpoint is None:
         return {}
     by_key = {setting.key: setting for setting in settings_of(context.command)}
     source = _rank(context, "listen")
     overrides: dict[str, object] = {}
-    for key, value in place.address._asdict().items():
+    for key, value in endpoint.address._asdict().items():
         if _rank(context, key) == source and values[key] != value:
             raise click.UsageError(
                 f"{origin(context, by_key['listen'])} and {origin(context, by_key[key])} "
@@ -186,7 +190,7 @@ def _main_listener(context: click.Context, values: dict[str, object]) -> dict[st
 def _is_replaced(
     context: click.Context, values: dict[str, object], settings: BrokerSettings
 ) -> bool:
-    """Whether the named listeners replace the unnamed one, as when one of them is secure.
+    """Whether the named listeners replace the unnamed one, for example if one is secure.
 
     A user who configures encryption or logins does not expect an unsecured listener as well.
     """
@@ -194,7 +198,7 @@ def _is_replaced(
     is_wanted |= is_given(context, "port")
     translation = kafka_translation(context)
     if translation and "listen" in translation.settings:
-        # Kafka's list of listeners is complete.
+        # A Kafka configuration lists all of its listeners.
         return not is_wanted and bool(settings.listeners)
     is_wanted |= is_given(context, "host")
     protocols = [item.protocol for item in settings.listeners]
@@ -246,12 +250,12 @@ def broker_settings(context: click.Context, values: dict[str, object]) -> Broker
         fields["advertised_host"], fields["advertised_port"] = advertised[UNNAMED].address
     listening = cast("Places", values["listen"])
     protocols = cast("Protocols", values["listener_security_protocol_map"])
-    named = named_listeners(listening, advertised, protocols)
-    own = own_settings(context, [listener.name for listener in named], PER_LISTENER)
+    listeners = named_listeners(listening, advertised, protocols)
+    own = own_settings(context, [listener.name for listener in listeners], PER_LISTENER)
     settings = replace(
         BrokerSettings(**fields),
         listeners=tuple(
-            secured(context, listener, values, own.get(listener.name, {})) for listener in named
+            secured(context, listener, values, own.get(listener.name, {})) for listener in listeners
         ),
         tls=tls_settings(context, values, {}),
         login=login_settings(context, values, {}),

@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 
 
 def report_ready(log_format: str, ready_file: Path | None, ready: broker.Ready) -> None:
-    """Restrict the data folder to its owner now that it is validated, and report the addresses."""
+    """Restrict the validated data folder to its owner, and report the listener addresses."""
     if isinstance(ready.place, Path):
         make_private(ready.place)
     if ready_file is not None:
@@ -34,7 +34,7 @@ def _write_ready_file(file: Path, ready: broker.Ready) -> None:
         partial_file.write_text(json.dumps(document) + "\n", encoding="utf-8")
         partial_file.replace(file)
     except OSError as error:
-        # The broker is already serving, and whoever waits for the file times out.
+        # Keep serving. Any process that waits for the file will time out.
         logger.warning("cannot write --ready-file %s: %s", file, error.strerror)
 
 
@@ -83,13 +83,13 @@ _SAY_READY = {"text": _say_ready_in_text, "json": _say_ready_in_json}
 def _welcome(ready: broker.Ready) -> str:
     match ready.place:
         case None:
-            place = "memory, and lost when it stops"
+            location = "memory, and lost when it stops"
         case Path():
-            place = str(ready.place.absolute())
+            location = str(ready.place.absolute())
         case stores:
-            place = str(stores)
+            location = str(stores)
     listeners = "".join(f"{_listener(listening)}; " for listening in ready.listening)
-    return f"Tidings {ready.version} listens {listeners}all data is in {place}"
+    return f"Tidings {ready.version} listens {listeners}all data is in {location}"
 
 
 def _listener(listening: Listening) -> str:

@@ -64,8 +64,8 @@ def sim(
 ) -> None:
     """Simulate clusters under faults.
 
-    The seed determines a run completely; time is virtual. The exit status is 0 if every run is
-    valid, and 1 if one is not or the batch proves nothing.
+    Runs use virtual time and are fully determined by the seed. The exit status is 0 if every run is
+    valid, and 1 if any run fails or an expected event never occurs.
     """
     if (seed is None) == (seeds is None):
         raise click.UsageError("Add --seed N to replay one run, or --seeds N to run many.")

@@ -67,7 +67,8 @@ def sql(
     values are JSON objects or have a registered schema, value has typed fields, such as
     value.total. The column raw has the original bytes of a value that does not fit its column.
 
-    A query reads all the records that it needs. With --json, each row is a JSON object on one line.
+    There is no limit on how many records a query reads. With --json, each row is a JSON object on
+    one line.
     """
     try:
         extras.SQL.require("SQL")

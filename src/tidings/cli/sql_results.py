@@ -111,15 +111,15 @@ def _deliver(spool: IO[bytes], file: Path | None) -> None:
             shutil.copyfileobj(spool, sys.stdout.buffer)
             sys.stdout.buffer.flush()
         return
-    beside = file.with_name(f".{file.name}.{os.getpid()}")
+    temporary = file.with_name(f".{file.name}.{os.getpid()}")
     try:
-        with beside.open("wb") as writing:
+        with temporary.open("wb") as writing:
             shutil.copyfileobj(spool, writing)
-        beside.replace(file)
+        temporary.replace(file)
     except OSError as error:
         raise InvalidRequest(f"Cannot write {file}: {error}") from error
     finally:
-        beside.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
 
 
 @contextmanager

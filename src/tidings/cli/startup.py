@@ -7,7 +7,7 @@ from types import FrameType
 from typing import NoReturn
 
 _STANDARD_STREAMS = (("stdin", "r"), ("stdout", "w"), ("stderr", "w"))
-"""In the order of their file descriptors."""
+"""The standard streams, in file descriptor order."""
 
 _TERMINATED = 128 + signal.SIGTERM
 """The exit status that a shell reports for a process terminated by SIGTERM."""

@@ -32,10 +32,11 @@ def tables() -> None:
 @click.option("--no-wait", is_flag=True, help="Start the rebuild without waiting for it to finish.")
 @broker_option
 def rebuild(*, topic: str, types: str | None, no_wait: bool, broker: Brokers) -> None:
-    """Rewrite the table of TOPIC with the types in its config table.types.
+    """Rewrite the table of TOPIC using the types in its table.types config.
 
-    The broker converts the table's own rows and their originals in the column raw, so the topic
-    does not need to have the records. Readers see the old table until the new one is complete.
+    The broker converts the table's existing rows, using the originals in the raw column, so this
+    works even if the topic no longer has the records. Readers see the old table until the new one
+    is complete.
     """
 
     async def act(cluster: Cluster) -> None:

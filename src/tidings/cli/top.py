@@ -75,9 +75,9 @@ def screen(url: str, seen: Overview) -> list[str]:
     received, sent = _size(seen.request_bytes_per_s), _size(seen.response_bytes_per_s)
     counts = f"partitions {seen.partitions:,}   groups {seen.groups:,}"
     slots = f"{seen.slots_since_checkpoint:,} slots since the checkpoint"
-    place = visible(without_password(url))
+    address = visible(without_password(url))
     lines = [
-        f"{place}   cpu {seen.cpu:.0%}   memory {_size(seen.memory_bytes)}",
+        f"{address}   cpu {seen.cpu:.0%}   memory {_size(seen.memory_bytes)}",
         f"connections {seen.connections:,}   {counts}",
         f"appended    {appended}",
         f"clients     {received}/s in   {sent}/s out   {seen.failures_per_s:,.1f} failures/s",

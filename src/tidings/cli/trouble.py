@@ -163,7 +163,7 @@ def trouble(
     SPRING_KAFKA_BOOTSTRAP_SERVERS, KAFKA_BROKERS and other variables. A run fails if the command
     fails, exceeds the time limit, or breaks the promise given by --source and --sink. With a
     promise, the command is stopped when it has nothing left to do. A failing run is repeated with
-    fewer events, until only the necessary ones remain.
+    fewer events, until a minimal set remains.
 
     The exit status is 0 if all runs pass, and 1 if one fails or nothing was tested.
     """

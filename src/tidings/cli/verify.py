@@ -16,7 +16,7 @@ from tidings.topics.append_rules import find_malformed
 def verify(folder: Path) -> None:
     """Check the data folder of a stopped broker.
 
-    Lists damaged files and lost records. The exit status is 0 for a sound folder, 1 for a damaged
-    one, and 2 if it could not be checked.
+    Lists damaged files and lost records. The exit status is 0 if the folder is intact, 1 if it is
+    damaged, and 2 if it could not be checked.
     """
     sys.exit(run(folder, say=say, find_malformed=find_malformed))

@@ -26,7 +26,8 @@ def word(value: IntEnum) -> str:
 def principal_of(text: str) -> str:
     """Return the principal for `alice` or `User:alice`."""
     kind, colon, name = text.partition(":")
-    # To Kafka, `user:alice` is a different principal from `User:alice`, and matches no client.
+    # Kafka treats `user:alice` as a different principal from `User:alice`, which no client would
+    # match.
     return text if colon and kind.lower() != USER.lower() else user(name if colon else text)
 
 

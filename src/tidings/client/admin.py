@@ -143,9 +143,9 @@ async def delete_topic(cluster: Cluster, topic: str, topic_id: UUID | None = Non
         BrokerRefused: The topic does not exist.
     """
     controller = await cluster.controller()
-    named = {"name": topic if topic_id is None else None, "topic_id": topic_id}
+    reference = {"name": topic if topic_id is None else None, "topic_id": topic_id}
     response = await controller.ask(
-        "delete_topics", topic_names=[topic], topics=[named], timeout=TIMEOUT_MS
+        "delete_topics", topic_names=[topic], topics=[reference], timeout=TIMEOUT_MS
     )
     (result,) = response.responses
     check(f"topic {topic}", result.error_code)
@@ -237,7 +237,10 @@ async def committed(
     cluster: Cluster, group: str, topics: Mapping[str, Sequence[int]] | None = None
 ) -> dict[tuple[str, int], int]:
     """Return a group's committed offsets by topic and partition, optionally only for `topics`."""
-    return {place: offset for place, (offset, _) in (await commits(cluster, group, topics)).items()}
+    return {
+        topic_partition: offset
+        for topic_partition, (offset, _) in (await commits(cluster, group, topics)).items()
+    }
 
 
 async def commits(
@@ -268,7 +271,9 @@ async def commits(
 
     committed_by_partition = await patiently(find, _RETRIABLE)
     return {
-        place: commit for place, commit in sorted(committed_by_partition.items()) if commit[0] >= 0
+        topic_partition: commit
+        for topic_partition, commit in sorted(committed_by_partition.items())
+        if commit[0] >= 0
     }
 
 
@@ -312,9 +317,13 @@ async def share_lags(cluster: Cluster, group: str) -> list[Lag]:
             leaders = await cluster.leaders(topic.topic_name)
             ends = await offsets(cluster, topic.topic_name, leaders, LATEST)
             for partition in topic.partitions:
-                place = topic.topic_name, partition.partition_index
+                topic_partition = topic.topic_name, partition.partition_index
                 end = ends[partition.partition_index]
-                lags.append(Lag(*place, partition.start_offset, end, getattr(partition, "lag", -1)))
+                lags.append(
+                    Lag(
+                        *topic_partition, partition.start_offset, end, getattr(partition, "lag", -1)
+                    )
+                )
         return lags
 
     return await patiently(find, _RETRIABLE)

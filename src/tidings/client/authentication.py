@@ -42,7 +42,8 @@ async def log_in(connection: RequestSender, login: ClientLogin, *, is_encrypted:
     mechanism = login.mechanism or SCRAMS[0]
     response = await connection.ask("sasl_handshake", mechanism=mechanism)
     if response.error_code == ErrorCode.unsupported_sasl_mechanism and login.mechanism is None:
-        # Apache Kafka closes the connection at this point. Tidings and others let the client retry.
+        # Apache Kafka closes the connection at this point, whereas Tidings and others let the
+        # client retry.
         mechanism = _best(connection.address, response.mechanisms, is_encrypted=is_encrypted)
         response = await connection.ask("sasl_handshake", mechanism=mechanism)
     if response.error_code == ErrorCode.unsupported_sasl_mechanism:
@@ -55,8 +56,8 @@ async def log_in(connection: RequestSender, login: ClientLogin, *, is_encrypted:
     async def send(message: bytes) -> bytes:
         reply = await connection.ask("sasl_authenticate", auth_bytes=message)
         if reply.error_code != ErrorCode.none:
-            what = f"login of {login.user or 'the owner of the token'} at {connection.address}"
-            raise BrokerRefused(what, reply.error_code, reply.error_message)
+            subject = f"login of {login.user or 'the owner of the token'} at {connection.address}"
+            raise BrokerRefused(subject, reply.error_code, reply.error_message)
         return bytes(reply.auth_bytes)
 
     match mechanism:

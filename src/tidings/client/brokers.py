@@ -70,16 +70,16 @@ def cluster_state(url: str, security: ClientSecurity = OPEN) -> ClusterState:
         urls = [broker["metrics"] and f"{scheme}://{broker['metrics']}" for broker in brokers]
         responses = list(threads.map(partial(_ask, security), urls))
     pages = [response.page for response in responses if response.page is not None]
-    foremost = max((_slot(page, "tidings_journal_next_slot") for page in pages), default=0)
+    highest_slot = max((_slot(page, "tidings_journal_next_slot") for page in pages), default=0)
     checkpoint = max((_slot(page, "tidings_checkpoint_slot") for page in pages), default=0)
     checkpoint_times = [value for page in pages if (value := _checkpoint_at_s(page)) is not None]
     return ClusterState(
         [
-            _state(labels, response, foremost)
+            _state(labels, response, highest_slot)
             for labels, response in zip(brokers, responses, strict=True)
         ],
         checkpoint,
-        foremost - checkpoint,
+        highest_slot - checkpoint,
         max(checkpoint_times, default=None),
     )
 
@@ -101,16 +101,16 @@ def _ask(security: ClientSecurity, metrics: str) -> _Response:
     return _Response(page, None if ready.is_ok else ready.text.strip())
 
 
-def _state(labels: Mapping[str, str], response: _Response, foremost: int) -> BrokerState:
-    named = int(labels["broker"]), labels["address"], labels["rack"], response.trouble
+def _state(labels: Mapping[str, str], response: _Response, highest_slot: int) -> BrokerState:
+    identity = int(labels["broker"]), labels["address"], labels["rack"], response.trouble
     page = response.page
     if page is None:
-        return BrokerState(*named)
+        return BrokerState(*identity)
     next_slot = _slot(page, "tidings_journal_next_slot")
     return BrokerState(
-        *named,
+        *identity,
         next_slot,
-        foremost - next_slot,
+        highest_slot - next_slot,
         int(_sum(page.get("tidings_gossip_connected", ()))),
         int(_sum(page.get("tidings_connections", ()))),
         _sum(page.get("tidings_beat_age_seconds", ())),

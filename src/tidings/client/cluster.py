@@ -54,8 +54,10 @@ class Cluster:
         Raises:
             Unavailable: The broker did not respond.
         """
-        named = None if topics is None else [{"name": name} for name in topics]
-        response = await self.first.ask("metadata", topics=named, allow_auto_topic_creation=creates)
+        requested = None if topics is None else [{"name": name} for name in topics]
+        response = await self.first.ask(
+            "metadata", topics=requested, allow_auto_topic_creation=creates
+        )
         self._brokers = {
             broker.node_id: Broker(broker.host, broker.port) for broker in response.brokers
         }
@@ -75,9 +77,12 @@ class Cluster:
         async def find() -> dict[int, int]:
             (topic_metadata,) = (await self.metadata([topic], creates=creates)).topics
             check(f"topic {topic}", topic_metadata.error_code)
-            for one in topic_metadata.partitions:
-                check(f"partition {one.partition_index} of {topic}", one.error_code)
-            return {one.partition_index: one.leader_id for one in topic_metadata.partitions}
+            for partition_metadata in topic_metadata.partitions:
+                check(
+                    f"partition {partition_metadata.partition_index} of {topic}",
+                    partition_metadata.error_code,
+                )
+            return {row.partition_index: row.leader_id for row in topic_metadata.partitions}
 
         waits_for = [ErrorCode.leader_not_available]
         if creates:

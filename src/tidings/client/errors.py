@@ -19,13 +19,13 @@ _MEANING = {
 class BrokerRefused(Exception):
     """A broker returned an error. The message includes Kafka's name for it."""
 
-    def __init__(self, what: str, code: int, text: str | None = None) -> None:
+    def __init__(self, subject: str, code: int, text: str | None = None) -> None:
         self.code = ErrorCode(code)
         reason = text or _MEANING.get(self.code, "the broker rejected the request")
-        super().__init__(f"{what}: {reason} ({self.code.name.upper()})")
+        super().__init__(f"{subject}: {reason} ({self.code.name.upper()})")
 
 
-def check(what: str, code: int, text: str | None = None) -> None:
+def check(subject: str, code: int, text: str | None = None) -> None:
     """Raise BrokerRefused if `code` is an error."""
     if code != ErrorCode.none:
-        raise BrokerRefused(what, code, text)
+        raise BrokerRefused(subject, code, text)

@@ -190,36 +190,38 @@ async def group_offsets(
         # Some brokers return an error for a group that does not exist.
         if refused.code != ErrorCode.group_id_not_found:
             raise
-    places = sorted(place for place in {*committed, *also} if only in (None, place[0]))
-    return await placed(cluster, places, committed) if places else []
+    partitions = sorted(
+        partition for partition in {*committed, *also} if only in (None, partition[0])
+    )
+    return await placed(cluster, partitions, committed) if partitions else []
 
 
 async def placed(
-    cluster: Cluster, places: Sequence[Place], committed: Mapping[Place, int]
+    cluster: Cluster, partitions: Sequence[Place], committed: Mapping[Place, int]
 ) -> list[GroupOffset]:
     """Return a group's positions with the start and end offsets of these partitions.
 
     Deleted partitions are omitted.
     """
-    topics = await summaries(cluster, dict.fromkeys(topic for topic, _ in places))
+    topics = await summaries(cluster, dict.fromkeys(topic for topic, _ in partitions))
     starts = await offsets_of(cluster, topics.values(), admin.EARLIEST)
     ends = await offsets_of(cluster, topics.values(), admin.LATEST)
     return [
-        GroupOffset(*place, committed.get(place), starts[place], ends[place])
-        for place in places
-        if place in starts and place in ends
+        GroupOffset(*partition, committed.get(partition), starts[partition], ends[partition])
+        for partition in partitions
+        if partition in starts and partition in ends
     ]
 
 
 async def offsets_at(
-    cluster: Cluster, places: Sequence[GroupOffset], timestamp_ms: int
+    cluster: Cluster, positions: Sequence[GroupOffset], timestamp_ms: int
 ) -> dict[Place, int]:
     """Return each partition's first offset at or after a time, or its end if there is none."""
-    topics = await summaries(cluster, dict.fromkeys(position.topic for position in places))
+    topics = await summaries(cluster, dict.fromkeys(position.topic for position in positions))
     offsets = await offsets_of(cluster, topics.values(), timestamp_ms)
     return {
         (position.topic, position.partition): position.end if offset < 0 else offset
-        for position in places
+        for position in positions
         if (offset := offsets.get((position.topic, position.partition))) is not None
     }
 

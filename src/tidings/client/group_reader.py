@@ -57,7 +57,7 @@ class Poll:
 
     async def add(self, topic: str, fetched: Fetched, start: int, bytes_max: int) -> None:
         """Add as many records from offset `start` on as fit. A poll's first record always fits."""
-        place = topic, fetched.partition
+        partition = topic, fetched.partition
         for record in records_of(*fetched):
             if record.offset < start:
                 continue
@@ -66,12 +66,12 @@ class Poll:
                 self.is_full = True
                 return
             self.records.append(Read(topic, record))
-            self.size, self.positions[place] = size, record.offset + 1
+            self.size, self.positions[partition] = size, record.offset + 1
             if len(self.records) % _RECORDS_PER_TURN == 0:
                 await asyncio.sleep(0)
         if end_of(fetched.data) > start:
             # This includes transaction markers and aborted records.
-            self.positions[place] = end_of(fetched.data)
+            self.positions[partition] = end_of(fetched.data)
 
     def positions_after(self, count: int) -> dict[Place, int]:
         """Return the positions after the first `count` records."""
@@ -139,12 +139,16 @@ class GroupReader:
         """
         assert not self._is_member, "a consumer cannot both subscribe and assign partitions"
         await self.check_exist(places)
-        kept = {place: self.positions[place] for place in places if place in self.positions}
-        self.positions = kept | await self._begins([p for p in places if p not in kept])
+        retained = {
+            partition: self.positions[partition]
+            for partition in places
+            if partition in self.positions
+        }
+        self.positions = retained | await self._begins([p for p in places if p not in retained])
 
-    async def check_exist(self, places: Iterable[Place]) -> None:
+    async def check_exist(self, partitions: Iterable[Place]) -> None:
         """Check that all partitions exist, raising the same errors as `assign`."""
-        for topic, numbers in _by_topic(places).items():
+        for topic, numbers in _by_topic(partitions).items():
             leaders = await self._cluster.leaders(topic)
             for number in numbers:
                 if number not in leaders:
@@ -209,31 +213,37 @@ class GroupReader:
         # Until the start positions are known, read nothing, and request the assignment again.
         self._says_all = self._says_owned = True
         names = await self._topic_ids() if assigned else {}
-        places = [
+        partitions = [
             (names[topic_id], number)
             for topic_id, numbers in assigned.items()
             if topic_id in names
             for number in numbers
         ]
-        kept = {place: offset for place, offset in self.positions.items() if place in places}
-        begins = await self._begins([place for place in places if place not in kept])
-        self.positions = kept | begins
+        retained = {
+            partition: offset
+            for partition, offset in self.positions.items()
+            if partition in partitions
+        }
+        begins = await self._begins(
+            [partition for partition in partitions if partition not in retained]
+        )
+        self.positions = retained | begins
         self._says_all = False
 
-    async def _begins(self, places: Sequence[Place]) -> dict[Place, int]:
+    async def _begins(self, partitions: Sequence[Place]) -> dict[Place, int]:
         """Return the start positions: the committed offsets, or else the caller's default."""
-        if not places:
+        if not partitions:
             return {}
-        begins = await admin.committed(self._cluster, self._group, _by_topic(places))
-        rest = [place for place in places if place not in begins]
+        begins = await admin.committed(self._cluster, self._group, _by_topic(partitions))
+        rest = [partition for partition in partitions if partition not in begins]
         return {**begins, **await self._offsets(rest, self._fallback)}
 
-    async def _offsets(self, places: Sequence[Place], timestamp_ms: int) -> dict[Place, int]:
-        if not places:
+    async def _offsets(self, partitions: Sequence[Place], timestamp_ms: int) -> dict[Place, int]:
+        if not partitions:
             return {}
-        topics = await summaries(self._cluster, dict.fromkeys(topic for topic, _ in places))
+        topics = await summaries(self._cluster, dict.fromkeys(topic for topic, _ in partitions))
         offsets = await offsets_of(self._cluster, topics.values(), timestamp_ms)
-        return {place: offsets[place] for place in places if place in offsets}
+        return {partition: offsets[partition] for partition in partitions if partition in offsets}
 
     async def offsets_at(self, times: Mapping[Place, int]) -> dict[Place, int]:
         """Return each partition's first offset at or after its timestamp.
@@ -242,12 +252,16 @@ class GroupReader:
         result is the partition's end offset.
         """
         by_time: dict[int, list[Place]] = {}
-        for place, time_ms in times.items():
-            by_time.setdefault(time_ms, []).append(place)
+        for partition, time_ms in times.items():
+            by_time.setdefault(time_ms, []).append(partition)
         offsets = await self._offsets(list(times), admin.LATEST)
-        for time_ms, places in by_time.items():
-            matches = await self._offsets(places, time_ms)
-            offsets |= {place: offset for place, offset in matches.items() if offset >= 0}
+        for time_ms, partitions in by_time.items():
+            matches = await self._offsets(partitions, time_ms)
+            offsets |= {
+                topic_partition: offset
+                for topic_partition, offset in matches.items()
+                if offset >= 0
+            }
         for topic, number in times:
             if (topic, number) not in offsets:
                 raise UnknownTopicOrPartition(f"{topic} has no partition {number}")
@@ -257,7 +271,11 @@ class GroupReader:
         """Set the positions of assigned partitions."""
         assert offsets.keys() <= self.positions.keys(), "only assigned partitions have positions"
         # Partitions that were just read go last, so that a busy one cannot starve the others.
-        rest = {place: offset for place, offset in self.positions.items() if place not in offsets}
+        rest = {
+            partition: offset
+            for partition, offset in self.positions.items()
+            if partition not in offsets
+        }
         self.positions = rest | dict(offsets)
 
     async def read(self, bytes_max: int, wait_ms: int) -> Poll:
@@ -291,13 +309,13 @@ class GroupReader:
                 for error in refused.exceptions
             ):
                 raise
-        places = [(topic, number) for number in offsets]
-        starts = await self._offsets(places, admin.EARLIEST)
-        ends = await self._offsets(places, admin.LATEST)
-        resets = await self._offsets(places, self._fallback)
-        for place, offset in resets.items():
-            if not starts[place] <= self.positions[place] <= ends[place]:
-                self.positions[place] = offset
+        partitions = [(topic, number) for number in offsets]
+        starts = await self._offsets(partitions, admin.EARLIEST)
+        ends = await self._offsets(partitions, admin.LATEST)
+        resets = await self._offsets(partitions, self._fallback)
+        for partition, offset in resets.items():
+            if not starts[partition] <= self.positions[partition] <= ends[partition]:
+                self.positions[partition] = offset
         return []
 
     async def commit(
@@ -360,8 +378,8 @@ class GroupReader:
         self._cluster.close()
 
 
-def _by_topic(places: Iterable[Place]) -> dict[str, list[int]]:
+def _by_topic(partitions: Iterable[Place]) -> dict[str, list[int]]:
     by_topic: dict[str, list[int]] = {}
-    for topic, number in places:
+    for topic, number in partitions:
         by_topic.setdefault(topic, []).append(number)
     return by_topic

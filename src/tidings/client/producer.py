@@ -141,7 +141,7 @@ class Producer:
                 topic_data=[{"name": self._topic, "partition_data": partition_data}],
             )
         except Unavailable as error:
-            connection.close()  # A late response must not be taken for that of the next request.
+            connection.close()  # Do not mistake a late response for the next request's.
             raise Indeterminate(f"{error}; the record may or may not be stored") from error
         return list(response.responses[0].partition_responses)
 
@@ -153,8 +153,8 @@ class Producer:
             for offset, index in enumerate(batch, response.base_offset):
                 delivery.outcomes[index] = Outcome(number, offset)
         elif code in _TOO_LARGE and len(batch) > 1:
-            # The topic has a lower limit than ours. A rejected batch is not stored, so the halves
-            # cannot be duplicates.
+            # The topic's size limit is lower than ours, so split the batch. A rejected batch is not
+            # stored, so this cannot create duplicates.
             half = len(batch) // 2
             queue.batches.extendleft([batch[half:], batch[:half]])
         else:

@@ -53,7 +53,7 @@ class RecordCounts:
         Raises:
             Unavailable: A broker did not respond.
         """
-        places = {
+        partitions = {
             (topic.name, number): (topic, leader)
             for topic in topics
             for number, leader in topic.leaders.items()
@@ -63,24 +63,25 @@ class RecordCounts:
             self._known.clear()
         by_leader: dict[int, dict[str, list[dict[str, int]]]] = {}
         counts: dict[Place, _Counted] = {}
-        for place, (topic, leader) in places.items():
-            counted = self._counted(topic, place, starts[place], sizes.get(place, 0))
-            counts[place] = counted
-            if counted.end < ends[place] and 0 < counted.size_bytes <= COUNTED_BYTES_MAX:
+        for key, (topic, leader) in partitions.items():
+            counted = self._counted(topic, key, starts[key], sizes.get(key, 0))
+            counts[key] = counted
+            if counted.end < ends[key] and 0 < counted.size_bytes <= COUNTED_BYTES_MAX:
                 to_fetch = by_leader.setdefault(leader, {}).setdefault(topic.name, [])
-                to_fetch.append(_asked(place[1], counted.end))
+                to_fetch.append(_asked(key[1], counted.end))
         for leader, by_topic in by_leader.items():
             if leader >= 0:
                 await _read(cluster, leader, by_topic, counts)
-        for place, (topic, _) in places.items():
-            self._known[topic.name, topic.topic_id, place[1]] = counts[place]
+        for key, (topic, _) in partitions.items():
+            self._known[topic.name, topic.topic_id, key[1]] = counts[key]
         return {
-            place: counted.records + ends[place] - counted.end for place, counted in counts.items()
+            counted_key: counted.records + ends[counted_key] - counted.end
+            for counted_key, counted in counts.items()
         }
 
-    def _counted(self, topic: TopicSummary, place: Place, start: int, size_bytes: int) -> _Counted:
+    def _counted(self, topic: TopicSummary, key: Place, start: int, size_bytes: int) -> _Counted:
         """Return a partition's cached count, or start over if records were deleted since."""
-        cached = self._known.get((topic.name, topic.topic_id, place[1]))
+        cached = self._known.get((topic.name, topic.topic_id, key[1]))
         if cached is None or cached.start != start or size_bytes < cached.size_bytes:
             return _Counted(start, start, 0, size_bytes)
         return cached._replace(size_bytes=size_bytes)
@@ -116,8 +117,8 @@ async def _read(
     for topic in response.responses:
         for partition in topic.partitions:
             if partition.error_code == 0 and partition.records:
-                place = (topic.topic, partition.partition_index)
-                counts[place] = _continued(counts[place], bytes(partition.records))
+                key = (topic.topic, partition.partition_index)
+                counts[key] = _continued(counts[key], bytes(partition.records))
 
 
 def _continued(counted: _Counted, data: bytes) -> _Counted:

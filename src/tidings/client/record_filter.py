@@ -104,7 +104,7 @@ class RecordFilter:
     def _holds(self, record: ConsumedRecord) -> bool:
         if not self._conditions:
             return True
-        headers = reversed(record.fields.headers)  # As in SQL, the first of a name counts.
+        headers = reversed(record.fields.headers)  # As in SQL, the first header with a name wins.
         fields: Fields = {
             "key": self._value(record, "key"),
             "value": self._value(record, "value"),

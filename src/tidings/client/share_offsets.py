@@ -12,9 +12,9 @@ NOT_READ_YET = -1
 
 
 async def share_group_offsets(
-    cluster: Cluster, group: str, places: Sequence[Place] | None
+    cluster: Cluster, group: str, partitions: Sequence[Place] | None
 ) -> list[GroupOffset]:
-    """Return a share group's start offsets for `places`, or all of them if `places` is None.
+    """Return a share group's start offsets for `partitions`, or for all partitions if None.
 
     Raises:
         BrokerRefused: There is no such group, or this client is not authorized.
@@ -31,7 +31,9 @@ async def share_group_offsets(
         for row in topic.partitions
         if row.start_offset != NOT_READ_YET
     }
-    return await placed(cluster, sorted(start_offsets if places is None else places), start_offsets)
+    return await placed(
+        cluster, sorted(start_offsets if partitions is None else partitions), start_offsets
+    )
 
 
 async def move_share_group(cluster: Cluster, group: str, offsets: Mapping[Place, int]) -> None:
@@ -52,5 +54,5 @@ async def move_share_group(cluster: Cluster, group: str, offsets: Mapping[Place,
     check(f"group {group}", response.error_code, response.error_message)
     for topic in response.responses:
         for row in topic.partitions:
-            what = f"partition {row.partition_index} of {topic.topic_name}"
-            check(what, row.error_code, row.error_message)
+            subject = f"partition {row.partition_index} of {topic.topic_name}"
+            check(subject, row.error_code, row.error_message)

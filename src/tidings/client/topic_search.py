@@ -57,7 +57,7 @@ class Filter(Protocol[KeptT_co]):
         """
 
     def keep(self, record: ConsumedRecord) -> KeptT_co | None:
-        """Return the wanted part of a record, or None if it does not match."""
+        """Return the selected part of a record, or None if it does not match."""
 
 
 class Match(NamedTuple, Generic[T]):
@@ -90,7 +90,7 @@ class _Partition(Generic[T]):
     left: range
     # The timestamp that the search has reached, or None before the first window.
     reached_ms: int | None = None
-    # Matches that wait for those of other partitions, in the order of the search.
+    # Buffered matches in search order, waiting to be merged with those of other partitions.
     ready: deque[Match[T]] = field(default_factory=deque)
 
 
@@ -223,13 +223,13 @@ class TopicSearch(Generic[T]):
             for result in fetched:
                 number = result.partition
                 window = range(positions[number], windows[number].stop)
-                sifted = await _in_thread(partial(_sift, result, window, self._filter))
+                filtered = await _in_thread(partial(_sift, result, window, self._filter))
                 self._fetched_bytes += len(result.data)
-                self.looked_at += sifted.looked_at
-                self._matched += len(sifted.matches)
-                matches[number] += sifted.matches
-                times[number] += sifted.times
-                positions[number] = max(sifted.end, positions[number])
+                self.looked_at += filtered.looked_at
+                self._matched += len(filtered.matches)
+                matches[number] += filtered.matches
+                times[number] += filtered.times
+                positions[number] = max(filtered.end, positions[number])
                 if positions[number] >= window.stop:
                     del positions[number]
         self._passed += sum(len(window) for window in windows.values())
@@ -294,9 +294,9 @@ async def follow(
         ):
             number = result.partition
             window = range(positions[number], stops[number])
-            sifted = await _in_thread(partial(_sift, result, window, filter_))
-            positions[number] = max(sifted.end, positions[number])
-            matches += sifted.matches
+            filtered = await _in_thread(partial(_sift, result, window, filter_))
+            positions[number] = max(filtered.end, positions[number])
+            matches += filtered.matches
         yield sorted(matches, key=lambda match: match.timestamp_ms)
 
 
@@ -309,10 +309,10 @@ def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:
     for base_offset, batch in batches_of(data):
         header = read_header(batch)
         span = range(base_offset, base_offset + header.last_offset_delta + 1)
-        inside = range(max(span.start, window.start), min(span.stop, window.stop))
-        if header.is_control or not inside:
+        overlap = range(max(span.start, window.start), min(span.stop, window.stop))
+        if header.is_control or not overlap:
             continue
-        looked_at += min(header.record_count, len(inside))
+        looked_at += min(header.record_count, len(overlap))
         records = decompress(header.compression_code, memoryview(batch)[HEADER_BYTES:])
         if not filter_.may_keep(records):
             # This holds for the whole batch, even if only a part of it is in the window.
@@ -321,13 +321,13 @@ def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:
         transaction = ABORTED if base_offset in fetched.aborted else ""
         if fetched.is_open and header.is_transactional:
             transaction = OPEN
-        for delta, fields in decode_batch(batch, inside.start - base_offset):
+        for delta, fields in decode_batch(batch, overlap.start - base_offset):
             offset = base_offset + delta
-            if offset in inside:
+            if offset in overlap:
                 times.append(fields.timestamp_ms)
-                kept = filter_.keep(ConsumedRecord(number, offset, fields, transaction))
-                if kept is not None:
-                    matches.append(Match(number, offset, fields.timestamp_ms, kept))
+                selected = filter_.keep(ConsumedRecord(number, offset, fields, transaction))
+                if selected is not None:
+                    matches.append(Match(number, offset, fields.timestamp_ms, selected))
     return _Filtered(matches, looked_at, times, end_of(data))
 
 

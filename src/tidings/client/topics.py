@@ -82,12 +82,12 @@ async def offsets_of(
     for topic in topics:
         requests: dict[int, list[dict[str, int]]] = {}
         for number, leader in topic.leaders.items():
-            place = {
+            entry = {
                 "partition_index": number,
                 "current_leader_epoch": -1,
                 "timestamp": timestamp_ms,
             }
-            requests.setdefault(leader, []).append(place)
+            requests.setdefault(leader, []).append(entry)
         for leader, partitions in requests.items():
             by_leader.setdefault(leader, []).append({"name": topic.name, "partitions": partitions})
     offsets: dict[Place, int] = {}
@@ -129,8 +129,8 @@ async def sizes(
         for folder in response.results:
             for topic in folder.topics:
                 for partition in topic.partitions:
-                    place = (topic.name, partition.partition_index)
-                    by_partition[place] = max(partition.partition_size, by_partition.get(place, 0))
+                    key = (topic.name, partition.partition_index)
+                    by_partition[key] = max(partition.partition_size, by_partition.get(key, 0))
     return by_partition
 
 
@@ -193,7 +193,7 @@ async def delete_records(cluster: Cluster, topic: str, before: Mapping[int, int]
         )
         for partition in response.topics[0].partitions:
             if partition.error_code:
-                what = f"partition {partition.partition_index} of {topic}"
-                refused = refused or BrokerRefused(what, partition.error_code)
+                subject = f"partition {partition.partition_index} of {topic}"
+                refused = refused or BrokerRefused(subject, partition.error_code)
     if refused is not None:
         raise refused

@@ -27,7 +27,7 @@ class FoldUsual(Protocol):
         self,
         operations: list[Operation],
         results: list[Result],
-        place: tuple[Slot, int, int],
+        position: tuple[Slot, int, int],
         state: tuple[dict[TopicPartition, Partition], dict[str, Topic], dict[TopicPartition, None]],
         /,
     ) -> tuple[int, int]:
@@ -36,7 +36,7 @@ class FoldUsual(Protocol):
         Args:
             operations: The submission's operations.
             results: The results so far. Folding resumes after them and extends this list.
-            place: The slot, the submission's index in the entry, and the publication time.
+            position: The slot, the submission's index in the entry, and the publication time.
             state: The partitions, the topics, and the partitions with records in the open page.
         """
 

@@ -101,9 +101,9 @@ class BlobNumbers(msgspec.Struct, array_like=True):
     def forget(self, operation: ForgetBlobs) -> Done:
         """Forget numbers whose blobs were deleted."""
         before = len(self.doomed) + len(self.unneeded)
-        gone = dict.fromkeys(operation.ranges)
-        self.doomed = [item for item in self.doomed if item.numbers not in gone]
-        self.unneeded = [item for item in self.unneeded if item not in gone]
+        forgotten = dict.fromkeys(operation.ranges)
+        self.doomed = [item for item in self.doomed if item.numbers not in forgotten]
+        self.unneeded = [item for item in self.unneeded if item not in forgotten]
         return Done(len(self.doomed) + len(self.unneeded) < before)
 
     def _doom_below(self, origin: str, number: int, now_ms: int) -> bool:

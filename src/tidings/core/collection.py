@@ -107,10 +107,10 @@ class Collection(msgspec.Struct, array_like=True):
     def forget(self, operation: ForgetPages) -> Done:
         """Forget dead pages whose blobs were deleted."""
         before = len(self.dead_pages)
-        gone = {page: None for page in operation.pages if page not in self.live_sections}
-        self.dead_pages = [page for page in self.dead_pages if page not in gone]
-        self.unswept = [page for page in self.unswept if page not in gone]
-        for page in gone:
+        forgotten = {page: None for page in operation.pages if page not in self.live_sections}
+        self.dead_pages = [page for page in self.dead_pages if page not in forgotten]
+        self.unswept = [page for page in self.unswept if page not in forgotten]
+        for page in forgotten:
             self.rewritten.pop(page, None)
         return Done(len(self.dead_pages) < before)
 
@@ -128,13 +128,13 @@ class Collection(msgspec.Struct, array_like=True):
 
     def forget_former_blobs(self, operation: ForgetFormerBlobs) -> Done:
         """Forget the previous blobs of rewritten pages, once they are deleted."""
-        gone = {
+        forgotten = {
             page: None
             for page, name in operation.documents.items()
             if page in self.rewritten and self.rewritten[page].name == name
         }
         before = len(self.unswept)
-        self.unswept = [page for page in self.unswept if page not in gone]
+        self.unswept = [page for page in self.unswept if page not in forgotten]
         return Done(len(self.unswept) < before)
 
     def forget_checkpoints(self, operation: ForgetCheckpoints) -> Done:

@@ -77,8 +77,8 @@ def compacted_part(extents: Sequence[Extent]) -> Sequence[Extent]:
 
 def begin_before(extents: Sequence[Extent], offset: Offset) -> Offset:
     """Return the start of the extent that holds `offset`, or `offset` if no extent does."""
-    place = bisect_left(extents, offset, key=lambda extent: extent.last_offset)
-    return end_of(extents[:place]) if place < len(extents) else offset
+    index = bisect_left(extents, offset, key=lambda extent: extent.last_offset)
+    return end_of(extents[:index]) if index < len(extents) else offset
 
 
 def put_extent(

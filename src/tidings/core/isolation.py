@@ -42,8 +42,8 @@ class Isolation:
         self.aborted = aborted or []
         # For each, the lowest first offset of it and all later ones, so this list never decreases.
         self._lowest = [transaction.first_offset for transaction in self.aborted]
-        for place in range(len(self._lowest) - 1, 0, -1):
-            self._lowest[place - 1] = min(self._lowest[place - 1], self._lowest[place])
+        for index in range(len(self._lowest) - 1, 0, -1):
+            self._lowest[index - 1] = min(self._lowest[index - 1], self._lowest[index])
 
     def stable_offset(self, end_offset: Offset) -> Offset:
         """Return the last stable offset (T3)."""

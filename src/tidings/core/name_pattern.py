@@ -179,9 +179,9 @@ class _Parser:
         self._at += len(text) * is_next
         return is_next
 
-    def _match(self, what: re.Pattern[str]) -> re.Match[str] | None:
+    def _match(self, regex: re.Pattern[str]) -> re.Match[str] | None:
         """Consume and return a match at the current position, if there is one."""
-        match = what.match(self._pattern, self._at)
+        match = regex.match(self._pattern, self._at)
         if match is not None:
             self._at = match.end()
         return match
@@ -333,11 +333,11 @@ class _Parser:
         return _EVERY & ~letters if is_negated else letters
 
     def _class_item(self) -> Letters:
-        named = self._match(_POSIX_CLASS)
-        if named is not None:
-            if named[2] not in _POSIX:
-                raise self._error(f"unknown character class {named[2]}")
-            return _EVERY & ~_POSIX[named[2]] if named[1] else _POSIX[named[2]]
+        posix_class = self._match(_POSIX_CLASS)
+        if posix_class is not None:
+            if posix_class[2] not in _POSIX:
+                raise self._error(f"unknown character class {posix_class[2]}")
+            return _EVERY & ~_POSIX[posix_class[2]] if posix_class[1] else _POSIX[posix_class[2]]
         first = self._class_character()
         if isinstance(first, int):
             return first
@@ -415,16 +415,16 @@ class _Places:
                     first = self._build(part, first)
                 return first
 
-    def _reached(self, place: int, *held: _At) -> States:
+    def _reached(self, state: int, *context: _At) -> States:
         """Return the positions reachable without input, given the assertions that hold."""
-        reached, waiting = 1 << place, [place]
+        reached, waiting = 1 << state, [state]
         while waiting:
-            place = waiting.pop()
-            edge = self._edges[place]
-            if self._letters[place] or (edge is not None and edge not in held):
+            state = waiting.pop()
+            edge = self._edges[state]
+            if self._letters[state] or (edge is not None and edge not in context):
                 continue
-            self._work(1 + len(self._following[place]))
-            for following in self._following[place]:
+            self._work(1 + len(self._following[state]))
+            for following in self._following[state]:
                 if not reached >> following & 1:
                     reached |= 1 << following
                     waiting.append(following)
@@ -437,51 +437,54 @@ class _Places:
         has_words = _At.WORD_EDGE in self._edges or _At.NO_WORD_EDGE in self._edges
         cases = ([_At.NO_WORD_EDGE], [_At.WORD_EDGE]) if has_words else ([],)
         after = [
-            [self._reached(self._following[place][0], *held) if letters else 0 for held in cases]
+            [
+                self._reached(self._following[place][0], *context) if letters else 0
+                for context in cases
+            ]
             for place, letters in enumerate(self._letters)
         ]
-        ends = [self._ending(*held) for held in cases]
+        ends = [self._ending(*context) for context in cases]
         letter_classes = self._alike_letters(*([_WORD] if has_words else []))
         is_in_word = [has_words and bool(_WORD & _LETTER[kind[0]]) for kind in letter_classes]
         kinds = [
             [number for number, kind in enumerate(letter_classes) if letters & _LETTER[kind[0]]]
             for letters in self._letters
         ]
-        start = tuple(self._reached(self._start, _At.START, *held) for held in cases)
+        start = tuple(self._reached(self._start, _At.START, *context) for context in cases)
         # By whether the last character belongs to a word, and by case.
-        every: list[tuple[bool, tuple[States, ...]]] = [(False, start)]
-        numbers = {every[0]: 0}
+        nodes: list[tuple[bool, tuple[States, ...]]] = [(False, start)]
+        numbers = {nodes[0]: 0}
         rows: list[dict[str, int]] = []
-        for was_in_word, reached in every:  # which grows meanwhile
+        for was_in_word, reached in nodes:  # which grows meanwhile
             following: dict[int, tuple[States, ...]] = {}
             for case, states in enumerate(reached):
-                for place in _bits(states):
-                    self._work(1 + len(kinds[place]))
-                    for kind in kinds[place]:
+                for nfa_state in _bits(states):
+                    self._work(1 + len(kinds[nfa_state]))
+                    for kind in kinds[nfa_state]:
                         if (was_in_word != is_in_word[kind]) == case:
                             former = following.get(kind, (0,) * len(cases))
-                            following[kind] = tuple(map(or_, former, after[place]))
+                            following[kind] = tuple(map(or_, former, after[nfa_state]))
             row: dict[str, int] = {}
-            for kind, places in following.items():
-                state = is_in_word[kind], places
+            for kind, targets in following.items():
+                state = is_in_word[kind], targets
                 if state not in numbers:
-                    numbers[state] = len(every)
-                    every.append(state)
+                    numbers[state] = len(nodes)
+                    nodes.append(state)
                 row.update(dict.fromkeys(letter_classes[kind], numbers[state]))
             rows.append(row)
         # There is a word boundary after the last character of a word.
         matching = [
-            bool(reached[was_in_word] & ends[was_in_word]) for was_in_word, reached in every
+            bool(reached[was_in_word] & ends[was_in_word]) for was_in_word, reached in nodes
         ]
         # An empty name is at both edges at once, but there is none.
         return NamePattern(rows, matching)
 
-    def _ending(self, *held: _At) -> States:
+    def _ending(self, *context: _At) -> States:
         """Return the positions from which the end is reachable without input."""
         states = 0
-        for place in range(len(self._letters)):
-            if self._reached(place, _At.END, *held) >> self.end & 1:
-                states |= 1 << place
+        for state in range(len(self._letters)):
+            if self._reached(state, _At.END, *context) >> self.end & 1:
+                states |= 1 << state
         return states
 
     def _alike_letters(self, *more: Letters) -> list[str]:

@@ -268,13 +268,13 @@ class SharePartition:
         """
         for acknowledgement in acknowledgements:
             first = max(acknowledgement.first, self.start_offset)
-            held = self._between(first, acknowledgement.last)
-            is_whole = not held or (
-                held[0].first <= first and acknowledgement.last <= held[-1].last
+            runs = self._between(first, acknowledgement.last)
+            is_whole = not runs or (
+                runs[0].first <= first and acknowledgement.last <= runs[-1].last
             )
-            if (acknowledgement.last >= first and not held) or not is_whole:
+            if (acknowledgement.last >= first and not runs) or not is_whole:
                 return False
-            if not all(_is_locked(run, member, now_ms) for run in held):
+            if not all(_is_locked(run, member, now_ms) for run in runs):
                 return False
         for acknowledgement in acknowledgements:
             for first, last, verdict in _pieces(acknowledgement):

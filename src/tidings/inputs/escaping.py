@@ -18,8 +18,8 @@ _SHORT = {"\n": r"\n", "\r": r"\r", "\t": r"\t"}
 def visible(text: str, keep: str = "") -> str:
     """Escape the control characters in a string, except those in `keep`."""
 
-    def escape(found: re.Match[str]) -> str:
-        character = found[0]
+    def escape(match: re.Match[str]) -> str:
+        character = match[0]
         if character in keep:
             return character
         number = ord(character)

@@ -53,13 +53,13 @@ def read_place(text: str | os.PathLike[str]) -> Path | None:
     Raises:
         InvalidRequest: The URL has a scheme other than `file`, or names a remote host.
     """
-    place = without_quotes(os.fspath(text))
-    if place.lower() in _MEMORY:
+    location = without_quotes(os.fspath(text))
+    if location.lower() in _MEMORY:
         return None
-    scheme = _SCHEME.match(place)
+    scheme = _SCHEME.match(location)
     if scheme is None:
         return read_path(text)
-    parts = urlsplit(place)
+    parts = urlsplit(location)
     if parts.scheme != "file" or parts.netloc not in {"", "localhost"}:
         # The message omits the URL, which may contain a password.
         raise InvalidRequest(

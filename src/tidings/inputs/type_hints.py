@@ -87,8 +87,8 @@ def _hint(path: tuple[str | Inside, ...], name: str) -> Hint:
     if len(path) > DEPTH_MAX:
         raise InvalidRequest(f"types cannot be nested more than {DEPTH_MAX} levels deep")
     if container := _CONTAINER.fullmatch(name):
-        inside = (*path, Inside(container[1]))
-        return _hint(inside, container[2]) if container[2] else Hint(inside, "")
+        inner_path = (*path, Inside(container[1]))
+        return _hint(inner_path, container[2]) if container[2] else Hint(inner_path, "")
     if digits := _DECIMAL.fullmatch(name):
         precision, scale = int(digits[1]), int(digits[2])
         if not max(scale, 1) <= precision <= PRECISION_MAX:

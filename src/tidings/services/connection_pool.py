@@ -29,8 +29,8 @@ class ConnectionPool:
             Unavailable: No broker can be reached.
             BrokerRefused, InvalidRequest: The login was rejected.
         """
-        who = visitor.get()
-        cluster = self._taken(who) or await self._reach(who)
+        current = visitor.get()
+        cluster = self._taken(current) or await self._reach(current)
         is_sound = False
         try:
             yield cluster
@@ -40,7 +40,7 @@ class ConnectionPool:
             raise
         finally:
             if is_sound:
-                self._idle.append((who, cluster))
+                self._idle.append((current, cluster))
             else:
                 # A response may still be in flight, so the connections cannot be reused.
                 cluster.close()
@@ -52,10 +52,10 @@ class ConnectionPool:
         while self._idle:
             self._idle.pop()[1].close()
 
-    def _taken(self, who: Visitor) -> Cluster | None:
-        for place, (owner, cluster) in reversed(list(enumerate(self._idle))):
-            if owner == who:
-                del self._idle[place]
+    def _taken(self, current: Visitor) -> Cluster | None:
+        for index, (owner, cluster) in reversed(list(enumerate(self._idle))):
+            if owner == current:
+                del self._idle[index]
                 if cluster.is_open:
                     return cluster
                 cluster.close()

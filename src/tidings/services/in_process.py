@@ -76,7 +76,7 @@ class _InProcessConnection:
         self.is_open = False
 
 
-def _listener_for(who: Visitor, listeners: Sequence[Listening]) -> Listening:
+def _listener_for(visitor: Visitor, listeners: Sequence[Listening]) -> Listening:
     """Return the listener for reaching other brokers on behalf of a visitor.
 
     A loopback listener works only if all brokers are on this machine.
@@ -84,7 +84,7 @@ def _listener_for(who: Visitor, listeners: Sequence[Listening]) -> Listening:
     fitting = [
         listener
         for listener in listeners
-        if listener.settings.protocol.has_login == (who.user is not None)
+        if listener.settings.protocol.has_login == (visitor.user is not None)
     ]
     return min(
         fitting,

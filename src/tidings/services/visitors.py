@@ -44,13 +44,13 @@ class PerVisitor(Generic[T]):
 
     def own(self) -> T:
         """Return the value of the current visitor, creating it if needed."""
-        who = visitor.get()
-        value = self._values.pop(who, None)
+        current = visitor.get()
+        value = self._values.pop(current, None)
         if value is None:
             value = self._make()
             if len(self._values) >= VISITORS_MAX:
                 del self._values[next(iter(self._values))]
-        self._values[who] = value
+        self._values[current] = value
         return value
 
     def clear(self) -> None:

@@ -44,9 +44,9 @@ def command_for(plan: Plan) -> str:
     drawn = draw_plan(plan.kind, plan.seed)
     words = ["tidings sim", f"--design {plan.kind}", f"--seed {plan.seed}"]
     kept = (*plan.chances, *plan.intervals_s)
-    gone = [name for name in (*drawn.chances, *drawn.intervals_s) if name not in kept]
-    if gone:
-        words.append(f"--without {','.join(gone)}")
+    omitted = [name for name in (*drawn.chances, *drawn.intervals_s) if name not in kept]
+    if omitted:
+        words.append(f"--without {','.join(omitted)}")
     if plan.node_count != drawn.node_count:
         words.append(f"--node-count {plan.node_count}")
     if plan.client_count != drawn.client_count:
@@ -72,9 +72,9 @@ def replay(plan: Plan, *, shrinks: bool, traces: bool, say: Say) -> int:
 
 def _describe(outcome: Outcome, say: Say) -> None:
     plan = outcome.plan
-    place = "services" if plan.on_services else "stores in memory"
+    storage = "services" if plan.on_services else "stores in memory"
     say("")
-    say(f"{plan.node_count} nodes on {place}, {plan.client_count} clients")
+    say(f"{plan.node_count} nodes on {storage}, {plan.client_count} clients")
     say(f"latency {plan.latency} {1000 * plan.latency_s:.1f} ms; {plan.settings}")
     _say_counts(outcome.counts, say)
     say(f"{outcome.operation_count} operations in {outcome.simulated_s:.1f} simulated seconds")

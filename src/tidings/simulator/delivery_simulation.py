@@ -132,7 +132,7 @@ async def run_delivery(plan: ClusterPlan, outcome: Outcome) -> None:
         async with within(RECOVERY_S, "producers deliver all their batches"):
             for task in producing:
                 await task
-        await asyncio.sleep(max(0, world.weather.calm_s - world.loop.time()) + QUIET_S)
+        await asyncio.sleep(max(0, world.fault_model.calm_s - world.loop.time()) + QUIET_S)
         # The first probe also replaces connections that are half open.
         for number, timeout_s in enumerate((RECOVERY_S, *[WAKE_UP_S] * PROBES)):
             async with within(RECOVERY_S, "a producer delivers records without faults"):

@@ -115,10 +115,10 @@ class _Member:
     async def _fail(self) -> None:
         """Crash and drop the connection, or stall so that the record locks may expire."""
         if self._rng.random() < 0.5:
-            gone, self._client = self._client, Client("127.0.0.1")
+            old_client, self._client = self._client, Client("127.0.0.1")
 
             async def disconnect(broker: Broker) -> None:
-                broker.sharing.note_departure(gone)
+                broker.sharing.note_departure(old_client)
 
             await self._world.ask(disconnect)
             self._begin()
@@ -126,15 +126,15 @@ class _Member:
             await asyncio.sleep(self._rng.uniform(0, 2 * LOCK_S))
 
     async def _read(self) -> None:
-        who, before = self._who, self._judge.accepted_count
+        session_key, before = self._who, self._judge.accepted_count
         limits = Wish(self._rng.randint(1, 10), 10_000, wait_ms=500, is_strict=False)
 
         async def fetch(broker: Broker) -> Sequence[Acquired]:
-            if not broker.sharing.sessions.is_of(who, self._client):
-                broker.sharing.sessions.begin(who, self._client, loop_now_ms())
+            if not broker.sharing.sessions.is_of(session_key, self._client):
+                broker.sharing.sessions.begin(session_key, self._client, loop_now_ms())
             topic_id = broker.log.state.topics[NAME.topic].topic_id
-            fetched = await broker.sharing.fetch(who, [(topic_id, 0)], limits)
-            return [span for handed in fetched.values() for span in handed.acquired]
+            fetched = await broker.sharing.fetch(session_key, [(topic_id, 0)], limits)
+            return [span for share in fetched.values() for span in share.acquired]
 
         try:
             acquired = await self._world.ask(fetch)
@@ -142,7 +142,7 @@ class _Member:
             self._judge.lost_response([0])
             raise
         if acquired:
-            self._held += self._judge.handed(who.member_id, 0, acquired, before)
+            self._held += self._judge.handed(session_key.member_id, 0, acquired, before)
             self._until_s = asyncio.get_running_loop().time() + LOCK_S
 
     async def _acknowledge(self) -> None:
@@ -150,12 +150,14 @@ class _Member:
         offsets = sorted(self._held)
         accepts = self._world.is_healed or self._rng.random() < 0.7
         verdict = Verdict.ACCEPT if accepts else Verdict.RELEASE
-        who, is_late = self._who, asyncio.get_running_loop().time() > self._until_s
+        session_key, is_late = self._who, asyncio.get_running_loop().time() > self._until_s
 
         async def acknowledge(broker: Broker) -> ErrorCode:
             topic_id = broker.log.state.topics[NAME.topic].topic_id
             batches = [Acknowledgement(offset, offset, [verdict]) for offset in offsets]
-            (code,) = (await broker.sharing.acknowledge(who, {(topic_id, 0): batches})).values()
+            (code,) = (
+                await broker.sharing.acknowledge(session_key, {(topic_id, 0): batches})
+            ).values()
             return code
 
         while offsets:
@@ -171,7 +173,7 @@ class _Member:
                 continue
             self._held = []
             if accepts and code is ErrorCode.none:
-                self._judge.accepted(who.member_id, 0, offsets, is_late=is_late)
+                self._judge.accepted(session_key.member_id, 0, offsets, is_late=is_late)
             elif accepts and code is ErrorCode.invalid_record_state:
                 self._judge.refused(0, offsets)
             return
@@ -180,10 +182,10 @@ class _Member:
 async def _fill(broker: Broker, rng: Random) -> int:
     """Create a backlog for a group that has started reading; return the record count."""
     await broker.log.create_topic(NAME.topic)
-    who, client = SessionKey(QUEUE, "first"), Client("127.0.0.1")
-    broker.sharing.sessions.begin(who, client, loop_now_ms())
+    session_key, client = SessionKey(QUEUE, "first"), Client("127.0.0.1")
+    broker.sharing.sessions.begin(session_key, client, loop_now_ms())
     topic_id = broker.log.state.topics[NAME.topic].topic_id
-    await broker.sharing.fetch(who, [(topic_id, 0)], Wish(1, 1, wait_ms=0, is_strict=False))
+    await broker.sharing.fetch(session_key, [(topic_id, 0)], Wish(1, 1, wait_ms=0, is_strict=False))
     end = 0
     for _ in range(rng.randint(20, 120)):
         records = [RecordFields(0, None, bytes(200), [])] * rng.randint(1, 5)

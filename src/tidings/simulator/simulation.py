@@ -202,7 +202,9 @@ async def prove_service(world: World[N], clients: Clients[N]) -> None:
             context = world.context(name)
             proofs.create_task(clients.prove_service(node), name=name, context=context)
     # Delayed calls can still store records, which the checker must see in the final reads.
-    await asyncio.sleep(max(0, world.weather.calm_s - asyncio.get_running_loop().time()) + QUIET_S)
+    await asyncio.sleep(
+        max(0, world.fault_model.calm_s - asyncio.get_running_loop().time()) + QUIET_S
+    )
 
 
 async def read_everywhere(world: World[N], clients: Clients[N]) -> Records:
@@ -222,12 +224,12 @@ async def read_everywhere(world: World[N], clients: Clients[N]) -> Records:
     return first
 
 
-def check_same(who: str, found: Records, expected: Records) -> None:
+def check_same(reader: str, actual: Records, expected: Records) -> None:
     """Check that every offset still has the same record."""
-    for key, records in found.items():
+    for key, records in actual.items():
         previous = expected[key]
         differing = [at for at in records if at in previous and records[at] != previous[at]]
-        assert not differing, f"{who} has different records in {key} at {differing}"
+        assert not differing, f"{reader} has different records in {key} at {differing}"
 
 
 async def converge(world: World[N], judge: type[Reference] = Reference) -> None:
@@ -246,8 +248,8 @@ async def converge(world: World[N], judge: type[Reference] = Reference) -> None:
             await asyncio.sleep(QUIET_S)
     assert not auditor.lost, f"A5: {auditor.lost[0]}"
     states = [(node.node_id, node.running_log.journal.state) for node in world.nodes]
-    held = [NodeState(node_id, state.next_slot, digest(state)) for node_id, state in states]
+    node_states = [NodeState(node_id, state.next_slot, digest(state)) for node_id, state in states]
     reference = judge(world.storage, world.trace, world.plan.page_format)
     reference.check(
-        auditor.entries(world.storage), auditor.read, held, compacted=auditor.read_compacted
+        auditor.entries(world.storage), auditor.read, node_states, compacted=auditor.read_compacted
     )

@@ -92,12 +92,12 @@ class World(ABC, Generic[N]):
         plan: Plan,
         tasks: asyncio.TaskGroup,
         trace: Trace,
-        weather: FaultModel,
+        fault_model: FaultModel,
         nodes: list[N],
     ) -> None:
         self.plan = plan
         self.trace = trace
-        self.weather = weather
+        self.fault_model = fault_model
         self.nodes = nodes
         self.auditor = Auditor(trace)
         self.is_healed = False
@@ -147,7 +147,7 @@ class World(ABC, Generic[N]):
         return Incarnation(
             node.node_id,
             node.life_count,
-            weather=self.weather,
+            fault_model=self.fault_model,
             trace=self.trace,
             crash=self.crash_in_call,
         )
@@ -205,7 +205,7 @@ class World(ABC, Generic[N]):
         """End all faults."""
         self.is_healed = True
         self.trace.add("world", "heals")
-        self.weather.heal()
+        self.fault_model.heal()
         self.network.cut.clear()
         self.storage.fill_up(order=False, blobs=False)
         for node in self.nodes:

@@ -36,8 +36,8 @@ def locked(path: Path) -> Iterator[None]:
     file = path / LOCK_FILE
     with _lock(file) as is_ours:
         if not is_ours:
-            with file.open("rb") as held:
-                holder = held.read(_HOLDER_BYTES).decode(errors="replace").strip() or "unknown"
+            with file.open("rb") as lock_file:
+                holder = lock_file.read(_HOLDER_BYTES).decode(errors="replace").strip() or "unknown"
             raise InUse(
                 f"the data folder {path} is in use by process {holder}:"
                 " stop that process, or choose another folder"

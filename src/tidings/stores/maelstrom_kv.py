@@ -174,8 +174,8 @@ class MaelstromOrderStore:
             await read(0)
         else:
             async with asyncio.TaskGroup() as tasks:
-                for place in range(count_max):
-                    tasks.create_task(read(place))
+                for index in range(count_max):
+                    tasks.create_task(read(index))
         if failures:
             raise Unavailable(str(failures[0])) from failures[0]
         filled = values[: values.index(None)] if None in values else values

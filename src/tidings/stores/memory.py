@@ -106,8 +106,8 @@ class MemoryBlobStore:
 
     async def put(self, name: str, data: bytes) -> None:
         """See `BlobStore`."""
-        held = self._blobs.setdefault(name, data)
-        assert held == data, f"blob {name} was written twice, with different bytes"
+        existing = self._blobs.setdefault(name, data)
+        assert existing == data, f"blob {name} was written twice, with different bytes"
 
     async def get(self, name: str) -> bytes | None:
         """See `BlobStore`."""

@@ -302,9 +302,9 @@ def _store(url: str, timeout_s: float, *, retries_max: int) -> "ObjectStore":
     if ca := options.pop("ca", None):
         client["root_certificate"] = _read(ca)
     client |= {name: options.pop(name) for name in CLIENT_OPTIONS & options.keys()}
-    place = urlunsplit(parts._replace(query=""))
+    base_url = urlunsplit(parts._replace(query=""))
 
-    make = partial(from_url, place, client_options=client, retry_config=retries)
+    make = partial(from_url, base_url, client_options=client, retry_config=retries)
     try:
         store: ObjectStore = make(config=options)
         if isinstance(store, S3Store):

@@ -310,9 +310,9 @@ def _refuse(
     oldest_ms, _, needs_key = limits
     code = ErrorCode.invalid_record
     errors = []
-    for place, position in faults:
-        if place == header.record_count:
-            text = f"{len(records) - position} bytes follow the last of {place} records"
+    for index, position in faults:
+        if index == header.record_count:
+            text = f"{len(records) - position} bytes follow the last of {index} records"
             return Refusal(code, text)
         try:
             time_ms, _, has_key, _ = read_record(records, position, header.base_timestamp_ms)
@@ -328,7 +328,7 @@ def _refuse(
                     f"its timestamp {time_ms} is further in the {side} than "
                     f"message.timestamp.{config}.max.ms allows"
                 )
-        errors.append(RecordError(place, text))
+        errors.append(RecordError(index, text))
     first = errors[0]
     more = f"; {len(errors) - 1} other records were also rejected" if len(errors) > 1 else ""
     return Refusal(code, f"record {first.place} of the batch: {first.text}{more}", errors)
@@ -369,11 +369,11 @@ def _numbered(records: memoryview, count: int) -> bytes:
     """
     out: list[bytes] = []
     position = 0
-    for place in range(count):
+    for index in range(count):
         length, start = read_varint(records, position)
         position = start + length
         _, number = read_varint(records, start + 1)
         _, rest = read_varint(records, number)
-        record = b"".join((records[start:number], varint(place), records[rest:position]))
+        record = b"".join((records[start:number], varint(index), records[rest:position]))
         out += (varint(len(record)), record)
     return b"".join(out)

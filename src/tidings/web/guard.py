@@ -176,8 +176,8 @@ def _ip_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | No
         return None
 
 
-def _address(place: tuple[str, int] | None) -> str:
-    return place[0] if place else ""
+def _address(endpoint: tuple[str, int] | None) -> str:
+    return endpoint[0] if endpoint else ""
 
 
 def _plain(client: tuple[str, int] | None) -> tuple[str, int] | None:

@@ -27,16 +27,16 @@ def check_records(evidence: Evidence, findings: Findings) -> None:
 def _check_offsets(key: str, order: VersionOrder, findings: Findings) -> None:
     for offset in order.log.rivals_at:
         if findings.admit("inconsistent-offsets"):
-            held = order.log.messages_at(offset)
+            messages = order.log.messages_at(offset)
             findings.keep(
                 Anomaly(
                     name="inconsistent-offsets",
                     key=key,
                     sentence=f"offset {offset} of key {describe(key)} was seen to hold message "
-                    + " and message ".join(map(describe, held)),
+                    + " and message ".join(map(describe, messages)),
                     offsets=[offset],
-                    messages=[plain(message) for message in held],
-                    event_indexes=list(dict.fromkeys(held.values())),
+                    messages=[plain(message) for message in messages],
+                    event_indexes=list(dict.fromkeys(messages.values())),
                 )
             )
 

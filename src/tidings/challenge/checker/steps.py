@@ -56,16 +56,16 @@ def skip(
     """Describe a step over records that are known to exist."""
     earlier, later = (order.rank_of[message] for message in step)
     skipped = range(earlier + 1, later)
-    named = [_name_record(order, rank) for rank in skipped[:_RECORDS_NAMED_MAX]]
-    if len(skipped) > len(named):
-        named.append(f"{len(skipped) - len(named)} more")
+    descriptions = [_name_record(order, rank) for rank in skipped[:_RECORDS_NAMED_MAX]]
+    if len(skipped) > len(descriptions):
+        descriptions.append(f"{len(skipped) - len(descriptions)} more")
     return Anomaly(
         name=name,
         key=key,
         sentence=(
             f"process {operations[-1].process} {_verb(name)} key {describe(key)} at offset "
             f"{order.offsets[earlier]} and next at {order.offsets[later]}: "
-            f"{', '.join(named)} {'was' if len(skipped) == 1 else 'were'} skipped"
+            f"{', '.join(descriptions)} {'was' if len(skipped) == 1 else 'were'} skipped"
         ),
         offsets=[order.offsets[rank] for rank in skipped[:RECORDS_SHOWN_MAX]],
         messages=[plain(order.messages[rank]) for rank in skipped[:RECORDS_SHOWN_MAX]],

@@ -120,21 +120,21 @@ def make_nemesis(fault: Fault, *, network: Network, cluster: Cluster, note: Note
 
 
 async def run_nemesis(
-    nemesis: Nemesis, periods: Sequence[PlannedFault], started_s: float, over: asyncio.Event
+    nemesis: Nemesis, periods: Sequence[PlannedFault], started_s: float, finished: asyncio.Event
 ) -> None:
-    """Apply the planned faults until `over` is set, then end the active one.
+    """Apply the planned faults until `finished` is set, then end the active one.
 
     Args:
         nemesis: Implements the fault.
         periods: The periods and targets of the fault.
         started_s: The loop time at which the operations began.
-        over: Set when the operations end.
+        finished: Set when the operations end.
     """
     for period in periods:
-        if await _is_set_by(over, started_s + period.begin_s):
+        if await _is_set_by(finished, started_s + period.begin_s):
             return
         await nemesis.begin(period.target)
-        await _is_set_by(over, started_s + period.end_s)
+        await _is_set_by(finished, started_s + period.end_s)
         await nemesis.end()
 
 

@@ -229,9 +229,9 @@ class Network:
         """Close a client. Nodes must not send to it again, and its name is never reused."""
         self._clients[name] = None
 
-    def partition(self, unheard: Mapping[str, Iterable[str]]) -> None:
-        """Make each receiver in `unheard` drop all messages of the given senders."""
-        self._unheard = {receiver: frozenset(senders) for receiver, senders in unheard.items()}
+    def partition(self, blocked: Mapping[str, Iterable[str]]) -> None:
+        """Make each receiver in `blocked` drop all messages of the given senders."""
+        self._unheard = {receiver: frozenset(senders) for receiver, senders in blocked.items()}
 
     def slow(self, factor: float) -> None:
         """Multiply the latency. 1 restores it."""

@@ -32,8 +32,8 @@ def split(one_side: Sequence[str], other_side: Sequence[str]) -> BlockedSenders:
 
 def isolate_one(nodes: Sequence[str], rng: Random) -> BlockedSenders:
     """Separate one node from all others."""
-    alone, *others = rng.sample(nodes, len(nodes))
-    return split([alone], others)
+    isolated, *others = rng.sample(nodes, len(nodes))
+    return split([isolated], others)
 
 
 def halve(nodes: Sequence[str], rng: Random) -> BlockedSenders:
@@ -69,12 +69,12 @@ def ring_of_majorities(nodes: Sequence[str], rng: Random) -> BlockedSenders:
     """Make each node hear a different majority."""
     shuffled = rng.sample(nodes, len(nodes))
     size = len(nodes) // 2 + 1
-    unheard: BlockedSenders = {}
+    blocked: BlockedSenders = {}
     for start in range(len(shuffled)):
         rotated = shuffled[start:] + shuffled[:start]
         visible, center = rotated[:size], rotated[size // 2]
-        unheard[center] = [node for node in nodes if node not in visible]
-    return unheard
+        blocked[center] = [node for node in nodes if node not in visible]
+    return blocked
 
 
 PARTITIONS: Final[dict[PartitionKind, Callable[[Sequence[str], Random], BlockedSenders]]] = {

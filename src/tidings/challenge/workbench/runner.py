@@ -314,7 +314,7 @@ class Run:
         )
 
     async def _main_phase(self) -> None:
-        over = asyncio.Event()
+        finished = asyncio.Event()
         async with asyncio.TaskGroup() as group:
             started_s = self._loop.time()
             for fault in self._settings.faults:
@@ -322,12 +322,12 @@ class Run:
                     fault, network=self._network, cluster=self._cluster, note=self._note
                 )
                 periods = plan_fault(fault, self._settings)
-                group.create_task(run_nemesis(nemesis, periods, started_s, over))
+                group.create_task(run_nemesis(nemesis, periods, started_s, finished))
             try:
                 await self._dispatch_operations(group, started_s)
             finally:
                 self._outcome.main_phase_s = self._loop.time() - started_s
-            over.set()
+            finished.set()
 
     async def _dispatch_operations(self, group: asyncio.TaskGroup, started_s: float) -> None:
         """Dispatch operations to idle workers at the configured rate until the time limit."""

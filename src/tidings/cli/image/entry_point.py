@@ -26,7 +26,7 @@ _TOOL_FOLDERS = ("usr/bin", "opt/kafka/bin", "opt/bitnami/kafka/bin")
 SCRIPTS = {
     "usr/bin/tidings-entrypoint": "entrypoint",
     "usr/bin/tidings-healthcheck": "healthcheck",
-    # Compose files with a custom setup command end it by calling a script of Kafka's image.
+    # Compose files with a custom setup command finish by calling a script from Kafka's image.
     "entrypoint.sh": "entrypoint",
     "run.sh": "entrypoint",
     "etc/kafka/docker/run": "entrypoint",
@@ -92,7 +92,8 @@ def _check_health(ready_file: Path) -> None:
         host, port = read_address(listener["address"])
         address = (_LOOPBACK.get(host, host), port)
         with socket.create_connection(address, HEALTH_TIMEOUT_S) as connection:
-            # A TLS listener may demand a client certificate, so connecting has to be enough.
+            # A TLS listener may require a client certificate, so a successful connection counts as
+            # healthy.
             if not listener["protocol"].endswith("SSL"):
                 connection.sendall(_API_VERSIONS_REQUEST)
                 if not connection.recv(1):

@@ -64,7 +64,7 @@ def kafka_topics(
     if_not_exists: bool,
     broker: Brokers,
 ) -> None:
-    """List, describe, create, alter or delete topics. `tidings topics` can do more."""
+    """List, describe, create, alter or delete topics. See also `tidings topics`."""
     if action is None:
         raise click.UsageError("Specify --list, --describe, --create, --alter or --delete.")
     if action in ("create", "alter", "delete") and topic is None:
@@ -131,7 +131,7 @@ def _say_fields(*fields: str) -> None:
 def kafka_console_producer(
     context: click.Context, *, topic: str, properties: Mapping[str, str], broker: Brokers
 ) -> None:
-    """Send the lines of standard input as records. `tidings produce` can do more."""
+    """Send each line of standard input as a record. See also `tidings produce`."""
     if unsupported := sorted(properties.keys() - {"parse.key", "key.separator"}):
         raise click.UsageError(f"Unsupported properties: {', '.join(unsupported)}.")
     arguments = []

@@ -102,7 +102,8 @@ def console_part(
         listener.protocol.has_login for listener in settings.every_listener
     ):
         advice = "Run `tidings console --certificate FILE` instead"
-        # The image sets --console-host for every broker, so that is not a request for a console.
+        # The image always sets --console-host, so that option does not imply a request for a
+        # console.
         if any(is_given(context, key) for key in ("console", "console_port", "console_name")):
             raise InvalidRequest(
                 "The built-in console requires a listener that accepts clients without "

@@ -72,16 +72,16 @@ def own_settings(
         for setting in settings
     }
     overrides: dict[str, Values] = {}
-    for key, (place, value) in _told(context).items():
+    for key, (source, value) in _told(context).items():
         if key not in by_key:
             spelled = {candidate: f"--{candidate.replace('_', '-')}" for candidate in by_key}
-            raise click.UsageError(unknown(place, key, spelled))
+            raise click.UsageError(unknown(source, key, spelled))
         name, setting = by_key[key]
-        check_kind(place, setting, value)
+        check_kind(source, setting, value)
         try:
             overrides.setdefault(name, {})[setting.key] = setting.type_cast_value(context, value)
         except click.BadParameter as error:
-            error.param_hint = place
+            error.param_hint = source
             raise
     return overrides
 

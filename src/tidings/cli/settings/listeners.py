@@ -27,7 +27,7 @@ ADVERTISE_METAVAR = LISTEN_METAVAR
 PROTOCOLS_METAVAR = "NAME:PROTOCOL,…"
 
 _KAFKA_NAME = re.compile(r"(?!HTTPS?$)[A-Z][A-Z0-9_-]*")
-"""A listener's name in front of `://`."""
+"""Matches the listener name before `://`."""
 
 _PORT_ONLY = re.compile(r":[0-9]+")
 
@@ -66,14 +66,14 @@ def listeners_of(context: click.Context, parameter: click.Parameter, text: str |
 def advertised_of(context: click.Context, parameter: click.Parameter, text: str | None) -> Places:
     """Parse `--advertise`; a click callback."""
     del context, parameter
-    places = _places(text, port_min=1)
-    for host, port, _ in places.values():
+    endpoints = _places(text, port_min=1)
+    for host, port, _ in endpoints.values():
         if host in _UNREACHABLE:
             raise click.BadParameter(
                 f"Clients cannot connect to {host}:{port}. Specify the address at which they can "
                 "reach this broker."
             )
-    return places
+    return endpoints
 
 
 def protocols_of(context: click.Context, parameter: click.Parameter, text: str | None) -> Protocols:
@@ -95,7 +95,7 @@ def protocols_of(context: click.Context, parameter: click.Parameter, text: str |
 
 
 def _places(text: str | None, *, port_min: int, default_host: str = "") -> Places:
-    places: Places = {}
+    endpoints: Places = {}
     for part in [] if text is None else text.split(","):
         name, protocol, where = _split_name(part.strip())
         if default_host and _PORT_ONLY.fullmatch(where):
@@ -104,10 +104,10 @@ def _places(text: str | None, *, port_min: int, default_host: str = "") -> Place
             address = read_address(where, port_min=port_min)
         except InvalidRequest as error:
             raise click.BadParameter(f"In {part!r}, {error}") from error
-        if name in places:
+        if name in endpoints:
             raise click.BadParameter(f"{text!r} has two addresses for one listener.")
-        places[name] = Place(*address, protocol)
-    return places
+        endpoints[name] = Place(*address, protocol)
+    return endpoints
 
 
 def _split_name(part: str) -> tuple[str, SecurityProtocol | None, str]:
@@ -150,19 +150,19 @@ def named_listeners(
                 f"--listen {name}=HOST:PORT."
             )
     listeners = []
-    for name, place in listening.items():
+    for name, endpoint in listening.items():
         if name != UNNAMED:
             public = advertised.get(name)
             host, port = (None, None) if public is None else public.address
-            protocol = _protocol_of(name, place, public or place, protocols)
-            listeners.append(ListenerSettings(name, *place.address, host, port, protocol))
+            protocol = _protocol_of(name, endpoint, public or endpoint, protocols)
+            listeners.append(ListenerSettings(name, *endpoint.address, host, port, protocol))
     return tuple(listeners)
 
 
 def _protocol_of(
-    name: str, place: Place, advertised: Place, protocols: Protocols
+    name: str, endpoint: Place, advertised: Place, protocols: Protocols
 ) -> SecurityProtocol:
-    candidates = [place.protocol, advertised.protocol, protocols.get(name)]
+    candidates = [endpoint.protocol, advertised.protocol, protocols.get(name)]
     distinct = list(dict.fromkeys(protocol for protocol in candidates if protocol is not None))
     if len(distinct) > 1:
         raise click.UsageError(

@@ -148,17 +148,17 @@ def _is_of_kubernetes(variable: str) -> bool:
     return variable.endswith("_PORT") and bool(_SERVICE_URL.fullmatch(os.environ[variable]))
 
 
-def unknown(what: str, name: str, valid_names: Mapping[str, str]) -> str:
+def unknown(description: str, name: str, valid_names: Mapping[str, str]) -> str:
     """Return an error that suggests the closest name; `valid_names` maps keys to spellings."""
     near = [
         valid_names[like]
         for like in difflib.get_close_matches(name.replace("-", "_"), valid_names, n=1)
     ]
     advice = f"Did you mean {near[0]}?" if near else "--help lists all settings."
-    return f"{what} is not a setting. {advice}"
+    return f"{description} is not a setting. {advice}"
 
 
-def check_kind(what: str, setting: Setting, value: object) -> None:
+def check_kind(description: str, setting: Setting, value: object) -> None:
     """Reject a value of the wrong type, which click would otherwise convert silently.
 
     Strings are always accepted, as they are in environment variables.
@@ -174,4 +174,4 @@ def check_kind(what: str, setting: Setting, value: object) -> None:
         case _:
             kinds, expected = (str,), "a quoted string"
     if type(value) not in kinds:
-        raise click.UsageError(f"Invalid value for {what}: {value!r} is not {expected}.")
+        raise click.UsageError(f"Invalid value for {description}: {value!r} is not {expected}.")

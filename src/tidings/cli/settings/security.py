@@ -38,10 +38,10 @@ def _read_mechanisms(text: str) -> tuple[str, ...]:
 
 def _read_key_set(text: str) -> str:
     """Return the URL or path of a key set."""
-    place = without_quotes(text)
-    if urlsplit(place).scheme in ("http", "https"):
-        return place
-    file = read_place(place)
+    location = without_quotes(text)
+    if urlsplit(location).scheme in ("http", "https"):
+        return location
+    file = read_place(location)
     if file is None or not file.is_file():
         raise InvalidRequest(f"{text!r} is neither an HTTP(S) URL nor a file.")
     return str(file)

@@ -182,8 +182,10 @@ def _token_settings(context: click.Context, values: Values, own: Values) -> Toke
                     "--sasl-oauthbearer-jwks-endpoint-url."
                 )
         return None
-    named = tuple(audience.strip() for audience in (audiences or "").split(",") if audience.strip())
-    return TokenSettings(keys, issuer, named, claim)
+    expected_audiences = tuple(
+        audience.strip() for audience in (audiences or "").split(",") if audience.strip()
+    )
+    return TokenSettings(keys, issuer, expected_audiences, claim)
 
 
 def secret_files(values: Values, settings: BrokerSettings) -> list[Path]:

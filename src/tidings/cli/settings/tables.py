@@ -98,8 +98,8 @@ def tables_parts(context: click.Context, values: Mapping[str, object]) -> list[W
         return []
     from tidings.services.iceberg.catalog.web_part import catalog_part  # noqa: PLC0415 -- only where it can work
 
-    around, is_direct = addresses_in(str(values["blobs"] or "")), bool(values["tables_direct"])
-    if is_direct and around == BROKER_ONLY:
+    url_affixes, is_direct = addresses_in(str(values["blobs"] or "")), bool(values["tables_direct"])
+    if is_direct and url_affixes == BROKER_ONLY:
         raise InvalidRequest("--tables-direct needs a blob store in S3: --blobs s3://BUCKET/PATH")
 
     part = catalog_part(
@@ -107,7 +107,7 @@ def tables_parts(context: click.Context, values: Mapping[str, object]) -> list[W
         int(str(values["tables_port"])),
         option="--tables-port",
         takes_any_port=not is_given(context, "tables_port"),
-        around=around,
+        around=url_affixes,
         direct=access_of(str(values["blobs"]), os.environ) if is_direct else None,
     )
     return [part._replace(names=names_told(values))]

@@ -14,10 +14,10 @@ from tidings.errors import InvalidRequest
 
 def to_table(converter: Converter, batches: Iterable[pa.RecordBatch]) -> pa.Table:
     """Convert batches with the columns of `RAW` to a table in memory."""
-    kept = list(batches)
-    converter.learn(kept)
+    buffered = list(batches)
+    converter.learn(buffered)
     return converter.until_stable(
-        lambda: pa.Table.from_batches(converter.convert_all(kept), converter.schema)
+        lambda: pa.Table.from_batches(converter.convert_all(buffered), converter.schema)
     )
 
 

@@ -190,16 +190,18 @@ def storable(type_: Type, stored: Type) -> Type:
                 }
                 return Struct(kept) if kept else EMPTY
             case List(item):
-                inside = (*path, "element")
+                inner_path = (*path, "element")
                 return (
                     List(kept_item)
-                    if claim(inside) and (kept_item := prune(item, inside))
+                    if claim(inner_path) and (kept_item := prune(item, inner_path))
                     else None
                 )
             case Map(item):
-                inside = (*path, "value")
-                is_free = claim((*path, "key")) and claim(inside)
-                return Map(kept_item) if is_free and (kept_item := prune(item, inside)) else None
+                inner_path = (*path, "value")
+                is_free = claim((*path, "key")) and claim(inner_path)
+                return (
+                    Map(kept_item) if is_free and (kept_item := prune(item, inner_path)) else None
+                )
             case _:
                 # Spark cannot read a table with a time-of-day column.
                 return TEXT if part == TIME else part

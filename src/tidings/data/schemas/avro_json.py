@@ -138,10 +138,10 @@ def _read(data: _Input, schema: AvroType) -> Json:
             }
 
 
-def _member(members: list[Json], place: int) -> Json:
-    if not 0 <= place < len(members):
-        raise ValueError(f"enum or union index {place} is out of range")
-    return members[place]
+def _member(members: list[Json], index: int) -> Json:
+    if not 0 <= index < len(members):
+        raise ValueError(f"enum or union index {index} is out of range")
+    return members[index]
 
 
 def _blocks(data: _Input) -> Json:
@@ -245,8 +245,8 @@ def _write(out: bytearray, value: Json, schema: AvroType, where: str) -> None:
         case "array", list():
             if value:
                 _write_number(out, len(value))
-            for place, item in enumerate(value):
-                _write(out, item, schema.parts[0], f"{where}, item {place}")
+            for index, item in enumerate(value):
+                _write(out, item, schema.parts[0], f"{where}, item {index}")
             out.append(0)
         case "map", dict():
             if value:
@@ -272,19 +272,19 @@ def _write_record(out: bytearray, value: Mapping[str, Json], schema: AvroType, w
     if unknown:
         raise ValueError(f"{where}: {schema.name} has no field {unknown[0]}")
     for field, part in zip(schema.fields, schema.parts, strict=True):
-        here = f"{where}, field {field.name}"
+        field_path = f"{where}, field {field.name}"
         if field.name in value:
-            _write(out, value[field.name], part, here)
+            _write(out, value[field.name], part, field_path)
         elif field.default is MISSING:
-            raise ValueError(f"{here}: the field is missing and has no default")
+            raise ValueError(f"{field_path}: the field is missing and has no default")
         else:
             if field.written is None:
                 default = bytearray()
-                _write(default, from_standard(field.default, part), part, here)
+                _write(default, from_standard(field.default, part), part, field_path)
                 field.written = bytes(default)
             out += field.written
             if len(out) > BYTES_MAX:
-                raise ValueError(f"{here}: the value is too large once defaults are applied")
+                raise ValueError(f"{field_path}: the value is too large once defaults are applied")
 
 
 def from_standard(value: Json, schema: AvroType) -> Json:

@@ -70,8 +70,8 @@ def _field(field: AvroField, kind: Json) -> Json:
 def _reference(name: str, space: str) -> str:
     """Return the name used to refer to a type from within the namespace `space`."""
     # Java drops the dot of an alias without a namespace.
-    outside, _, short = (name := name.removeprefix(".")).rpartition(".")
-    return short if outside == space and short not in PRIMITIVES else name
+    namespace, _, short = (name := name.removeprefix(".")).rpartition(".")
+    return short if namespace == space and short not in PRIMITIVES else name
 
 
 def normalized(schema: AvroType, defined: Iterable[str] = ()) -> Json:

@@ -147,20 +147,20 @@ class AvroReader:
         (root,) = top = self._parts([("#", document)], "")
         self._check_defaults()
         if self._open:
-            for parts, place, where in self._open:
-                name = parts[place].name
+            for parts, index, where in self._open:
+                name = parts[index].name
                 if name not in self.types:
                     raise InvalidSchema(f"{where}: unknown type {name!r}")
-                parts[place] = self.types[name]
+                parts[index] = self.types[name]
             (root,) = top
             self._check_defaults()
         return root
 
     def _parts(self, documents: list[tuple[str, Json]], space: str) -> list[AvroType]:
         types = [self._type(document, space, where) for where, document in documents]
-        for place, part in enumerate(types):
+        for index, part in enumerate(types):
             if part.kind == _UNKNOWN:
-                self._open.append((types, place, documents[place][0]))
+                self._open.append((types, index, documents[index][0]))
         return types
 
     def _type(self, document: Json, space: str, where: str) -> AvroType:
@@ -202,14 +202,14 @@ class AvroReader:
         return existing or AvroType(_UNKNOWN, name=full)
 
     def _union(self, document: list[Json], space: str, where: str) -> AvroType:
-        places = [(f"{where}/{place}", member) for place, member in enumerate(document)]
-        members = self._parts(places, space)
+        located = [(f"{where}/{index}", member) for index, member in enumerate(document)]
+        members = self._parts(located, space)
         names = set()
-        for (place, _), member in zip(places, members, strict=True):
+        for (member_path, _), member in zip(located, members, strict=True):
             if member.kind == "union":
-                raise InvalidSchema(f"{place}: a union cannot directly contain a union")
+                raise InvalidSchema(f"{member_path}: a union cannot directly contain a union")
             if member.kind != _UNKNOWN and branch_name(member) in names:
-                raise InvalidSchema(f"{place}: the union has {branch_name(member)!r} twice")
+                raise InvalidSchema(f"{member_path}: the union has {branch_name(member)!r} twice")
             names.add(branch_name(member))
         return AvroType("union", members)
 
@@ -255,19 +255,19 @@ class AvroReader:
         if not isinstance(fields, list):
             raise InvalidSchema(f"{where}: the record {record.name} has no list of fields")
         types = []
-        for place, definition in enumerate(fields):
-            here = f"{where}/fields/{place}"
-            record_field = _field(definition, here)
+        for index, definition in enumerate(fields):
+            field_path = f"{where}/fields/{index}"
+            record_field = _field(definition, field_path)
             if record_field.name in record.by_name:
                 raise InvalidSchema(
-                    f"{here}: {record.name} has the field {record_field.name!r} twice"
+                    f"{field_path}: {record.name} has the field {record_field.name!r} twice"
                 )
-            self._check_name(record_field.name, here, "a field")
-            record.by_name[record_field.name] = place
+            self._check_name(record_field.name, field_path, "a field")
+            record.by_name[record_field.name] = index
             record.fields.append(record_field)
-            types.append((f"{here}/type", definition["type"]))
+            types.append((f"{field_path}/type", definition["type"]))
             if record_field.default is not MISSING:
-                self._defaults.append((record, place, here))
+                self._defaults.append((record, index, field_path))
         record.parts = self._parts(types, record.space)
         for record_field, part in zip(record.fields, record.parts, strict=True):
             if part.kind in ("float", "double") and isinstance(record_field.default, str):
@@ -284,19 +284,19 @@ class AvroReader:
 
     # Rules for new schemas ----------------------------------------------------------------------
 
-    def _check_name(self, name: str, where: str, what: str) -> None:
+    def _check_name(self, name: str, where: str, description: str) -> None:
         if _NAME.fullmatch(name) is None:
             self.faults.append(
-                f"{where}: {name!r} cannot be the name of {what}: Avro allows A-Z, a-z, _ and, "
-                "after the first character, digits"
+                f"{where}: {name!r} cannot be the name of {description}: Avro allows A-Z, a-z, _ "
+                "and, after the first character, digits"
             )
 
     def _check_defaults(self) -> None:
         cache: _Known = {}
-        for record, place, where in self._defaults:
-            if not _default_fits(record, place, cache):
+        for record, index, where in self._defaults:
+            if not _default_fits(record, index, cache):
                 self.faults.append(
-                    f"{where}/default: the default of {record.fields[place].name!r} is not a value "
+                    f"{where}/default: the default of {record.fields[index].name!r} is not a value "
                     "of its type"
                 )
 
@@ -351,13 +351,13 @@ _Known = dict[tuple[int, int], bool]
 """Memoized results of default checks, by record identity and field index."""
 
 
-def _default_fits(record: AvroType, place: int, cache: _Known) -> bool:
+def _default_fits(record: AvroType, index: int, cache: _Known) -> bool:
     """Return whether a field has a default that is valid for its type."""
-    key = id(record), place
+    key = id(record), index
     if key not in cache:
         cache[key] = False  # A default that contains itself would be infinite.
-        default = record.fields[place].default
-        cache[key] = default is not MISSING and _fits(default, record.parts[place], cache)
+        default = record.fields[index].default
+        cache[key] = default is not MISSING and _fits(default, record.parts[index], cache)
     return cache[key]
 
 
@@ -387,10 +387,10 @@ def _fits(value: Json, kind: AvroType, cache: _Known) -> bool:
             return any(_fits(value, member, cache) for member in kind.parts)
         case _:
             return isinstance(value, dict) and all(
-                _fits(value[member.name], kind.parts[place], cache)
+                _fits(value[member.name], kind.parts[index], cache)
                 if member.name in value
-                else _default_fits(kind, place, cache)
-                for place, member in enumerate(kind.fields)
+                else _default_fits(kind, index, cache)
+                for index, member in enumerate(kind.fields)
             )
 
 
@@ -400,11 +400,17 @@ def _is_same(first: AvroType, other: AvroType, assumed: set[tuple[int, int]]) ->
         return True
     assumed.add((id(first), id(other)))
 
-    def own(each: AvroType) -> Iterator[object]:
-        yield from (each.kind, each.name, each.symbols, each.size, each.attributes)
+    def own(avro_type: AvroType) -> Iterator[object]:
+        yield from (
+            avro_type.kind,
+            avro_type.name,
+            avro_type.symbols,
+            avro_type.size,
+            avro_type.attributes,
+        )
         yield [
             (record_field.name, record_field.default, record_field.order, record_field.attributes)
-            for record_field in each.fields
+            for record_field in avro_type.fields
         ]
 
     return (

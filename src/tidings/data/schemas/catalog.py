@@ -97,21 +97,21 @@ class Catalog:
 
     def with_id(self, context: str, schema_id: int) -> list[SchemaVersion]:
         """Return all versions with this id in a context, including soft-deleted ones."""
-        places = self._by_id.get((context, schema_id), {})
-        return [self.subjects[subject][version] for subject, version in places]
+        keys = self._by_id.get((context, schema_id), {})
+        return [self.subjects[subject][version] for subject, version in keys]
 
     def with_guid(self, guid: str) -> list[SchemaVersion]:
         """Return all versions with this GUID, including soft-deleted ones."""
-        for place in self._without_guid:
-            computed = guid_of(self.subjects[place[0]][place[1]])
-            self._by_guid.setdefault(computed, {})[place] = None
+        for key in self._without_guid:
+            computed = guid_of(self.subjects[key[0]][key[1]])
+            self._by_guid.setdefault(computed, {})[key] = None
         self._without_guid.clear()
         return [self.subjects[subject][version] for subject, version in self._by_guid.get(guid, {})]
 
     def same_content(self, schema: SchemaVersion) -> list[SchemaVersion]:
         """Return all versions in the same context with identical content, across subjects."""
-        places = self._by_text.get((context_of(schema.subject), schema.schema), {})
-        candidates = [self.subjects[subject][version] for subject, version in places]
+        keys = self._by_text.get((context_of(schema.subject), schema.schema), {})
+        candidates = [self.subjects[subject][version] for subject, version in keys]
         return [other for other in candidates if same(other, schema)]
 
     def owner(self, context: str, schema_id: int) -> SchemaVersion | None:
@@ -225,13 +225,13 @@ class Catalog:
             del self.subjects[subject]
 
     def _forget(self, schema: SchemaVersion) -> None:
-        context, place = context_of(schema.subject), (schema.subject, schema.version)
-        _leave(self._by_id, (context, schema.id), place)
-        _leave(self._by_text, (context, schema.schema), place)
-        if place in self._without_guid:
-            del self._without_guid[place]
+        context, key = context_of(schema.subject), (schema.subject, schema.version)
+        _leave(self._by_id, (context, schema.id), key)
+        _leave(self._by_text, (context, schema.schema), key)
+        if key in self._without_guid:
+            del self._without_guid[key]
         else:
-            _leave(self._by_guid, guid_of(schema), place)
+            _leave(self._by_guid, guid_of(schema), key)
 
     def _delete_softly(self, key: Key, deleted: "_DeletedSubject | None") -> None:
         if deleted is None or key.subject is None:
@@ -256,11 +256,13 @@ class Catalog:
             self._highest[context] = max(schema_id, self._highest.get(context, 0))
 
 
-def _leave(index: dict[T, dict[tuple[str, int], None]], key: T, place: tuple[str, int]) -> None:
+def _leave(
+    index: dict[T, dict[tuple[str, int], None]], key: T, version_key: tuple[str, int]
+) -> None:
     """Remove a version from an index."""
-    places = index[key]
-    del places[place]
-    if not places:
+    version_keys = index[key]
+    del version_keys[version_key]
+    if not version_keys:
         del index[key]
 
 

@@ -78,25 +78,25 @@ class Parser:
     ) -> list[ParsedSchema | InvalidSchema]:
         outcomes: list[ParsedSchema | InvalidSchema | None] = [None] * len(schemas)
         sources: dict[str, dict[int, tuple[_Key, Source]]] = {}
-        for place, schema in enumerate(schemas):
+        for index, schema in enumerate(schemas):
             try:
                 referenced = self._referenced(schema, seen)
             except InvalidSchema as error:
-                outcomes[place] = error
+                outcomes[index] = error
                 continue
             key = _key(schema, referenced)
             cached = self._parsed.get(key)
             if cached is None:
                 source = Source(schema.schema, referenced)
-                sources.setdefault(schema.schema_type, {})[place] = key, source
+                sources.setdefault(schema.schema_type, {})[index] = key, source
             else:
                 self._parsed.move_to_end(key)
-                outcomes[place] = cached
+                outcomes[index] = cached
         for kind, group in sources.items():
             parse = import_module(f"tidings.data.schemas.{FORMATS[kind]}").parse_all
             results = parse([source for _, source in group.values()])
-            for (place, (key, _)), outcome in zip(group.items(), results, strict=True):
-                outcomes[place] = outcome
+            for (index, (key, _)), outcome in zip(group.items(), results, strict=True):
+                outcomes[index] = outcome
                 if not isinstance(outcome, InvalidSchema):
                     self._remember(key, outcome)
                     # Also cache the canonical text, which is stored and compared with the next
@@ -133,11 +133,11 @@ class Parser:
                 )
             if referred.schema_type != schema.schema_type:
                 raise InvalidSchema(f"{where} has a different schema format")
-            place = referred.subject, referred.version
-            if place not in seen:
-                seen[place] = InvalidSchema("the references are circular")
-                (seen[place],) = self._parse_all([referred], seen)
-            parsed = seen[place]
+            key = referred.subject, referred.version
+            if key not in seen:
+                seen[key] = InvalidSchema("the references are circular")
+                (seen[key],) = self._parse_all([referred], seen)
+            parsed = seen[key]
             if isinstance(parsed, InvalidSchema):
                 raise InvalidSchema(f"{where} cannot be used: {parsed}")
             resolved.append(Referenced(reference.name, parsed))

@@ -278,7 +278,7 @@ class Containment:
     def _other_properties(self, rule: Node, old: _Old, path: str) -> Iterator[str]:
         """Compare the schemas for pattern properties and additional properties."""
         patterns: Mapping[str, Json] = rule.get("patternProperties") or {}
-        named = rule.get("properties") or {}
+        declared = rule.get("properties") or {}
         old_names = dict.fromkeys(
             name for part in old.parts for name in part.get("properties") or ()
         )
@@ -294,7 +294,7 @@ class Containment:
         for rest in additional(rule):
             where = f"{path}/additionalProperties"
             for name in old_names:
-                if name not in named and not any(
+                if name not in declared and not any(
                     matches(candidate, name) for candidate in patterns
                 ):
                     problems = self._fits(rest, old.property(name), where)

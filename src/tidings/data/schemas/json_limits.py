@@ -48,10 +48,10 @@ def string_rules(rule: Node, old: Sequence[Node], path: str) -> Iterator[str]:
 
 
 def limits(
-    rule: Node, old: Sequence[Node], path: str, what: str, *, least: int = 0
+    rule: Node, old: Sequence[Node], path: str, quantity: str, *, least: int = 0
 ) -> Iterator[str]:
     """Compare the limits of a length or count, whose minimum possible value is `least`."""
-    lower, upper = f"min{what}", f"max{what}"
+    lower, upper = f"min{quantity}", f"max{quantity}"
     old_limits = [part.get(lower) for part in old if part.get(lower) is not None]
     if (rule.get(lower) or 0) > max(old_limits, default=least) and (rule.get(lower) or 0) > least:
         yield f"{path}/{lower}: the limit is stricter now"

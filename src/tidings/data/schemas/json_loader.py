@@ -34,10 +34,10 @@ DEFAULT_DRAFT: Final = 7
 
 def draft_of(document: Json) -> int:
     """Return a schema's draft: 4, 6, 7, 2019 or 2020."""
-    named = document.get("$schema") if isinstance(document, dict) else None
-    if named is not None and not isinstance(named, str):
-        wrong("#/$schema", "a string", named)
-    return _DRAFTS.get((named or "").removesuffix("#"), DEFAULT_DRAFT)
+    uri = document.get("$schema") if isinstance(document, dict) else None
+    if uri is not None and not isinstance(uri, str):
+        wrong("#/$schema", "a string", uri)
+    return _DRAFTS.get((uri or "").removesuffix("#"), DEFAULT_DRAFT)
 
 
 def load(document: Json, references: Mapping[str, Json]) -> Part:
@@ -105,5 +105,5 @@ class Loader:
         return Part(REFERENCE, parts=[holder])
 
     def _base(self, schema: Mapping[str, Json], base: str) -> str:
-        named = schema.get(self._id)
-        return Targets.joined(base, named) if isinstance(named, str) else base
+        schema_id = schema.get(self._id)
+        return Targets.joined(base, schema_id) if isinstance(schema_id, str) else base

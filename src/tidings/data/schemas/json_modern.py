@@ -108,9 +108,9 @@ class ModernReader(Reader):
             return Part(COMBINED, parts=parts, criterion=ANY_OF, is_made=True)
         return self._of_type(kinds, "")
 
-    def _of_type(self, kind: Json, place: str) -> Part:
+    def _of_type(self, kind: Json, location: str) -> Part:
         if not isinstance(kind, str) or kind not in TYPES:
-            wrong(f"{self.keys.where}/type{place}", f"one of {', '.join(TYPES)}", kind)
+            wrong(f"{self.keys.where}/type{location}", f"one of {', '.join(TYPES)}", kind)
         return Part("number", {"integer": True}) if kind == "integer" else Part(kind)
 
     def _rest(self, name: str) -> dict[str, Json]:

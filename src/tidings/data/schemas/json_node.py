@@ -93,10 +93,10 @@ def types_of(node: Node) -> frozenset[str]:
     """Return the types that one conjunct allows."""
     if node.schema is False:
         return frozenset()
-    named = node.get("type")
-    if named is None:
+    declared = node.get("type")
+    if declared is None:
         return EVERY_TYPE
-    names = [named] if isinstance(named, str) else named
+    names = [declared] if isinstance(declared, str) else declared
     return frozenset[str]().union(*(TYPES[name] for name in names))
 
 
@@ -137,11 +137,11 @@ def prefix_items(node: Node) -> Sequence[Json]:
     return first or ()
 
 
-def item_schemas(node: Node, place: int | None) -> list[Node]:
+def item_schemas(node: Node, index: int | None) -> list[Node]:
     """Return one conjunct's schemas for an item; None means the items after `prefixItems`."""
     first = prefix_items(node)
-    if place is not None and place < len(first):
-        return [node.part(first[place])]
+    if index is not None and index < len(first):
+        return [node.part(first[index])]
     rest = node.get("items")
     if isinstance(rest, list):
         rest = node.get("additionalItems")

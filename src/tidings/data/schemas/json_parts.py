@@ -50,10 +50,12 @@ REFERENCES_MAX: Final = 100
 """The maximum length of a chain of references."""
 
 
-def wrong(where: str, what: str, value: Json) -> NoReturn:
+def wrong(where: str, expected: str, value: Json) -> NoReturn:
     """Raise InvalidSchema for an invalid keyword value."""
     shown = repr(value)
-    raise InvalidSchema(f"{where}: {shown if len(shown) < 80 else shown[:80] + '…'} is not {what}")
+    raise InvalidSchema(
+        f"{where}: {shown if len(shown) < 80 else shown[:80] + '…'} is not {expected}"
+    )
 
 
 class Keywords:
@@ -104,10 +106,10 @@ class Keywords:
             wrong(f"{self.where}/{name}", "an integer", value)
         return value
 
-    def _checked(self, name: str, kind: type[T], what: str) -> T:
+    def _checked(self, name: str, kind: type[T], expected: str) -> T:
         value = self.schema[name]
         if type(value) is not kind:
-            wrong(f"{self.where}/{name}", what, value)
+            wrong(f"{self.where}/{name}", expected, value)
         assert isinstance(value, kind), "checked above"
         return value
 
@@ -131,19 +133,19 @@ class Targets:
         full = urljoin(base, ref)
         url, fragment = urldefrag(full)
         for name in (full, ref):
-            named = self._names(root).get(name)
-            if named is not None:
-                return f"{root} {name}", *named, root
+            target = self._names(root).get(name)
+            if target is not None:
+                return f"{root} {name}", *target, root
         if ref.startswith("#"):
             return f"{root} {ref}", *self._within(root, fragment, ref, base), root
-        for place in (full, url, urldefrag(ref)[0]):
-            if place in self._documents:
-                inner = "" if place == full else fragment
-                return full, *self._within(place, inner, ref, url), place
+        for candidate in (full, url, urldefrag(ref)[0]):
+            if candidate in self._documents:
+                inner = "" if candidate == full else fragment
+                return full, *self._within(candidate, inner, ref, url), candidate
             for document in self._documents:
-                named = self._names(document).get(place)
-                if named is not None and place:
-                    return full, _at(named[0], fragment, ref), place, document
+                target = self._names(document).get(candidate)
+                if target is not None and candidate:
+                    return full, _at(target[0], fragment, ref), candidate, document
         raise _missing(ref)
 
     @staticmethod
@@ -152,9 +154,9 @@ class Targets:
         return urljoin(base, name)
 
     def _within(self, document: str, fragment: str, ref: str, base: str) -> tuple[Json, str]:
-        named = self._names(document).get("#" + fragment)
-        if named is not None:
-            return named
+        target = self._names(document).get("#" + fragment)
+        if target is not None:
+            return target
         if not self._is_modern and not fragment.startswith("/"):
             # Other registries resolve an unknown name to the whole document.
             return self._documents[document], base
@@ -168,12 +170,14 @@ class Targets:
             while waiting:
                 value, base = waiting.pop()
                 if isinstance(value, dict):
-                    named = value.get(self._id_keyword)
+                    schema_id = value.get(self._id_keyword)
                     # Since draft 2019-09, an id has no fragment, and anchors have their own
                     # keyword.
-                    if isinstance(named, str) and not (self._is_modern and named[:1] == "#"):
-                        base = urljoin(base, named)
-                        by_name.setdefault(named.removesuffix("#") or named, (value, base))
+                    if isinstance(schema_id, str) and not (
+                        self._is_modern and schema_id[:1] == "#"
+                    ):
+                        base = urljoin(base, schema_id)
+                        by_name.setdefault(schema_id.removesuffix("#") or schema_id, (value, base))
                         by_name.setdefault(base.removesuffix("#"), (value, base))
                     for keyword in ("$anchor", "$dynamicAnchor") if self._is_modern else ():
                         if isinstance(value.get(keyword), str):

@@ -95,9 +95,9 @@ def _pattern_properties(
 def _additional_properties(
     validator: Json, rest: Json, value: Json, schema: Mapping[str, Json]
 ) -> Iterator[ValidationError]:
-    named, patterns = schema.get("properties", {}), schema.get("patternProperties", {})
+    declared, patterns = schema.get("properties", {}), schema.get("patternProperties", {})
     for name, item in value.items() if isinstance(value, dict) else ():
-        if name in named or any(matches(pattern, name) for pattern in patterns):
+        if name in declared or any(matches(pattern, name) for pattern in patterns):
             continue
         if rest is False:
             yield ValidationError(f"the property {name!r} is not allowed")

@@ -145,8 +145,8 @@ class _Rules:
             yield f"{where}/{old.criterion}: it has fewer members now"
         fits = [
             [
-                place
-                for place, member in enumerate(new_members)
+                index
+                for index, member in enumerate(new_members)
                 if not self.compare(member, other, f"{where}/{old.criterion}/{at}")
             ]
             for at, other in enumerate(old_members)
@@ -168,15 +168,15 @@ class _Rules:
             ):
                 yield f"{where}/required: {name!r} is now required and has no default"
         for name in dict.fromkeys([*old_properties, *new_properties]):
-            here = f"{where}/properties/{name}"
+            path = f"{where}/properties/{name}"
             if name not in new_properties:
-                yield from self._removed(old_properties[name], new, name, here)
+                yield from self._removed(old_properties[name], new, name, path)
             elif name not in old_properties:
                 yield from self._added(
-                    new_properties[name], old, name, here, is_required=name in required
+                    new_properties[name], old, name, path, is_required=name in required
                 )
             else:
-                yield from self.compare(new_properties[name], old_properties[name], here)
+                yield from self.compare(new_properties[name], old_properties[name], path)
         yield from self._dependencies(new, old, where)
         yield from self._rest(new, old, f"{where}/additionalProperties")
         yield from self._unevaluated(new, old, f"{where}/unevaluatedProperties")
@@ -219,11 +219,11 @@ class _Rules:
                 yield f"{where}/dependencies/{name}: more properties are now required"
         before = old.get("implies") or {}
         for name, part in (new.get("implies") or {}).items():
-            here = f"{where}/dependencies/{name}"
+            path = f"{where}/dependencies/{name}"
             if name in before:
-                yield from self.compare(part, before[name], here)
+                yield from self.compare(part, before[name], path)
             else:
-                yield f"{here}: it was added"
+                yield f"{path}: it was added"
 
     def _rest(self, new: dict[str, Any], old: dict[str, Any], where: str) -> Iterator[str]:
         """Compare the rules for additional properties or items."""
@@ -264,13 +264,13 @@ class _Rules:
         new_items: Sequence[Part] = new.get("first") or ()
         old_items: Sequence[Part] = old.get("first") or ()
         for index in range(max(len(new_items), len(old_items))):
-            here = f"{where}/items/{index}"
+            path = f"{where}/items/{index}"
             if index >= len(new_items):
-                yield from self._lost_item(old_items[index], new, here)
+                yield from self._lost_item(old_items[index], new, path)
             elif index >= len(old_items):
-                yield from self._new_item(new_items[index], old, here)
+                yield from self._new_item(new_items[index], old, path)
             else:
-                yield from self.compare(new_items[index], old_items[index], here)
+                yield from self.compare(new_items[index], old_items[index], path)
         yield from self._rest(new, old, f"{where}/additionalItems")
         yield from self._unevaluated(new, old, f"{where}/unevaluatedItems")
 

@@ -199,7 +199,7 @@ def _registry(base: str, references: Sequence[Referenced], draft: int) -> "Regis
     resources: dict[str, Resource[Json]] = {}
     waiting = [(base, reference) for reference in references]
     while waiting:
-        place, (name, schema) = waiting.pop(0)
+        url, (name, schema) = waiting.pop(0)
         assert isinstance(schema, JsonSchema), "a schema only references schemas of the same format"
         own = draft_of(schema.document)
         specification: Specification[Any] = specification_with(
@@ -207,11 +207,11 @@ def _registry(base: str, references: Sequence[Referenced], draft: int) -> "Regis
         )
         document = _without_draft(schema.document) if own == draft else schema.document
         resource = specification.create_resource(document)
-        for uri in (name, urljoin(place, name), resource.id()):
+        for uri in (name, urljoin(url, name), resource.id()):
             if uri:
                 resources.setdefault(uri.removesuffix("#"), resource)
         waiting += [
-            (resource.id() or urljoin(place, name), reference) for reference in schema.references
+            (resource.id() or urljoin(url, name), reference) for reference in schema.references
         ]
     empty: Registry[Json] = Registry(retrieve=_refuse)  # type: ignore[call-arg] # attrs made it
     return empty.with_resources(resources.items())

@@ -64,18 +64,18 @@ class _Types:
 
     def _add(
         self,
-        outside: str,
+        prefix: str,
         messages: Sequence[DescriptorProto],
         enums: Sequence[EnumDescriptorProto],
         package: str,
-        place: int,
+        file_index: int,
     ) -> None:
         for enum in enums:
-            self._found[f"{outside}.{enum.name}"] = _Type(package, place, None)
+            self._found[f"{prefix}.{enum.name}"] = _Type(package, file_index, None)
         for message in messages:
-            name = f"{outside}.{message.name}"
-            self._found[name] = _Type(package, place, message)
-            self._add(name, message.nested_type, message.enum_type, package, place)
+            name = f"{prefix}.{message.name}"
+            self._found[name] = _Type(package, file_index, message)
+            self._add(name, message.nested_type, message.enum_type, package, file_index)
 
     def find(self, name: str) -> _Type | None:
         return self._found.get(name)
@@ -205,9 +205,11 @@ class _Comparison:
             elif (reader_type.file, writer_type.file) != (-1, -1):
                 assert reader_type.message is not None, "the field has a message"
                 assert writer_type.message is not None, "the field has a message"
-                places = reader_type.file, writer_type.file
+                file_indexes = reader_type.file, writer_type.file
                 name = now.type_name
-                yield from self._message(reader_type.message, writer_type.message, name, places)
+                yield from self._message(
+                    reader_type.message, writer_type.message, name, file_indexes
+                )
         elif _INTERCHANGEABLE[now.type] != _INTERCHANGEABLE[before.type]:
             yield mismatch
         elif _INTERCHANGEABLE[now.type] != "strings" and not is_in_map:

@@ -186,8 +186,10 @@ def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
         if isinstance(result, bytes):
             file = FileDescriptorSet.FromString(result).file[0]
             # The rendered text must not replace the descriptor if its meaning differs.
-            kept = text if descriptor is None or _plain(descriptor) == _plain(file) else source.text
-            outcomes.append(ProtobufSchema(source, kept, descriptor or file))
+            stored_text = (
+                text if descriptor is None or _plain(descriptor) == _plain(file) else source.text
+            )
+            outcomes.append(ProtobufSchema(source, stored_text, descriptor or file))
         elif descriptor is not None:
             outcomes.append(ProtobufSchema(source, source.text, descriptor))
         else:

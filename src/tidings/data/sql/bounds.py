@@ -86,18 +86,18 @@ class Bounds:
         (last,) = _last_where([0], [TIME_MS_MAX], is_within)
         return first, last
 
-    def _may(self, places: Sequence[pc.Expression]) -> list[bool]:
+    def _may(self, conditions: Sequence[pc.Expression]) -> list[bool]:
         """For each condition, return whether a record that satisfies it may match the filter."""
         # The files do not exist. Arrow only evaluates their partition expressions.
         files = [
-            _FORMAT.make_fragment(str(number), _FILES, partition_expression=place)
-            for number, place in enumerate(places)
+            _FORMAT.make_fragment(str(number), _FILES, partition_expression=condition)
+            for number, condition in enumerate(conditions)
         ]
         if not files:
             return []
         dataset = ds.FileSystemDataset(files, self._schema, _FORMAT, _FILES)
-        kept = {int(file.path) for file in dataset.get_fragments(filter=self._condition)}
-        return [number in kept for number in range(len(files))]
+        matching = {int(file.path) for file in dataset.get_fragments(filter=self._condition)}
+        return [number in matching for number in range(len(files))]
 
 
 def _moment(time_ms: int) -> pa.Scalar:

@@ -50,13 +50,13 @@ def quoted(query: str, topics: Callable[[], Sequence[str]]) -> str:
     Unquoted, SQL would parse them as a keyword, a qualified name and a subtraction.
     """
 
-    def replace(found: re.Match[str]) -> str:
-        if found["offset"]:
-            return identifier(found["offset"])
-        name = found["name"]
+    def replace(match: re.Match[str]) -> str:
+        if match["offset"]:
+            return identifier(match["offset"])
+        name = match["name"]
         if not name or identifier(name) == name or name not in topics():
-            return found[0]
-        return found["before"] + identifier(name)
+            return match[0]
+        return match["before"] + identifier(name)
 
     return _TOKEN.sub(replace, query)
 
@@ -113,10 +113,10 @@ def numbered(kind: pa.DataType, others: pa.DataType) -> Iterator[tuple[str, str]
 def with_numbered(query: str, names: Mapping[str, str]) -> str:
     """Replace field names in a query according to `names`, matching case-sensitively."""
 
-    def replace(found: re.Match[str]) -> str:
-        field = found["field"] or ""
+    def replace(match: re.Match[str]) -> str:
+        field = match["field"] or ""
         name = field[1:-1].replace('""', '"') if field.startswith('"') else field
-        return identifier(names[name]) if name in names else found[0]
+        return identifier(names[name]) if name in names else match[0]
 
     return _FIELD.sub(replace, query) if names else query
 

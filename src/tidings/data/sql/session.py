@@ -255,8 +255,8 @@ class Session:
                 return False
             raise UnknownTopicOrPartition(f"topic {name} does not exist{_hint(name, topics)}")
         topic = name if name in same_names else same_names[0]
-        named = [candidate for candidate in same_names if names_topic(query, candidate)]
-        if len(named) > 1 or (topic != name and len(same_names) > 1):
+        exact_names = [candidate for candidate in same_names if names_topic(query, candidate)]
+        if len(exact_names) > 1 or (topic != name and len(same_names) > 1):
             raise InvalidRequest(
                 f"SQL cannot distinguish the topic names {' and '.join(same_names)}: query them "
                 "separately"

@@ -45,11 +45,11 @@ class Cache(Generic[K, V]):
 
     def get(self, key: K) -> V | None:
         """Return a value, or None if it is not in the cache."""
-        held = self._held.get(key)
-        if held is None:
+        cached = self._held.get(key)
+        if cached is None:
             return None
         self._held.move_to_end(key)
-        return held[0]
+        return cached[0]
 
 
 class LoadingCache(Cache[K, V]):
@@ -70,10 +70,10 @@ class LoadingCache(Cache[K, V]):
                 cancelled, another caller takes over.
         """
         while True:
-            held = self._held.get(key)
-            if held is not None:
+            cached = self._held.get(key)
+            if cached is not None:
                 self._held.move_to_end(key)
-                return held[0]
+                return cached[0]
             loading = self._loading.get(key)
             if loading is None:
                 return await self._load_and_hold(key)

@@ -97,9 +97,9 @@ class Reader:
             Unavailable: A store did not respond.
             Corrupt: Stored data is damaged or lost.
         """
-        held = self.held(name, offset, size_bytes_max)
-        if held is not None:
-            return held
+        in_memory = self.held(name, offset, size_bytes_max)
+        if in_memory is not None:
+            return in_memory
         # With many batches, a different one may move during each attempt, so retries read only one.
         limits = chain((size_bytes_max,), repeat(0))
 
@@ -283,10 +283,12 @@ class Reader:
         if in_extents:
             return in_extents
         partition = self._partition(name)
-        held = partition.locate(reaches, count_max)
+        in_memory = partition.locate(reaches, count_max)
         compacted = partition.compacted_offset
-        if partition.start_offset <= compacted or (held and held[0] is not partition.entries[0]):
-            return held
+        if partition.start_offset <= compacted or (
+            in_memory and in_memory[0] is not partition.entries[0]
+        ):
+            return in_memory
 
         def reaches_left(part: IndexEnd) -> bool:
             return part.last_offset >= compacted and reaches(part)
@@ -294,7 +296,7 @@ class Reader:
         # An earlier match may exist among the entries that were pruned from memory.
         located = await self.find_section(name, partition.spine, reaches_left)
         if located is None:
-            return held
+            return in_memory
         _, section = located
         first = bisect_left(section.entries, 1, key=reaches_left)
         return section.entries[first : first + count_max]

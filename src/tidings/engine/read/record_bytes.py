@@ -53,11 +53,11 @@ class RecordBytes:
             Unavailable: A store did not respond.
             Corrupt: Stored data is damaged.
         """
-        held = self.held(index)
-        if held is None:
+        batches = self.held(index)
+        if batches is None:
             pieces = _pieces(index)
-            held = _cut(pieces, await self._load_all(pieces))
-        return held
+            batches = _cut(pieces, await self._load_all(pieces))
+        return batches
 
     def held(self, index: Sequence[IndexEntry]) -> list[bytes] | None:
         """Like `load`, but return None unless all batches are in memory."""
@@ -77,8 +77,8 @@ class RecordBytes:
         """Return a piece's bytes if they are in memory."""
         if isinstance(where, InBlob):
             return self._fresh.part(where) or self._parts.get(where)
-        held = self._journal.entries.get(where.slot)
-        return inline_data(held[1], where) if held else None
+        cached = self._journal.entries.get(where.slot)
+        return inline_data(cached[1], where) if cached else None
 
     async def _load_all(self, pieces: list[Piece]) -> list[bytes]:
         """Return the bytes of pieces. Missing ones are loaded concurrently."""
@@ -150,12 +150,12 @@ def _pieces(index: Sequence[IndexEntry]) -> list[Piece]:
     return pieces
 
 
-def inline_data(entry: Entry, place: InEntry) -> bytes:
+def inline_data(entry: Entry, location: InEntry) -> bytes:
     """Return the inline record bytes at a location in an entry; raise `Corrupt` if none."""
-    operation = entry.submissions[place.submission].operations[place.operation]
+    operation = entry.submissions[location.submission].operations[location.operation]
     # This runs for every batch, and a `match` statement is several times slower.
     if isinstance(operation, Append) and isinstance(operation.payload, Inline):
         return operation.payload.data
     if isinstance(operation, EndTransaction):
         return operation.marker.data
-    raise Corrupt(f"the index says that {place} holds inline records, but it is {operation}")
+    raise Corrupt(f"the index says that {location} holds inline records, but it is {operation}")

@@ -26,9 +26,9 @@ DONE_IN_A_ROW = 20
 class Chore(Generic[T]):
     """A recurring task that tolerates failures of individual items."""
 
-    def __init__(self, what: str) -> None:
-        """`what` describes the task in log messages."""
-        self._what = what
+    def __init__(self, description: str) -> None:
+        """`description` describes the task in log messages."""
+        self._what = description
         # Items that failed in the last round.
         self._failed: dict[T, None] = {}
         self._logged = ""

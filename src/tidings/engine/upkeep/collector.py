@@ -169,11 +169,19 @@ class Collector:
         """Return an operation that releases dead sections of a partition, if it has any."""
         state = self._journal.state
         if isinstance(which, int):
-            gone = state.collection.condemned.get(which)
-            if gone is None:
+            deleted_partition = state.collection.condemned.get(which)
+            if deleted_partition is None:
                 return None
-            name, spine, created_page = gone.name, gone.spine, gone.created_page
-            start, end, topic_id = gone.collected_offset, gone.sealed_offset, b""
+            name, spine, created_page = (
+                deleted_partition.name,
+                deleted_partition.spine,
+                deleted_partition.created_page,
+            )
+            start, end, topic_id = (
+                deleted_partition.collected_offset,
+                deleted_partition.sealed_offset,
+                b"",
+            )
         else:
             part, topic = state.partitions.get(which), state.topics.get(which.topic)
             if part is None or topic is None:
@@ -204,8 +212,8 @@ class Collector:
             # J3: entries that the store has lost must not cause a deletion.
             await self._journal.barrier()
         pages_max = self._settings.collect_pages_max
-        gone = await self._deleting.do(dead, self._delete_page, pages_max, until_s)
-        return [ForgetPages(gone)] if gone else []
+        deleted = await self._deleting.do(dead, self._delete_page, pages_max, until_s)
+        return [ForgetPages(deleted)] if deleted else []
 
     async def _delete_page(self, number: int) -> int:
         assert number not in self._journal.state.collection.live_sections, f"V1: {number} is alive"

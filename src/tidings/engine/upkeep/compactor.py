@@ -201,9 +201,9 @@ class Compactor:
             offset = Offset(entries[-1].last_offset + 1) if entries else end
         if rules.lag_min_ms:
             end = min(end, await self._first_after(name, dirty, end, now_ms - rules.lag_min_ms))
-        held = self.hold(name)
+        protected_offset = self.hold(name)
         # Do not compact away records that an Iceberg table has not read yet.
-        return end if held is None else min(end, max(dirty, held))
+        return end if protected_offset is None else min(end, max(dirty, protected_offset))
 
     async def _first_after(
         self, name: TopicPartition, start: Offset, end: Offset, time_ms: int

@@ -137,11 +137,11 @@ class Retention:
                 name, due.reaches_kept(start), self._settings.fetch_batches_max
             )
             # The highest timestamp so far may belong to a deleted batch.
-            kept = next(
+            first = next(
                 (entry for entry in entries if entry.max_timestamp_ms >= due.before_ms), None
             )
-            if kept is not None:
-                return kept
+            if first is not None:
+                return first
             start = Offset(entries[-1].last_offset + 1) if entries else end
         return None
 

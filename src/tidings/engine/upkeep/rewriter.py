@@ -76,11 +76,11 @@ class Rewriter:
             or collection.rewritten.get(number) != document
         ):
             return None
-        kept = unreleased_sections(self._journal.state, page)
+        sections = unreleased_sections(self._journal.state, page)
         own_name = document.name if document else page_blob(number)
         return rewrite(
             page,
-            kept,
+            sections,
             own_name,
             live_share=self._settings.rewrite_live_share,
             copied_bytes_max=self._settings.rewrite_copied_bytes_max,

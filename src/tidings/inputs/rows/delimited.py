@@ -107,17 +107,17 @@ class _Table:
     def body(self) -> Iterator[Cells]:
         """Yield the rows between the header and the footer, with one cell for each column."""
         width = len(self._names)
-        named = Cells(0, self._names).width
-        held: deque[Cells] = deque()
+        header_width = Cells(0, self._names).width
+        footer: deque[Cells] = deque()
         for row in self._rows():
             if row.line <= self._header_line:
                 continue
-            held.append(row)
-            if len(held) <= (self._options.skip_footer or 0):
+            footer.append(row)
+            if len(footer) <= (self._options.skip_footer or 0):
                 continue
-            line, cells = held.popleft()
+            line, cells = footer.popleft()
             if len(cells) != width:
-                if len(cells) < named or Cells(line, cells).width > width:
+                if len(cells) < header_width or Cells(line, cells).width > width:
                     raise InvalidRequest(
                         f"line {line} has the wrong number of cells ({len(cells)}, not {width}). "
                         f"Check the quotes and the delimiter ({self.dialect.delimiter!r}). For "

@@ -124,10 +124,10 @@ def _blobs(traffic: Traffic, limits: Limits, batches: float) -> float:
     is_large = traffic.batch_bytes > limits.inline_bytes_max
     if not is_large and gathered_bytes <= engine.submission_bytes_max:
         return 0.0
-    alone = _repeats(batches / brokers, limits.blob_s)
+    single_rate = _repeats(batches / brokers, limits.blob_s)
     # If all brokers store blobs, each waits for the publishes of the others.
     turn_s = limits.publish_s * (brokers - 1) / brokers
-    waits_s = turn_s * min(1.0, alone * brokers * limits.publish_s)
+    waits_s = turn_s * min(1.0, single_rate * brokers * limits.publish_s)
     blobs = brokers * _repeats(batches / brokers, limits.blob_s + waits_s)
     return blobs if is_large else max(blobs, traffic.bytes_per_s / engine.spill_bytes_max)
 

@@ -52,7 +52,7 @@ def check_advertised(settings: BrokerSettings) -> None:
 
 async def join(
     storage: SharedStorage,
-    place: ClusterPlace,
+    location: ClusterPlace,
     settings: BrokerSettings,
     listeners: Sequence[Listener],
     *,
@@ -69,10 +69,10 @@ async def join(
     """
     check_advertised(settings)
     runtime = runtime or Runtime()
-    gossip = _listen_for_brokers(runtime, settings.every_listener[0].host, place.gossip_port)
+    gossip = _listen_for_brokers(runtime, settings.every_listener[0].host, location.gossip_port)
     (host, port, name), *others = listeners
     gossip_port = int(gossip.getsockname()[1])
-    gossip_host, gossip_port = place.gossip_advertised or (host, gossip_port)
+    gossip_host, gossip_port = location.gossip_advertised or (host, gossip_port)
     rng = runtime.secret_rng
     presence_settings = presence_settings or PresenceSettings()
     own = await register(
@@ -84,7 +84,7 @@ async def join(
             port,
             gossip_host,
             gossip_port,
-            place.rack,
+            location.rack,
             0,
             metrics_port=settings.metrics_port,
             listeners=tuple(others),
@@ -92,14 +92,14 @@ async def join(
             listener=name,
         ),
         rng,
-        node_id=place.node_id,
+        node_id=location.node_id,
         settings=presence_settings,
     )
     logger.info("registered as broker %d", own.node_id, extra={"fields": {"node_id": own.node_id}})
     peers = TcpPeers(
         _name(own.node_id),
         cluster=storage.cluster_id,
-        secret=place.secret or storage.identity.secret,
+        secret=location.secret or storage.identity.secret,
         rng=rng,
         settings=peer_settings,
         encryption=_encryption(settings),

@@ -284,17 +284,19 @@ class Presence:
             if self._is_leaving:
                 return
             own = msgspec.structs.replace(self.own, beat=self._next_beat(brokers), is_serving=True)
-            kept = registered([broker for broker in brokers if not self._is_forgotten(broker)], own)
+            updated = registered(
+                [broker for broker in brokers if not self._is_forgotten(broker)], own
+            )
             could_beat, self._can_beat = self._can_beat, False
             beaten_at = self._noted_at
-            if await self._order.swap_cell(CELL, cell, encode_brokers(kept, cell)):
+            if await self._order.swap_cell(CELL, cell, encode_brokers(updated, cell)):
                 self._can_beat = True
                 self.own = own
                 if self._unaware is None or self._is_overdue():
                     self._unaware = {
-                        broker.incarnation: broker.beat for broker in kept if broker != own
+                        broker.incarnation: broker.beat for broker in updated if broker != own
                     }
-                self._note(kept)
+                self._note(updated)
                 self._beaten_at = beaten_at
                 return
             # Another broker won the swap, so the store does accept writes.
@@ -349,11 +351,13 @@ class Presence:
         self._sightings.note(brokers, self._now)
         self._listed |= {broker.node_id: (broker, now) for broker in brokers}
         absent_since = now - self._settings.absent_s
-        gone = [registration.node_id for registration in brokers if registration.is_unregistered]
+        departed = [
+            registration.node_id for registration in brokers if registration.is_unregistered
+        ]
         self._listed = {
             node_id: (broker, at)
             for node_id, (broker, at) in self._listed.items()
-            if at >= absent_since and node_id not in gone
+            if at >= absent_since and node_id not in departed
         }
         if not self._can_beat:
             # A connection counts as a heartbeat, which gives a broken one time to be reestablished.
@@ -400,10 +404,10 @@ class Presence:
         for _ in range(SWAP_TRIES_MAX):
             cell = await self._order.read_cell(CELL)
             brokers = decode_brokers(cell)
-            gone = Registration.unregistered(node_id, self.own.newest_level)
-            kept = registered(brokers, gone)
-            if await self._order.swap_cell(CELL, cell, encode_brokers(kept, cell)):
-                self._note(kept)
+            placeholder = Registration.unregistered(node_id, self.own.newest_level)
+            updated = registered(brokers, placeholder)
+            if await self._order.swap_cell(CELL, cell, encode_brokers(updated, cell)):
+                self._note(updated)
                 return
             await asyncio.sleep(self._rng.uniform(0, SWAP_PAUSE_S_MAX))
         raise Unavailable("the registrations are being changed concurrently; try again")

@@ -548,9 +548,9 @@ BROKER_CONFIGS: dict[str, BrokerConfig] = {
             *_GROUP_ROWS,
             *(_default_of_topics(TOPIC_CONFIGS[name]) for name in TOPIC_CONFIG_OF.values()),
             *(
-                _without_effect(name, *found, reason)
+                _without_effect(name, *row, reason)
                 for reason, rows in _WITHOUT_EFFECT.items()
-                for name, found in rows.items()
+                for name, row in rows.items()
             ),
             *_ROWS,
         ),

@@ -129,8 +129,8 @@ async def _from_place(
     return {"topics": topics, "next_cursor": None}
 
 
-def _cursor(place: _Place) -> Values:
-    return {"topic_name": place.topic, "partition_index": place.partition}
+def _cursor(position: _Place) -> Values:
+    return {"topic_name": position.topic, "partition_index": position.partition}
 
 
 def _unknown_topic(context: Context, name: str) -> Values:

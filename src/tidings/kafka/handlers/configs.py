@@ -126,7 +126,7 @@ class _Value(NamedTuple):
 async def describe_configs(broker: Broker, context: Context, request: Entity) -> Values:
     """Describe the configs of topics, groups, this broker, or the cluster's dynamic defaults."""
     await broker.log.barrier()
-    if any(wanted.resource_type == Resource.BROKER for wanted in request.resources):
+    if any(resource.resource_type == Resource.BROKER for resource in request.resources):
         await broker.configs.refresh()
     # A resource that is named twice is described once.
     distinct = {
@@ -153,28 +153,28 @@ KNOWN_CONFIGS_MAX = 100
 
 
 async def _describe(
-    broker: Broker, context: Context, request: Entity, wanted: Entity, known: _KnownConfigs
+    broker: Broker, context: Context, request: Entity, requested: Entity, cache: _KnownConfigs
 ) -> Values:
-    resource = {"resource_type": wanted.resource_type, "resource_name": wanted.resource_name}
-    names = frozenset(wanted.configuration_keys or ())
+    resource = {"resource_type": requested.resource_type, "resource_name": requested.resource_name}
+    names = frozenset(requested.configuration_keys or ())
     try:
-        configs = _configs_of(broker, context, wanted, names)
+        configs = _configs_of(broker, context, requested, names)
     except REFUSALS as refusal:
         return {**resource, **error_fields(refusal)}
     described = {**resource, "error_code": ErrorCode.none, "error_message": None}
-    topic = broker.log.state.topics.get(wanted.resource_name)
-    if wanted.resource_type != Resource.TOPIC or topic is None:
+    topic = broker.log.state.topics.get(requested.resource_name)
+    if requested.resource_type != Resource.TOPIC or topic is None:
         return {**described, "configs": _wanted_of(configs, request, names)}
     key = frozenset(topic.configs.items()), names
-    encoded = known.get(key)
+    encoded = cache.get(key)
     if encoded is None:
         entity = item_class(
             item_class(response_class("describe_configs", context.api_version), "results"),
             "configs",
         )
         encoded = await encode_items(entity, _wanted_of(configs, request, names), Steps())
-        if len(known) < KNOWN_CONFIGS_MAX:
-            known[key] = encoded
+        if len(cache) < KNOWN_CONFIGS_MAX:
+            cache[key] = encoded
     return {**described, "configs": encoded}
 
 
@@ -194,12 +194,12 @@ def _wanted_of(
 
 
 def _configs_of(
-    broker: Broker, context: Context, wanted: Entity, names: Collection[str]
+    broker: Broker, context: Context, resource: Entity, names: Collection[str]
 ) -> Iterable[Values]:
     """Return a resource's configs. For a topic, a non-empty `names` filters them."""
-    _check_right(context, _RIGHTS_TO_DESCRIBE, wanted)
-    name = wanted.resource_name
-    match wanted.resource_type:
+    _check_right(context, _RIGHTS_TO_DESCRIBE, resource)
+    name = resource.resource_name
+    match resource.resource_type:
         case Resource.TOPIC:
             return describe_topic_configs(broker, _topic(broker, name).configs, names)
         case Resource.BROKER if not name:
@@ -224,9 +224,9 @@ def _configs_of(
             _check_broker(broker, name)
             return [_described_logger(*pair) for pair in logger_levels().items()]
         case Resource.CLIENT_METRICS:
-            return _describe_subscription(broker, _required_name(wanted, "subscription"))
+            return _describe_subscription(broker, _required_name(resource, "subscription"))
         case Resource.GROUP:
-            return _describe_group(broker, _required_name(wanted, "group"))
+            return _describe_group(broker, _required_name(resource, "group"))
         case other:
             raise _unknown_resource(other)
 
@@ -244,18 +244,18 @@ def _described_logger(name: str, level: str) -> Values:
     }
 
 
-def _check_right(context: Context, rights: Mapping[int, Right], wanted: Entity) -> None:
-    right = rights.get(wanted.resource_type)
+def _check_right(context: Context, rights: Mapping[int, Right], resource: Entity) -> None:
+    right = rights.get(resource.resource_type)
     if right is not None:
         of_cluster = right.resource_type is ResourceType.CLUSTER
-        check_right(context, right, CLUSTER_NAME if of_cluster else wanted.resource_name)
+        check_right(context, right, CLUSTER_NAME if of_cluster else resource.resource_name)
 
 
-def _required_name(wanted: Entity, kind: str) -> str:
+def _required_name(resource: Entity, kind: str) -> str:
     """Return the name of a group or subscription, which need not exist yet."""
-    if not wanted.resource_name:
+    if not resource.resource_name:
         raise Refused(ErrorCode.invalid_request, f"a {kind} name is required")
-    return str(wanted.resource_name)
+    return str(resource.resource_name)
 
 
 def _describe_group(broker: Broker, group_id: str) -> Iterator[Values]:
@@ -324,14 +324,14 @@ def describe_topic_configs(
 
 def _described(config: Config, values: Sequence[_Value]) -> Values:
     """Describe a config. The first of `values` that is set is the effective value."""
-    given = [value for value in values if value.value is not None]
+    set_values = [value for value in values if value.value is not None]
     return {
         "name": config.name,
-        "value": given[0].value,
+        "value": set_values[0].value,
         "read_only": False,
-        "config_source": given[0].source,
+        "config_source": set_values[0].source,
         "is_sensitive": False,
-        "synonyms": [value._asdict() for value in given if value.name is not None],
+        "synonyms": [value._asdict() for value in set_values if value.name is not None],
         "config_type": config.type,
         "documentation": _documentation(config),
     }
@@ -393,38 +393,42 @@ async def alter_configs(broker: Broker, context: Context, request: Entity) -> Va
 async def _alter_all(broker: Broker, context: Context, request: Entity, plan: _Plan) -> Values:
     await broker.log.barrier()
     duplicates = await repeated(
-        (wanted.resource_type, wanted.resource_name) for wanted in request.resources
+        (resource.resource_type, resource.resource_name) for resource in request.resources
     )
 
-    async def alter(wanted: Entity) -> None:
-        if (wanted.resource_type, wanted.resource_name) in duplicates:
+    async def alter(resource: Entity) -> None:
+        if (resource.resource_type, resource.resource_name) in duplicates:
             raise Refused(
-                ErrorCode.invalid_request, f"{wanted.resource_name!r} is named more than once"
+                ErrorCode.invalid_request, f"{resource.resource_name!r} is named more than once"
             )
-        if await repeated(config.name for config in wanted.configs):
+        if await repeated(config.name for config in resource.configs):
             raise Refused(
                 ErrorCode.invalid_request, "a config appears more than once in the request"
             )
-        _check_right(context, _RIGHTS_TO_ALTER, wanted)
-        match wanted.resource_type:
+        _check_right(context, _RIGHTS_TO_ALTER, resource)
+        match resource.resource_type:
             case Resource.TOPIC:
-                await _alter_topic(broker, wanted, plan, validate_only=request.validate_only)
+                await _alter_topic(broker, resource, plan, validate_only=request.validate_only)
             case Resource.BROKER:
-                await _alter_cluster(broker, wanted, plan, validate_only=request.validate_only)
+                await _alter_cluster(broker, resource, plan, validate_only=request.validate_only)
             case Resource.BROKER_LOGGER:
-                _alter_loggers(broker, wanted, plan, validate_only=request.validate_only)
+                _alter_loggers(broker, resource, plan, validate_only=request.validate_only)
             case Resource.CLIENT_METRICS:
-                await _alter_subscription(broker, wanted, plan, validate_only=request.validate_only)
+                await _alter_subscription(
+                    broker, resource, plan, validate_only=request.validate_only
+                )
             case Resource.GROUP:
-                await _alter_group(broker, wanted, plan, validate_only=request.validate_only)
+                await _alter_group(broker, resource, plan, validate_only=request.validate_only)
             case other:
                 raise _unknown_resource(other)
 
-    return {"responses": (await _outcome(wanted, alter(wanted)) for wanted in request.resources)}
+    return {
+        "responses": (await _outcome(resource, alter(resource)) for resource in request.resources)
+    }
 
 
-async def _outcome(wanted: Entity, alteration: Awaitable[None]) -> Values:
-    resource = {"resource_type": wanted.resource_type, "resource_name": wanted.resource_name}
+async def _outcome(requested: Entity, alteration: Awaitable[None]) -> Values:
+    resource = {"resource_type": requested.resource_type, "resource_name": requested.resource_name}
     try:
         await alteration
     except REFUSALS as refusal:
@@ -432,75 +436,79 @@ async def _outcome(wanted: Entity, alteration: Awaitable[None]) -> Values:
     return {**resource, "error_code": ErrorCode.none, "error_message": None}
 
 
-def _alter_loggers(broker: Broker, wanted: Entity, plan: _Plan, *, validate_only: bool) -> None:
+def _alter_loggers(broker: Broker, resource: Entity, plan: _Plan, *, validate_only: bool) -> None:
     """Change the levels of this broker's loggers."""
-    _check_broker(broker, wanted.resource_name)
+    _check_broker(broker, resource.resource_name)
     if plan is not _plan_increments or any(
         config.config_operation not in (_Operation.SET, _Operation.DELETE)
-        for config in wanted.configs
+        for config in resource.configs
     ):
         raise Refused(
             ErrorCode.invalid_request, "log levels support only incremental SET and DELETE"
         )
     changes = {
         config.name: config.value if config.config_operation == _Operation.SET else None
-        for config in wanted.configs
+        for config in resource.configs
     }
     check_levels(changes)
     if not validate_only:
         change_levels(changes)
 
 
-async def _alter_topic(broker: Broker, wanted: Entity, plan: _Plan, *, validate_only: bool) -> None:
-    if not wanted.resource_name:
+async def _alter_topic(
+    broker: Broker, resource: Entity, plan: _Plan, *, validate_only: bool
+) -> None:
+    if not resource.resource_name:
         raise Refused(
             ErrorCode.invalid_request, "a topic name is required; defaults are broker configs"
         )
-    topic = _topic(broker, wanted.resource_name)
+    topic = _topic(broker, resource.resource_name)
     present = own_configs(topic.configs)
-    changes = plan(topic_table(broker), present, wanted.configs)
+    changes = plan(topic_table(broker), present, resource.configs)
     merged = {**present, **changes}
     check_lags({name: value for name, value in merged.items() if value is not None})
     if changes and not validate_only:
-        await broker.log.alter_topic(wanted.resource_name, changes, topic_id=topic.topic_id)
+        await broker.log.alter_topic(resource.resource_name, changes, topic_id=topic.topic_id)
 
 
 async def _alter_cluster(
-    broker: Broker, wanted: Entity, plan: _Plan, *, validate_only: bool
+    broker: Broker, resource: Entity, plan: _Plan, *, validate_only: bool
 ) -> None:
     """Change the cluster-wide broker configs. As in Kafka, their resource name is empty."""
-    if wanted.resource_name:
-        _check_broker(broker, wanted.resource_name)
+    if resource.resource_name:
+        _check_broker(broker, resource.resource_name)
     table = _Table(CLUSTER_CONFIGS, lambda configs: _parse_for_brokers(broker, configs))
     try:
         if validate_only:
-            plan(table, broker.configs.changed, wanted.configs)
+            plan(table, broker.configs.changed, resource.configs)
         else:
-            await broker.configs.change(lambda present: plan(table, present, wanted.configs))
+            await broker.configs.change(lambda present: plan(table, present, resource.configs))
     except InvalidConfig as error:
         # Kafka has a different code here than for topics.
         raise Refused(ErrorCode.invalid_request, str(error)) from error
 
 
-async def _alter_group(broker: Broker, wanted: Entity, plan: _Plan, *, validate_only: bool) -> None:
+async def _alter_group(
+    broker: Broker, resource: Entity, plan: _Plan, *, validate_only: bool
+) -> None:
     """Change the configs of a group."""
     table = _Table(GROUP_CONFIGS, broker.group_configs.parse)
     await broker.group_configs.change(
-        _required_name(wanted, "group"),
-        lambda present: plan(table, present, wanted.configs),
+        _required_name(resource, "group"),
+        lambda present: plan(table, present, resource.configs),
         validate_only=validate_only,
     )
 
 
 async def _alter_subscription(
-    broker: Broker, wanted: Entity, plan: _Plan, *, validate_only: bool
+    broker: Broker, resource: Entity, plan: _Plan, *, validate_only: bool
 ) -> None:
     """Change the configs of a client metrics subscription."""
     table = _Table(SUBSCRIPTION_CONFIGS, parse_subscription_configs)
     try:
         await subscriptions(broker.log).change(
-            _required_name(wanted, "subscription"),
-            lambda present: plan(table, present, wanted.configs),
+            _required_name(resource, "subscription"),
+            lambda present: plan(table, present, resource.configs),
             validate_only=validate_only,
         )
     except InvalidConfig as error:
@@ -520,19 +528,19 @@ def _parse_for_brokers(broker: Broker, configs: Mapping[str, str]) -> dict[str, 
 
 
 def _plan_replacement(
-    table: _Table, present: Mapping[str, str], wanted: Sequence[Entity]
+    table: _Table, present: Mapping[str, str], configs: Sequence[Entity]
 ) -> _Changes:
-    for config in wanted:
+    for config in configs:
         _check_value(config)
-    parsed = table.parse({config.name: config.value for config in wanted})
+    parsed = table.parse({config.name: config.value for config in configs})
     removed: _Changes = dict.fromkeys(present)
     return _without_unchanged(present, {**removed, **parsed})
 
 
 def _plan_increments(
-    table: _Table, present: Mapping[str, str], wanted: Sequence[Entity]
+    table: _Table, present: Mapping[str, str], configs: Sequence[Entity]
 ) -> _Changes:
-    changes = {config.name: _increment(table, present, config) for config in wanted}
+    changes = {config.name: _increment(table, present, config) for config in configs}
     return _without_unchanged(present, changes)
 
 
@@ -561,10 +569,10 @@ def _increment(table: _Table, present: Mapping[str, str], config: Entity) -> str
 
 
 def _items(table: _Table, present: Mapping[str, str], config: Entity) -> list[str]:
-    known = table.rows.get(config.name)
-    if known is None or known.type is not ConfigType.LIST:
+    definition = table.rows.get(config.name)
+    if definition is None or definition.type is not ConfigType.LIST:
         raise InvalidConfig(f"{config.name} is not a list, so APPEND and SUBTRACT do not apply")
-    return split_list(present.get(config.name, known.default))
+    return split_list(present.get(config.name, definition.default))
 
 
 def _check_value(config: Entity) -> None:

@@ -252,7 +252,7 @@ def _filter_of(request: Entity, name: str) -> list[str]:
 async def delete_groups(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
     """Delete groups that have no members, with their committed offsets."""
     codes: dict[str, ErrorCode] = {}
-    gone: set[str] = set()
+    deleted: set[str] = set()
     async for group_id in Pace().over(dict.fromkeys(request.groups_names)):
         if not context.allows(DELETE_GROUP, group_id):
             codes[group_id] = DELETE_GROUP.refusal
@@ -265,12 +265,12 @@ async def delete_groups(broker: Broker, context: Context, request: Entity) -> di
         codes[group_id] = code_of_refusal(refusal)
         if refusal in (GroupError.NONE, GroupError.GROUP_ID_NOT_FOUND):
             # A missing group may have left share partitions behind, after a partial deletion.
-            gone.add(group_id)
+            deleted.add(group_id)
     try:
-        if gone:
-            await broker.sharing.forget(lambda key: key.group_id in gone)
+        if deleted:
+            await broker.sharing.forget(lambda key: key.group_id in deleted)
     except TidingsError as error:
-        codes |= {name: code_of_failure(error) for name in codes if name in gone}
+        codes |= {name: code_of_failure(error) for name in codes if name in deleted}
     return {
         "results": ({"group_id": name, "error_code": code} for name, code in codes.items()),
     }

@@ -86,12 +86,12 @@ async def _topics(broker: Broker, context: Context, request: Entity) -> AsyncIte
                 yield await topics.row(name, stored)
         return
     # A topic that is requested twice is returned once.
-    wanted: dict[tuple[Any, Any], None] = {}
+    requested: dict[tuple[Any, Any], None] = {}
     async for chunk in slices(request.topics):
-        wanted.update(
+        requested.update(
             {(topic.name, field(topic, "topic_id", default=None)): None for topic in chunk}
         )
-    for name, topic_id in wanted:
+    for name, topic_id in requested:
         # Java consumers with a pattern subscription send an empty name along with the id.
         if name is None or topic_id is not None:
             yield await topics.by_id(topic_id)

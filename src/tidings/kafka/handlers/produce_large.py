@@ -115,8 +115,8 @@ def _row(result: ProducedPartition) -> dict[str, Any]:
         "log_append_time": result.log_append_time_ms,
         "log_start_offset": result.log_start_offset,
         "record_errors": [
-            {"batch_index": place, "batch_index_error_message": text}
-            for place, text in result.record_errors
+            {"batch_index": index, "batch_index_error_message": text}
+            for index, text in result.record_errors
         ],
         "error_message": result.error_text,
     }

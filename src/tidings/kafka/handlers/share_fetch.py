@@ -36,13 +36,13 @@ Acknowledgements = dict[TopicIdPartition, list[Acknowledgement] | None]
 
 async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
     """Apply acknowledgements, and acquire records for the member."""
-    who, acknowledgements = (
+    session_key, acknowledgements = (
         SessionKey(request.group_id or "", request.member_id or ""),
         await _acknowledgements(request),
     )
     if (acknowledgements and request.share_session_epoch == BEGINS) or _renews_and_fetches(request):
         return await _answer(broker, context, request, error=ErrorCode.invalid_request)
-    session = _session(broker, context, request, who)
+    session = _session(broker, context, request, session_key)
     if isinstance(session, ErrorCode):
         return await _answer(broker, context, request, error=session)
     # As in Kafka, the response confirms new partitions, even if they have no records.
@@ -55,10 +55,10 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
         for name in _names(topic, topic.partitions):
             session.partitions.pop(name, None)
             added.pop(name, None)
-    outcomes = await _acknowledge(broker, context, request, who, acknowledgements)
-    handed: Mapping[TopicIdPartition, FetchedShare] = {}
+    outcomes = await _acknowledge(broker, context, request, session_key, acknowledgements)
+    shares: Mapping[TopicIdPartition, FetchedShare] = {}
     if request.share_session_epoch == ENDS:
-        broker.sharing.end_session(who)
+        broker.sharing.end_session(session_key)
     elif not field(request, "is_renew_ack", default=False):
         allowed: list[TopicIdPartition] = []
         async for names in slices(list(session.partitions)):
@@ -72,25 +72,25 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
         refused = dict.fromkeys(
             session.partitions, FetchedShare(ErrorCode.topic_authorization_failed)
         )
-        handed = await broker.sharing.fetch(who, _in_turn(broker, allowed), limits)
+        shares = await broker.sharing.fetch(session_key, _in_turn(broker, allowed), limits)
         for name in allowed:
             del refused[name]
-        handed = {**added, **refused, **handed}
-    return await _answer(broker, context, request, outcomes=outcomes, handed=handed)
+        shares = {**added, **refused, **shares}
+    return await _answer(broker, context, request, outcomes=outcomes, handed=shares)
 
 
 async def share_acknowledge(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
     """Apply acknowledgements."""
-    who, acknowledgements = (
+    session_key, acknowledgements = (
         SessionKey(request.group_id or "", request.member_id or ""),
         await _acknowledgements(request),
     )
-    session = _session(broker, context, request, who)
+    session = _session(broker, context, request, session_key)
     if isinstance(session, ErrorCode):
         return await _answer(broker, context, request, error=session)
-    outcomes = await _acknowledge(broker, context, request, who, acknowledgements)
+    outcomes = await _acknowledge(broker, context, request, session_key, acknowledgements)
     if request.share_session_epoch == ENDS:
-        broker.sharing.end_session(who)
+        broker.sharing.end_session(session_key)
     return await _answer(broker, context, request, outcomes=outcomes)
 
 
@@ -102,22 +102,22 @@ def _renews_and_fetches(request: Entity) -> bool:
 
 
 def _session(
-    broker: Broker, context: Context, request: Entity, who: SessionKey
+    broker: Broker, context: Context, request: Entity, session_key: SessionKey
 ) -> ShareSession | ErrorCode:
     """Return the session of a request, or the error code."""
     epoch, sessions = request.share_session_epoch, broker.sharing.sessions
-    if not who.group_id or not who.member_id:
+    if not session_key.group_id or not session_key.member_id:
         return ErrorCode.invalid_request
-    if not context.allows(READ_GROUP, who.group_id):
+    if not context.allows(READ_GROUP, session_key.group_id):
         return ErrorCode.group_authorization_failed
     broker.sharing.end_idle_sessions()
     if epoch != BEGINS:
-        return sessions.find(who, epoch, loop_now_ms())
+        return sessions.find(session_key, epoch, loop_now_ms())
     if not hasattr(request, "max_records"):
         return ErrorCode.invalid_share_session_epoch
-    if not sessions.is_of(who, context.client):
-        broker.sharing.end_session(who)
-    return sessions.begin(who, context.client, loop_now_ms())
+    if not sessions.is_of(session_key, context.client):
+        broker.sharing.end_session(session_key)
+    return sessions.begin(session_key, context.client, loop_now_ms())
 
 
 def _names(topic: Entity, partitions: Iterable[int]) -> list[TopicIdPartition]:
@@ -133,8 +133,8 @@ def _each_partition(request: Entity) -> Iterator[tuple[TopicIdPartition, Entity]
 
 
 def _may_read(broker: Broker, context: Context, name: TopicIdPartition) -> bool:
-    place = broker.sharing.name_of(name)
-    return place is None or context.allows(READ_TOPIC, place.topic)
+    partition = broker.sharing.name_of(name)
+    return partition is None or context.allows(READ_TOPIC, partition.topic)
 
 
 def _in_turn(broker: Broker, names: Sequence[TopicIdPartition]) -> Sequence[TopicIdPartition]:
@@ -178,12 +178,12 @@ async def _acknowledge(
     broker: Broker,
     context: Context,
     request: Entity,
-    who: SessionKey,
+    session_key: SessionKey,
     acknowledgements: Acknowledgements,
 ) -> dict[TopicIdPartition, ErrorCode]:
     may_renew = (
         field(request, "is_renew_ack", default=False)
-        and broker.group_configs.of(who.group_id).share_may_renew
+        and broker.group_configs.of(session_key.group_id).share_may_renew
     )
     outcomes: dict[TopicIdPartition, ErrorCode] = {}
     allowed: dict[TopicIdPartition, list[Acknowledgement]] = {}
@@ -196,7 +196,7 @@ async def _acknowledge(
             outcomes[name] = ErrorCode.invalid_request
         else:
             allowed[name] = batches
-    return outcomes | await broker.sharing.acknowledge(who, allowed)
+    return outcomes | await broker.sharing.acknowledge(session_key, allowed)
 
 
 # Responses --------------------------------------------------------------------------------------
@@ -281,10 +281,10 @@ def _merged(ranges: Sequence[Acquired], batch_size: int) -> list[Acquired]:
 
 
 def _leader_of(broker: Broker, name: TopicIdPartition) -> dict[str, int]:
-    place = broker.sharing.name_of(name)
-    if place is None:
+    partition = broker.sharing.name_of(name)
+    if partition is None:
         return _NO_LEADER
-    leader_id = broker.brokers.preferred(partition_key(*place))
+    leader_id = broker.brokers.preferred(partition_key(*partition))
     return {"leader_id": leader_id, "leader_epoch": LEADER_EPOCH}
 
 

@@ -273,10 +273,10 @@ async def _altered(
     codes: dict[tuple[str, int], ErrorCode] = {}
     documents: dict[str, bytes | None] = {}
     state = broker.log.state
-    named = (
+    requested = (
         (topic.topic_name, partition) for topic in request.topics for partition in topic.partitions
     )
-    async for chunk in slices(named):
+    async for chunk in slices(requested):
         for topic, partition in chunk:
             name = TopicPartition(topic, partition.partition_index)
             codes[name] = ErrorCode.none

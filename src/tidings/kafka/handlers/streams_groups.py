@@ -93,12 +93,12 @@ async def streams_group_heartbeat(broker: Broker, context: Context, request: Ent
         initial_delay_ms=settings.streams_initial_delay_ms,
     )
     try:
-        answer = await broker.coordinator.streams_heartbeat(request.group_id, heartbeat)
-        if answer.missing:
-            answer = await _provide(broker, context, request.group_id, heartbeat, answer)
+        result = await broker.coordinator.streams_heartbeat(request.group_id, heartbeat)
+        if result.missing:
+            result = await _provide(broker, context, request.group_id, heartbeat, result)
     except TidingsError as error:
         return {"error_code": code_of_failure(error), "error_message": str(error)}
-    return _response(answer, settings.streams_heartbeat_interval_ms)
+    return _response(result, settings.streams_heartbeat_interval_ms)
 
 
 async def _provide(
@@ -106,23 +106,23 @@ async def _provide(
     context: Context,
     group_id: str,
     heartbeat: StreamsHeartbeat,
-    answer: StreamsAnswer,
+    result: StreamsAnswer,
 ) -> StreamsAnswer:
     """Create the missing internal topics, then repeat the heartbeat."""
-    refused = await create_internal_topics(broker, context, answer.missing)
+    refused = await create_internal_topics(broker, context, result.missing)
     if refused:
         text = "; ".join(f"{name}: {reason}" for name, reason in refused.items())
         statuses = [
             Status(code, f"{detail}. They cannot be created. {text}")
             if code is StatusCode.MISSING_INTERNAL_TOPICS
             else Status(code, detail)
-            for code, detail in answer.statuses
+            for code, detail in result.statuses
         ]
-        return dataclasses.replace(answer, statuses=tuple(statuses))
-    again = dataclasses.replace(heartbeat, epoch=answer.epoch, topology=None)
+        return dataclasses.replace(result, statuses=tuple(statuses))
+    again = dataclasses.replace(heartbeat, epoch=result.epoch, topology=None)
     later = await broker.coordinator.streams_heartbeat(group_id, again)
     if later.error is GroupError.NONE and later.tasks is None:
-        return dataclasses.replace(later, tasks=answer.tasks)
+        return dataclasses.replace(later, tasks=result.tasks)
     return later
 
 
@@ -191,23 +191,23 @@ def _task_ids(tasks: Iterable[Task]) -> Values:
     }
 
 
-def _response(answer: StreamsAnswer, interval_ms: int) -> Values:
+def _response(result: StreamsAnswer, interval_ms: int) -> Values:
     """Return the response to a heartbeat."""
     return {
-        "error_code": code_of_refusal(answer.error),
-        "error_message": answer.reason or REASONS.get(answer.error),
-        "member_id": answer.member_id,
-        "member_epoch": answer.epoch,
+        "error_code": code_of_refusal(result.error),
+        "error_message": result.reason or REASONS.get(result.error),
+        "member_id": result.member_id,
+        "member_epoch": result.epoch,
         "heartbeat_interval": (
-            min(interval_ms, WAITING_INTERVAL_MS) if answer.is_waiting else interval_ms
+            min(interval_ms, WAITING_INTERVAL_MS) if result.is_waiting else interval_ms
         ),
-        "status": [{"status_code": code, "status_detail": text} for code, text in answer.statuses],
-        **(_task_ids(answer.tasks) if answer.tasks is not None else _UNCHANGED),
-        "endpoint_information_epoch": answer.partitions_epoch,
+        "status": [{"status_code": code, "status_detail": text} for code, text in result.statuses],
+        **(_task_ids(result.tasks) if result.tasks is not None else _UNCHANGED),
+        "endpoint_information_epoch": result.partitions_epoch,
         "partitions_by_user_endpoint": (
             None
-            if answer.partitions is None
-            else [_process(process) for process in answer.partitions]
+            if result.partitions is None
+            else [_process(process) for process in result.partitions]
         ),
     }
 

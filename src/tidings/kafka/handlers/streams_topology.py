@@ -107,14 +107,14 @@ def read_pairs(pairs: Iterable[Entity]) -> dict[str, str]:
     return {pair.key: pair.value for pair in pairs}
 
 
-def _at(items: Sequence[Any], places: Iterable[int]) -> Iterator[Any]:
-    for place in places:
-        if not 0 <= place < len(items):
+def _at(items: Sequence[Any], indexes: Iterable[int]) -> Iterator[Any]:
+    for index in indexes:
+        if not 0 <= index < len(items):
             raise _invalid(
-                f"a copartition group refers to topic index {place}, but there are {len(items)} "
+                f"a copartition group refers to topic index {index}, but there are {len(items)} "
                 "topics"
             )
-        yield items[place]
+        yield items[index]
 
 
 def topology_response(topology: Topology, fitting: Fitting) -> Values:

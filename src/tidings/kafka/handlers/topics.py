@@ -146,8 +146,8 @@ async def _create_all(
 _NAMED_TWICE = Refused(ErrorCode.invalid_request, "the topic appears more than once in the request")
 
 
-def _named_twice(who: Values) -> Values:
-    return {**who, **error_fields(_NAMED_TWICE)}
+def _named_twice(identity: Values) -> Values:
+    return {**identity, **error_fields(_NAMED_TWICE)}
 
 
 class _Plans:

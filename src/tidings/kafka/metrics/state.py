@@ -91,18 +91,18 @@ def _partitions(broker: Broker) -> Iterator[Family]:
     yield _gauge("tidings_topics", "Topics.", len(state.topics))
     count = sum(topic.partition_count for topic in state.topics.values())
     yield _gauge("tidings_partitions", "Partitions.", count)
-    told = list(islice(state.partitions.items(), SERIES_MAX))
+    partitions = list(islice(state.partitions.items(), SERIES_MAX))
     yield Family(
         "tidings_partition_end_offset",
         "gauge",
         "The next offset of a partition that has records.",
-        [Sample(found.end_offset, _labels(name)) for name, found in told],
+        [Sample(partition.end_offset, _labels(name)) for name, partition in partitions],
     )
     yield Family(
         "tidings_partition_log_start_offset",
         "gauge",
         "The first offset that can be read of a partition that has records.",
-        [Sample(found.log_start_offset, _labels(name)) for name, found in told],
+        [Sample(partition.log_start_offset, _labels(name)) for name, partition in partitions],
     )
     yield Family(
         "tidings_partition_compacted_offset",
@@ -110,8 +110,8 @@ def _partitions(broker: Broker) -> Iterator[Family]:
         "The first offset of a compacted topic's partition that is not compacted yet.",
         [
             Sample(end_of(compacted), _labels(name))
-            for name, found in told
-            if (compacted := compacted_part(found.extents))
+            for name, partition in partitions
+            if (compacted := compacted_part(partition.extents))
         ],
     )
 
@@ -124,10 +124,10 @@ def _groups(broker: Broker) -> Iterator[Family]:
     state = broker.log.state
     yield _gauge("tidings_groups", "Consumer groups, with or without members.", len(state.groups))
     everywhere = (
-        (group_id, name, found.offset)
+        (group_id, name, commit.offset)
         for group_id, group in state.groups.items()
-        for name, found in group.committed.items()
-        if found.offset >= 0  # negative ones stand for the beginning or the end
+        for name, commit in group.committed.items()
+        if commit.offset >= 0  # negative ones stand for the beginning or the end
     )
     committed = list(islice(everywhere, SERIES_MAX))
     yield Family(

@@ -64,8 +64,8 @@ def distinguished_name(certificate: bytes) -> str:
     """
     (outer,) = _values(certificate)
     fields = list(_values(next(_values(outer.content)).content))
-    place = _BEFORE_SUBJECT + (fields[0].kind == _VERSION)
-    return name_of(fields[place].encoded)
+    index = _BEFORE_SUBJECT + (fields[0].kind == _VERSION)
+    return name_of(fields[index].encoded)
 
 
 def name_of(subject: bytes) -> str:

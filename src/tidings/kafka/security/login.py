@@ -50,18 +50,18 @@ class Login:
 
     def choose(self, mechanism: str) -> Reply:
         """Handle SaslHandshake. If the mechanism is not enabled, the client may choose another."""
-        known = self._authenticator.mechanisms
-        if mechanism not in known:
+        supported = self._authenticator.mechanisms
+        if mechanism not in supported:
             code = ErrorCode.unsupported_sasl_mechanism
-            enabled = ", ".join(known)
+            enabled = ", ".join(supported)
             refusal = f"it requested the mechanism {mechanism[:100]!r}; enabled are {enabled}"
-            return Reply({"error_code": code, "mechanisms": known}, refusal)
+            return Reply({"error_code": code, "mechanisms": supported}, refusal)
         now_s = asyncio.get_running_loop().time()
         if self.session is not None and now_s < self.session.began_s + RENEWAL_INTERVAL_S:
-            return Reply({"error_code": ErrorCode.illegal_sasl_state, "mechanisms": known})
+            return Reply({"error_code": ErrorCode.illegal_sasl_state, "mechanisms": supported})
         self._mechanism = mechanism
         self._exchange = self._authenticator.begin(mechanism)
-        return Reply({"error_code": ErrorCode.none, "mechanisms": known})
+        return Reply({"error_code": ErrorCode.none, "mechanisms": supported})
 
     async def take(self, message: bytes) -> bytes:
         """Process the client's next message and return the response. `session` is set at the end.
@@ -72,21 +72,21 @@ class Login:
         exchange = self._exchange
         assert exchange is not None, "the client has chosen a mechanism"
         try:
-            answer = await self._authenticator.take(exchange, message)
+            result = await self._authenticator.take(exchange, message)
         except LoginRefused:
             self._exchange = None
             self._authenticator.outcomes[FAILED] += 1
             raise
-        if not isinstance(answer, Accepted):
-            return answer
+        if not isinstance(result, Accepted):
+            return result
         self._exchange = None
         former = self.session
-        if former is not None and (self._mechanism, answer.user) != former[:2]:
+        if former is not None and (self._mechanism, result.user) != former[:2]:
             self._authenticator.outcomes[FAILED] += 1
             raise LoginRefused(f"it was {former.user[:100]!r} before, by {former.mechanism}")
-        self.session = self._authenticator.session(self._mechanism, answer)
+        self.session = self._authenticator.session(self._mechanism, result)
         self._authenticator.outcomes[SUCCEEDED] += 1
-        return answer.message
+        return result.message
 
     def count_expiry(self) -> None:
         """Record that the connection is closed because its session has expired."""
@@ -96,7 +96,7 @@ class Login:
         """Handle SaslAuthenticate from a client that has chosen a mechanism."""
         mechanism, former = self._mechanism, self.session
         try:
-            answer = await self.take(message)
+            result = await self.take(message)
         except LoginRefused as refusal:
             # These are Kafka's messages.
             text = (
@@ -109,9 +109,9 @@ class Login:
             return Reply(_body(code, text), str(refusal))
         session = self.session
         if session is former or session is None or session.ends_s is None:
-            return Reply(_body(ErrorCode.none, None, answer))
+            return Reply(_body(ErrorCode.none, None, result))
         lifetime_s = session.ends_s - session.began_s
-        return Reply(_body(ErrorCode.none, None, answer, max(1, round(lifetime_s * 1000))))
+        return Reply(_body(ErrorCode.none, None, result, max(1, round(lifetime_s * 1000))))
 
 
 def _body(code: ErrorCode, text: str | None, message: bytes = b"", lifetime_ms: int = 0) -> Body:

@@ -98,9 +98,9 @@ class Limits:
         self._of: dict[tuple[Limit, str | None, str | None], float] = {}
         for entity, limits in values.items():
             names = {kind: _DEFAULT if name is None else name for kind, name in entity}
-            place = (names.get(IP, names.get(USER)), names.get(CLIENT_ID))
+            key = (names.get(IP, names.get(USER)), names.get(CLIENT_ID))
             for limit, value in limits.items():
-                self._of[(limit, *place)] = value
+                self._of[(limit, *key)] = value
         self.known = frozenset(limit for limits in values.values() for limit in limits)
         """The quota types for which at least one limit is set."""
         # Users with limits; _DEFAULT if there are limits for all users.
@@ -125,7 +125,7 @@ class Limits:
         A limit for user and client id comes first, then one for the user, then one for the client
         id; in each case a name comes before the default.
         """
-        places = (
+        candidates = (
             ((user, client_id), (user, client_id)),
             ((user, _DEFAULT), (user, client_id)),
             ((user, None), (user, None)),
@@ -135,8 +135,8 @@ class Limits:
             ((None, client_id), (None, client_id)),
             ((None, _DEFAULT), (None, client_id)),
         )
-        for place, owner in places:
-            value = self._of.get((limit, *place))
+        for key, owner in candidates:
+            value = self._of.get((limit, *key))
             if value is not None:
                 return owner, value
         return None

@@ -185,38 +185,40 @@ def _fitting(keys: "Sequence[Key]", key_id: object) -> "Sequence[Key]":
     """Return the candidate signing keys for a token. Both keys and tokens may omit the key id."""
     if key_id is None:
         return keys[:KEYS_TRIED_MAX]
-    named = [key for key in keys if key.kid == key_id]
-    return named or [key for key in keys if key.kid is None][:1]
+    matching = [key for key in keys if key.kid == key_id]
+    return matching or [key for key in keys if key.kid is None][:1]
 
 
-def read_keys(place: str) -> "Sequence[Key]":
+def read_keys(location: str) -> "Sequence[Key]":
     """Load the keys from a URL or a file.
 
     Raises:
         InvalidRequest: No usable key was found; the message has the reason.
     """
     try:
-        if urlsplit(place).scheme in ("http", "https"):
-            with urlopen(place, timeout=FETCH_TIMEOUT_S) as response:  # noqa: S310 -- see above
+        if urlsplit(location).scheme in ("http", "https"):
+            with urlopen(location, timeout=FETCH_TIMEOUT_S) as response:  # noqa: S310 -- see above
                 data = response.read(KEYS_BYTES_MAX)
         else:
-            data = Path(place.removeprefix("file://")).read_bytes()
+            data = Path(location.removeprefix("file://")).read_bytes()
         document = json.loads(data)
         # Some providers export a single key instead of a set.
         entries = [document] if "kty" in document else list(document["keys"])
     except (OSError, HTTPException) as error:
         if isinstance(error, HTTPError):
             error.close()
-        raise InvalidRequest(f"Cannot read the key set {place}: {error}.") from error
+        raise InvalidRequest(f"Cannot read the key set {location}: {error}.") from error
     except (ValueError, KeyError, TypeError) as error:
-        raise InvalidRequest(f"{place} does not contain a JSON Web Key Set: {error!r}.") from error
-    keys = [key for entry in entries if (key := _key(entry, place)) is not None]
+        raise InvalidRequest(
+            f"{location} does not contain a JSON Web Key Set: {error!r}."
+        ) from error
+    keys = [key for entry in entries if (key := _key(entry, location)) is not None]
     if not keys:
-        raise InvalidRequest(f"The JSON Web Key Set at {place} has no usable key.")
+        raise InvalidRequest(f"The JSON Web Key Set at {location} has no usable key.")
     return keys
 
 
-def _key(jwk: dict[str, Any], place: str) -> "Key | None":
+def _key(jwk: dict[str, Any], location: str) -> "Key | None":
     """Import a key. Return None for a type that joserfc does not support, as RFC 7517 requires."""
     from joserfc.errors import JoseError  # noqa: PLC0415 -- an extra
     from joserfc.jwk import JWKRegistry  # noqa: PLC0415
@@ -224,7 +226,7 @@ def _key(jwk: dict[str, Any], place: str) -> "Key | None":
     try:
         return JWKRegistry.import_key(jwk)
     except (JoseError, ValueError, KeyError, TypeError) as error:
-        logger.info("a key of %s cannot be used: %r", place, error)
+        logger.info("a key of %s cannot be used: %r", location, error)
         return None
 
 

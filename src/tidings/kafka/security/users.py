@@ -127,12 +127,12 @@ class Users:
             shared = self._log.state.shared.by_name
             document = shared.get(DOCUMENTS + name)
             merged = {**self.credentials(name), **changes}
-            kept = {scram: stored for scram, stored in merged.items() if stored is not None}
-            documents = {DOCUMENTS + name: _encode(kept) if kept else None}
+            remaining = {scram: stored for scram, stored in merged.items() if stored is not None}
+            documents = {DOCUMENTS + name: _encode(remaining) if remaining else None}
             versions = {DOCUMENTS + name: document.version if document else 0}
             if introduces:
                 documents[INTRODUCTIONS + name] = b""
-            if kept and SECRET_DOCUMENT not in shared:
+            if remaining and SECRET_DOCUMENT not in shared:
                 documents[SECRET_DOCUMENT] = self._secret
                 versions[SECRET_DOCUMENT] = 0
             try:

@@ -64,7 +64,7 @@ def protection(broker: Broker, host: str, is_right: CheckPassword) -> Protection
 
 
 def protection_like(
-    broker: Broker, listeners: Sequence[Listening], host: str, what: str
+    broker: Broker, listeners: Sequence[Listening], host: str, page_name: str
 ) -> Protection:
     """Return a page's security settings, based on the listeners that its visitors can reach."""
     settings = broker.settings
@@ -73,7 +73,7 @@ def protection_like(
         logger.warning(
             "anyone who can open the %s on %s has full access, although Kafka clients can only "
             "connect from this machine",
-            what,
+            page_name,
             host,
         )
         return Protection()

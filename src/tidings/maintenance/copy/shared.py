@@ -29,7 +29,7 @@ class SharedSource:
 
 
 @asynccontextmanager
-async def open_shared_source(place: ClusterPlace) -> AsyncIterator[SharedSource]:
+async def open_shared_source(location: ClusterPlace) -> AsyncIterator[SharedSource]:
     """Open the stores of a cluster as a source. Its brokers may be running.
 
     Raises:
@@ -37,15 +37,15 @@ async def open_shared_source(place: ClusterPlace) -> AsyncIterator[SharedSource]
         Unavailable, Corrupt: They cannot be read.
     """
     async with AsyncExitStack() as stack:
-        order, blobs = await open_stores(stack, place.order, place.blobs)
+        order, blobs = await open_stores(stack, location.order, location.blobs)
         cell = await order.read_cell(CELL)
         transfer = decode_cell(cell)
         if transfer is not None and not transfer.is_source:
-            raise InvalidRequest(f"cannot copy {place}: {transfer}")
+            raise InvalidRequest(f"cannot copy {location}: {transfer}")
         if cell is None:
-            raise InvalidRequest(f"{place} has no data: no broker has ever run there")
+            raise InvalidRequest(f"{location} has no data: no broker has ever run there")
         identity = decode_identity(cell if transfer is None else transfer.identity)
-        yield SharedSource(str(place), order, blobs, identity)
+        yield SharedSource(str(location), order, blobs, identity)
 
 
 class SharedDestination:
@@ -60,15 +60,15 @@ class SharedDestination:
 
 
 @asynccontextmanager
-async def open_shared_destination(place: ClusterPlace) -> AsyncIterator[SharedDestination]:
+async def open_shared_destination(location: ClusterPlace) -> AsyncIterator[SharedDestination]:
     """Open the stores of a new cluster as a destination.
 
     Raises:
         InvalidRequest, Unavailable, Corrupt: The stores cannot be used.
     """
     async with AsyncExitStack() as stack:
-        order, blobs = await open_stores(stack, place.order, place.blobs)
+        order, blobs = await open_stores(stack, location.order, location.blobs)
         # Every store that has a URL implements these optional ports.
         yield SharedDestination(
-            str(place), cast("LoadableOrderStore", order), cast("SearchableBlobStore", blobs)
+            str(location), cast("LoadableOrderStore", order), cast("SearchableBlobStore", blobs)
         )

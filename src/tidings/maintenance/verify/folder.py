@@ -68,13 +68,13 @@ def _read_blobs(files: BlobFiles, report: Report, torn: dict[str, str]) -> dict[
     them, they were never acknowledged, and no record is lost.
     """
     names: dict[str, None] = {}
-    for place in files.places():
+    for location in files.places():
         report.blob_count += 1
         try:
-            names[files.check(place)] = None
+            names[files.check(location)] = None
         except Corrupt as error:
-            text = f"{error} ({place.path})"
-            name = files.torn_blob(place)
+            text = f"{error} ({location.path})"
+            name = files.torn_blob(location)
             if name is None:
                 report.damages.append(text)
             else:

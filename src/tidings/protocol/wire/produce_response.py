@@ -89,8 +89,8 @@ def _write_topics(out: bytearray, version: int, topics: Sequence[ProducedTopic])
                 out += _LOG_START_OFFSET.pack(partition.log_start_offset)
             if version >= _ERROR_MESSAGE_FROM:
                 out += _COUNT.pack(len(partition.record_errors))
-                for place, text in partition.record_errors:
-                    out += _COUNT.pack(place)
+                for index, text in partition.record_errors:
+                    out += _COUNT.pack(index)
                     _write_string(out, text)
                 _write_string(out, partition.error_text)
 
@@ -116,8 +116,8 @@ def _write_flexible_topics(out: bytearray, version: int, topics: Sequence[Produc
             out += _PARTITION.pack(*partition[:4])
             out += _LOG_START_OFFSET.pack(partition.log_start_offset)
             write_uvarint(out, len(partition.record_errors) + 1)
-            for place, text in partition.record_errors:
-                out += _COUNT.pack(place)
+            for index, text in partition.record_errors:
+                out += _COUNT.pack(index)
                 _write_compact_string(out, text)
                 out.append(0)
             _write_compact_string(out, partition.error_text)

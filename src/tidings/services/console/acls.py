@@ -57,14 +57,14 @@ class Rule(msgspec.Struct, forbid_unknown_fields=True):
     is_denied: bool = False
 
 
-def routes(access: ConnectionPool) -> list[Route]:
+def routes(pool: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
     caches = PerVisitor(TimedCache[list[Rule] | None])
 
     async def listed(request: Request) -> Response:
         """Return one page of the rules that match a search."""
         words, begin = Search(request.query_params.get("find", "")), number_of(request, "from") or 0
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             rules = await caches.own().get(lambda: _rules(cluster, AclFilter()))
         return Json(_told(rules, words, begin))
 
@@ -72,13 +72,13 @@ def routes(access: ConnectionPool) -> list[Route]:
         """Return the rules that apply to a topic."""
         topic = request.path_params["topic"]
         acl_filter = AclFilter(ResourceType.TOPIC, topic, PatternType.MATCH)
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             return Json(_told(await _rules(cluster, acl_filter)))
 
     async def add(request: Request) -> Response:
         rules = await body_of(request, list[Rule])
         added = [acl for rule in rules for acl in _acls_of(rule)]
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             await client.add_acls(cluster, added)
         caches.clear()
         return Json({}, 201)
@@ -86,7 +86,7 @@ def routes(access: ConnectionPool) -> list[Route]:
     async def remove(request: Request) -> Response:
         """Remove exactly the ACLs of a rule."""
         acls = list(_acls_of(await body_of(request, Rule)))
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             for acl in acls:
                 await client.remove_acls(cluster, AclFilter(*msgspec.structs.astuple(acl)))
         caches.clear()

@@ -49,8 +49,8 @@ def console_application(
 
     With `knows_visitors`, permissions are per visitor. Otherwise, all share those of `reach`.
     """
-    access = ConnectionPool(reach)
-    history = LagHistory(access)
+    pool = ConnectionPool(reach)
+    history = LagHistory(pool)
     queries = Queries()
 
     async def about(_request: Request) -> Response:
@@ -74,23 +74,23 @@ def console_application(
         async with supervised("the console's lag history", history.run):
             yield
         queries.close()
-        access.close()
+        pool.close()
 
     return Starlette(
         routes=[
             Route("/api/about", about),
-            *topics.routes(access),
-            *records.routes(access),
-            *upload.routes(access),
-            *sql.routes(access, queries),
-            *groups.routes(access, history),
-            *transactions.routes(access),
+            *topics.routes(pool),
+            *records.routes(pool),
+            *upload.routes(pool),
+            *sql.routes(pool, queries),
+            *groups.routes(pool, history),
+            *transactions.routes(pool),
             *schemas.routes(registry),
             *tables.routes(table_of),
-            *brokers.routes(access, metrics_url),
-            *acls.routes(access),
-            *users.routes(access),
-            *quotas.routes(access),
+            *brokers.routes(pool, metrics_url),
+            *acls.routes(pool),
+            *users.routes(pool),
+            *quotas.routes(pool),
             files.route(),
             Route("/{path:path}", page),
         ],

@@ -70,13 +70,13 @@ class Activity:
         return self._told
 
 
-def routes(access: ConnectionPool, metrics_url: str | None) -> list[Route]:
+def routes(pool: ConnectionPool, metrics_url: str | None) -> list[Route]:
     """Return the routes of this module. `metrics_url` is one broker's metrics endpoint."""
     activity = Activity(metrics_url)
     size = PerVisitor(TimedCache[_Size])
 
     async def listed(_request: Request) -> Response:
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             result = await _brokers(cluster)
             result["size_bytes"] = (await size.own().get(lambda: _size(cluster))).all_bytes
             sees_all = await may_describe_cluster(cluster)
@@ -86,7 +86,7 @@ def routes(access: ConnectionPool, metrics_url: str | None) -> list[Route]:
 
     async def configs(_request: Request) -> Response:
         """Return the configs of one broker, with their descriptions."""
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             node_id = (await cluster.metadata([])).controller_id
             connection = await cluster.broker(node_id)
             configs_now = await describe_configs(cluster, Owner.BROKER, str(node_id), at=connection)
@@ -101,7 +101,7 @@ def routes(access: ConnectionPool, metrics_url: str | None) -> list[Route]:
     async def change(request: Request) -> Response:
         """Change cluster-wide configs. Null resets a config to its default."""
         changes = plain(await body_of(request, dict[str, str | None]))
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             await change_configs(cluster, Owner.BROKER, ALL_BROKERS, changes)
         return Json({})
 

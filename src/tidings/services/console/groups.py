@@ -46,7 +46,7 @@ class Move(msgspec.Struct, forbid_unknown_fields=True):
     """Return the new offsets without committing them."""
 
 
-def routes(access: ConnectionPool, history: LagHistory) -> list[Route]:
+def routes(pool: ConnectionPool, history: LagHistory) -> list[Route]:
     """Return the routes of this module. `id` is a query parameter, as it may hold any character."""
     figures = PerVisitor(TimedCache[list[Row]])
 
@@ -55,11 +55,11 @@ def routes(access: ConnectionPool, history: LagHistory) -> list[Route]:
         words, sort = Search(request.query_params.get("find", "")), request.query_params.get("sort")
         begin = number_of(request, "from") or 0
         page = slice(begin, begin + COUNT_MAX)
-        async with access.cluster() as cluster:
-            every = await group_details.listed_groups(cluster)
-            matching = [listed for listed in every if words.matches(listed.group)]
+        async with pool.cluster() as cluster:
+            all_groups = await group_details.listed_groups(cluster)
+            matching = [listed for listed in all_groups if words.matches(listed.group)]
             if sort == "lag":
-                first_rows = partial(_rows, cluster, every[:READERS_MAX])
+                first_rows = partial(_rows, cluster, all_groups[:READERS_MAX])
                 lags = {row["group"]: _lag_of(row) for row in await figures.own().get(first_rows)}
                 # Groups whose lag was not read come last.
                 matching.sort(key=lambda listed_group: -lags.get(listed_group.group, -2))
@@ -70,16 +70,16 @@ def routes(access: ConnectionPool, history: LagHistory) -> list[Route]:
     async def readers(request: Request) -> Response:
         """Return the groups with committed offsets in a topic."""
         topic = request.path_params["topic"]
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             groups = await group_details.listed_groups(cluster)
             rows = [await _reader(cluster, group, topic) for group in groups[:READERS_MAX]]
         return Json({"groups": [row for row in rows if row], "is_cut": len(groups) > READERS_MAX})
 
     async def described(request: Request) -> Response:
         group = _id_of(request)
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             details = await group_details.group_details(cluster, group)
-            assigned = [place for member in details.members for place in member.partitions]
+            assigned = [partition for member in details.members for partition in member.partitions]
             offsets = await group_details.group_offsets(cluster, group, assigned)
         recording = history.look(group, offsets)
         return Json(
@@ -96,7 +96,7 @@ def routes(access: ConnectionPool, history: LagHistory) -> list[Route]:
 
     async def move(request: Request) -> Response:
         group, body = _id_of(request), await body_of(request, Move)
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             offsets = await _chosen(cluster, group, body)
             moved = await _moved(cluster, offsets, body)
             if not body.is_try:
@@ -115,7 +115,7 @@ def routes(access: ConnectionPool, history: LagHistory) -> list[Route]:
 
     async def delete(request: Request) -> Response:
         group, topic = _id_of(request), request.query_params.get("topic")
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             if topic is None:
                 await admin.delete_group(cluster, group)
             else:

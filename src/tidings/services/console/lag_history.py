@@ -69,9 +69,9 @@ class Recording:
             for position in offsets
             if position.committed is not None
         }
-        for place, (committed, end) in now.items():
+        for partition, (committed, end) in now.items():
             # The first commit in a partition does not show how many records were read.
-            committed_before, end_before = self._before.get(place, (committed, end))
+            committed_before, end_before = self._before.get(partition, (committed, end))
             if committed < committed_before:
                 self._since_ms = now_ms
             read += max(committed - committed_before, 0)
@@ -109,8 +109,8 @@ _Seen = tuple[Visitor, str]
 class LagHistory:
     """Samples group lag while the console is in use."""
 
-    def __init__(self, access: ConnectionPool) -> None:
-        self._access = access
+    def __init__(self, pool: ConnectionPool) -> None:
+        self._access = pool
         self._recordings: dict[_Seen, Recording] = {}
         # The last view of each group, in loop time; most recent last.
         self._looked: dict[_Seen, float] = {}
@@ -152,8 +152,8 @@ class LagHistory:
                     self._forget(seen)
             await self._meet_groups(now_s)
             for seen in list(self._looked):
-                who, group = seen
-                visitor.set(who)
+                viewer, group = seen
+                visitor.set(viewer)
                 try:
                     async with self._access.cluster() as cluster:
                         self._add(seen, await group_offsets(cluster, group))
@@ -165,17 +165,17 @@ class LagHistory:
         """Start sampling newly discovered groups."""
         if self._visit is None or now_s - self._visit[0] > MINUTES * 60:
             return
-        looked_s, who = self._visit
-        visitor.set(who)
+        looked_s, viewer = self._visit
+        visitor.set(viewer)
         try:
             async with self._access.cluster() as cluster:
                 groups = await listed_groups(cluster)
         except (TidingsError, BrokerRefused, ExceptionGroup) as error:
             logger.debug("no groups: %s", error)
             return
-        new = [listed.group for listed in groups if (who, listed.group) not in self._looked]
+        new = [listed.group for listed in groups if (viewer, listed.group) not in self._looked]
         for group in new[: GROUPS_MAX - len(self._looked)]:
-            self._looked[who, group] = looked_s
+            self._looked[viewer, group] = looked_s
 
     def _add(self, seen: _Seen, offsets: Sequence[GroupOffset]) -> None:
         if seen in self._looked:

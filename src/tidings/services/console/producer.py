@@ -76,8 +76,8 @@ async def append(cluster: Cluster, schemas: Schemas, topic: str, new_record: New
     leaders = await cluster.leaders(topic, partition=new_record.partition)
     old, copies = _NOTHING, new_record.copy_of.copies if new_record.copy_of is not None else ()
     if new_record.copy_of is not None:
-        place = new_record.copy_of.partition, new_record.copy_of.offset
-        old = (await record_at(cluster, topic, *place)).fields
+        original = new_record.copy_of.partition, new_record.copy_of.offset
+        old = (await record_at(cluster, topic, *original)).fields
     key = old.key if "key" in copies else await new_record.key.data(schemas, old.key)
     value = old.value if "value" in copies else await new_record.value.data(schemas, old.value)
     headers = [(name, await content.data(schemas)) for name, content in new_record.headers]

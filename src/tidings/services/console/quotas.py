@@ -21,11 +21,11 @@ class QuotaChange(msgspec.Struct, forbid_unknown_fields=True):
     """Numeric limits by quota name. Byte rates may have units, such as `10MiB`."""
 
 
-def routes(access: ConnectionPool) -> list[Route]:
+def routes(pool: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
 
     async def listed(_request: Request) -> Response:
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             return Json([quota._asdict() for quota in await client.quotas(cluster)])
 
     async def change(request: Request) -> Response:
@@ -34,7 +34,7 @@ def routes(access: ConnectionPool) -> list[Route]:
             name: None if text is None else _number(name, text)
             for name, text in body.limits.items()
         }
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             await client.change_quota(cluster, body.clients, limits)
         return Json({})
 

@@ -52,24 +52,22 @@ _NEWEST, _OLDEST, _LIVE = "newest", "oldest", "live"
 T = TypeVar("T")
 
 
-def routes(access: ConnectionPool) -> list[Route]:
+def routes(pool: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
     schemas = Schemas()
 
     async def search(request: Request) -> Response:
         """Stream the matching records as JSON Lines."""
-        return StreamingResponse(
-            _lines(access, schemas, request), media_type="application/x-ndjson"
-        )
+        return StreamingResponse(_lines(pool, schemas, request), media_type="application/x-ndjson")
 
     async def whole(request: Request) -> Response:
         """Send all matching records as a JSON Lines download."""
         _filter(schemas, request, for_file)  # Validate before the download starts.
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             await _leaders(cluster, request)
         name = f"{request.path_params['topic']}.jsonl"
         return StreamingResponse(
-            _file(access, schemas, request),
+            _file(pool, schemas, request),
             media_type="application/x-ndjson",
             headers={"Content-Disposition": f'attachment; filename="{name}"'},
         )
@@ -79,7 +77,7 @@ def routes(access: ConnectionPool) -> list[Route]:
         topic, partition, offset = (
             request.path_params[n] for n in ("topic", "partition", "offset")
         )
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             record = await record_at(cluster, topic, partition, offset)
             visible_schemas = await schemas.visible(cluster)
         if part := choice_of(request, "download", ("", "key", "value")):
@@ -96,7 +94,7 @@ def routes(access: ConnectionPool) -> list[Route]:
 
     async def schemas_of(request: Request) -> Response:
         """Return the latest key and value schemas of a topic."""
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             visible_schemas = await schemas.visible(cluster)
         topic = request.path_params["topic"]
         return Json({part: visible_schemas.latest(f"{topic}-{part}") for part in ("key", "value")})
@@ -104,7 +102,7 @@ def routes(access: ConnectionPool) -> list[Route]:
     async def produce(request: Request) -> Response:
         """Append a record."""
         record = await body_of(request, NewRecord)
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             visible_schemas = await schemas.visible(cluster)
             await append(cluster, visible_schemas, request.path_params["topic"], record)
         return Json({}, 201)
@@ -122,12 +120,10 @@ def routes(access: ConnectionPool) -> list[Route]:
 # Searching --------------------------------------------------------------------------------------
 
 
-async def _lines(
-    access: ConnectionPool, schemas: Schemas, request: Request
-) -> AsyncIterator[bytes]:
+async def _lines(pool: ConnectionPool, schemas: Schemas, request: Request) -> AsyncIterator[bytes]:
     encode = msgspec.json.Encoder().encode
     try:
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             async for line in _search(cluster, schemas, request):
                 yield encode(line) + b"\n"
     except FAILURES as error:
@@ -151,7 +147,7 @@ async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> Async
         return
     rest = query.get("rest")
     spans = _read_spans(rest, leaders) if rest else await _spans(cluster, topic, leaders, request)
-    browsing = TopicSearch(
+    search = TopicSearch(
         cluster, topic, leaders, spans, record_filter, newest_first=order != _OLDEST
     )
     left = min(number_of(request, "count", COUNT) or COUNT, COUNT_MAX)
@@ -159,30 +155,30 @@ async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> Async
         raise HTTPException(400, "count must not be negative.")
     loop = asyncio.get_running_loop()
     until_s = loop.time() + LOOK_S
-    while left > 0 and not browsing.is_over and loop.time() < until_s:
-        matches = await browsing.step(left)
+    while left > 0 and not search.is_over and loop.time() < until_s:
+        matches = await search.step(left)
         left -= len(matches)
         for match in matches:
             yield match.kept
-        yield _progress(browsing)
+        yield _progress(search)
     warnings = record_filter.selection.warnings()
-    yield _progress(browsing) | ({"warnings": warnings} if warnings else {})
+    yield _progress(search) | ({"warnings": warnings} if warnings else {})
 
 
-def _progress(browsing: TopicSearch[Line]) -> Line:
+def _progress(search: TopicSearch[Line]) -> Line:
     """Return a search's progress and resume position."""
     return {
-        "looked_at": browsing.looked_at,
-        "reached_ms": browsing.reached_ms,
-        "rest": _write_spans(browsing.rest()),
+        "looked_at": search.looked_at,
+        "reached_ms": search.reached_ms,
+        "rest": _write_spans(search.rest()),
     }
 
 
-async def _file(access: ConnectionPool, schemas: Schemas, request: Request) -> AsyncIterator[bytes]:
+async def _file(pool: ConnectionPool, schemas: Schemas, request: Request) -> AsyncIterator[bytes]:
     """Yield all matching records up to the current end."""
     topic = request.path_params["topic"]
     try:
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             visible_schemas = await schemas.visible(cluster)
             leaders = await _leaders(cluster, request)
             spans = await _spans(cluster, topic, leaders, request)

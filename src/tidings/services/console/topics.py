@@ -75,19 +75,19 @@ class KnownTopics:
         self.counts = RecordCounts()
 
 
-def routes(access: ConnectionPool) -> list[Route]:
+def routes(pool: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
     caches = PerVisitor(KnownTopics)
 
     async def listed(request: Request) -> Response:
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             return Json(await _listed(cluster, caches.own(), request))
 
     async def create(request: Request) -> Response:
         """Create a topic. With `is_try`, only validate it and return the error, if any."""
         body = await body_of(request, NewTopic)
         try:
-            async with access.cluster() as cluster:
+            async with pool.cluster() as cluster:
                 await admin.create_topic(
                     cluster,
                     body.name,
@@ -106,14 +106,14 @@ def routes(access: ConnectionPool) -> list[Route]:
         return Json({}, 201)
 
     async def described(request: Request) -> Response:
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             topic = request.path_params["topic"]
             return Json(await _described(cluster, caches.own().counts, topic))
 
     async def change(request: Request) -> Response:
         topic = request.path_params["topic"]
         body = await body_of(request, TopicChange)
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             await _check_id(cluster, request)
             if body.configs:
                 await change_configs(cluster, Owner.TOPIC, topic, plain(body.configs))
@@ -123,7 +123,7 @@ def routes(access: ConnectionPool) -> list[Route]:
         return Json({})
 
     async def delete(request: Request) -> Response:
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             await admin.delete_topic(cluster, request.path_params["topic"], _id_in(request))
         caches.clear()
         return Json({})
@@ -131,7 +131,7 @@ def routes(access: ConnectionPool) -> list[Route]:
     async def empty(request: Request) -> Response:
         """Delete all records, or those before the first record at or after a time."""
         topic, time_ms = request.path_params["topic"], number_of(request, "before")
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             await _check_id(cluster, request)
             if time_ms is None:
                 await topics.delete_all_records(cluster, topic)
@@ -190,10 +190,10 @@ async def _listed(cluster: Cluster, cache: KnownTopics, request: Request) -> obj
     """Return one page of the topics that match a search, with their statistics."""
     query = request.query_params
     words, sort = Search(query.get("find", "")), query.get("sort", "name")
-    every = await cache.summaries.get(lambda: topics.summaries(cluster))
+    all_topics = await cache.summaries.get(lambda: topics.summaries(cluster))
     matching = [
         topic
-        for topic in every.values()
+        for topic in all_topics.values()
         if words.matches(topic.name) and (words.terms or not topic.is_internal)
     ]
     # Tools prefix their own topics with an underscore, so list those last.
@@ -207,7 +207,7 @@ async def _listed(cluster: Cluster, cache: KnownTopics, request: Request) -> obj
         rows = await _figures(cluster, cache.counts, matching[page.start : page.stop])
     elif sort in ("records", "per_s", "size_bytes"):
         figures = await cache.figures.get(
-            lambda: _figures(cluster, cache.counts, list(every.values()))
+            lambda: _figures(cluster, cache.counts, list(all_topics.values()))
         )
         names = {topic.name for topic in matching}
         chosen = [row for row in figures if row.name in names]
@@ -250,15 +250,21 @@ async def _figures(
     recent = await topics.offsets_of(cluster, summaries, SystemClock().now_ms() - RATE_MS)
     figures = []
     for topic in summaries:
-        places = [(topic.name, number) for number in topic.leaders if (topic.name, number) in ends]
-        new = sum(ends[place] - recent[place] for place in places if recent.get(place, -1) >= 0)
+        partitions = [
+            (topic.name, number) for number in topic.leaders if (topic.name, number) in ends
+        ]
+        new = sum(
+            ends[partition] - recent[partition]
+            for partition in partitions
+            if recent.get(partition, -1) >= 0
+        )
         figures.append(
             TopicFigures(
                 topic.name,
                 len(topic.leaders),
-                sum(records.get(place, 0) for place in places),
+                sum(records.get(partition, 0) for partition in partitions),
                 new * 1000 / RATE_MS,
-                None if sizes is None else sum(sizes.get(place, 0) for place in places),
+                None if sizes is None else sum(sizes.get(partition, 0) for partition in partitions),
                 topic.is_internal,
             )
         )

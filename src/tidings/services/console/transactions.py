@@ -15,11 +15,11 @@ COUNT_MAX = 200
 _OPEN = ("Ongoing", "PrepareCommit", "PrepareAbort")
 
 
-def routes(access: ConnectionPool) -> list[Route]:
+def routes(pool: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
 
     async def listed(_request: Request) -> Response:
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             ids = [
                 name
                 for name, _, state in await transactions.transactional_ids(cluster)
@@ -37,7 +37,7 @@ def routes(access: ConnectionPool) -> list[Route]:
         name = request.query_params.get("id")
         if name is None:
             raise HTTPException(400, "The parameter id is required.")
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             await transactions.abort(cluster, name)
         return Json({})
 

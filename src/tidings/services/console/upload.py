@@ -44,7 +44,7 @@ PREVIEW_RECORDS = 3
 _WHOLE = "whole"
 
 
-def routes(access: ConnectionPool) -> list[Route]:
+def routes(pool: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
     schemas = Schemas()
     slots = asyncio.Semaphore(UPLOADS_MAX)
@@ -55,7 +55,7 @@ def routes(access: ConnectionPool) -> list[Route]:
         is_preview = choice_of(request, "preview", ("0", "1")) == "1"
         data = await request.body()
         in_thread = partial(asyncio.get_running_loop().run_in_executor, None)
-        async with slots, access.cluster() as cluster:
+        async with slots, pool.cluster() as cluster:
             leaders = await cluster.leaders(topic)
             file = await in_thread(_Upload, request, data, await schemas.visible(cluster))
             if is_preview:

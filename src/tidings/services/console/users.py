@@ -25,13 +25,13 @@ class NewPassword(msgspec.Struct, forbid_unknown_fields=True):
     password: str
 
 
-def routes(access: ConnectionPool) -> list[Route]:
+def routes(pool: ConnectionPool) -> list[Route]:
     """Return the routes of this module. Paths omit user names, which may contain any character."""
 
     async def listed(request: Request) -> Response:
         """Return one page of the users that match a search."""
         words, begin = Search(request.query_params.get("find", "")), number_of(request, "from") or 0
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             mechanisms = await client.users(cluster)
         matching = [name for name in mechanisms if words.matches(name)]
         page = [
@@ -46,7 +46,7 @@ def routes(access: ConnectionPool) -> list[Route]:
         if not body.name or not body.password:
             raise HTTPException(400, "A name and a password are required.")
         is_new = request.method == "POST"
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             if (body.name in await client.users(cluster)) == is_new:
                 raise HTTPException(
                     *(409, f"User {body.name} already exists.")
@@ -59,7 +59,7 @@ def routes(access: ConnectionPool) -> list[Route]:
     async def delete(request: Request) -> Response:
         """Delete a user and, if `acls` is set, all ACLs for that user."""
         name = request.query_params.get("name", "")
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             mechanisms = await client.users(cluster)
             if name not in mechanisms:
                 raise HTTPException(404, f"User {name} does not exist.")

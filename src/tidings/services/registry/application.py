@@ -69,8 +69,8 @@ def registry_application(
 def _client_of(http_request: HttpRequest) -> Client:
     """Return the sender of a request as an ACL principal and host."""
     host = http_request.client.host if http_request.client else ""
-    known = user_of(http_request.scope)
-    return Client(host) if known is None else Client(host, user(known.name))
+    authenticated = user_of(http_request.scope)
+    return Client(host) if authenticated is None else Client(host, user(authenticated.name))
 
 
 async def _answer(

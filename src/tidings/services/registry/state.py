@@ -132,11 +132,11 @@ class Registry:
             raise not_in_mode(subject, "is in read-only mode")
 
 
-def not_in_mode(subject: str | None, why: str) -> Refused:
+def not_in_mode(subject: str | None, reason: str) -> Refused:
     """Return the error for a request that the subject's mode forbids."""
     context = context_of(subject)
     prefix = "" if context == DEFAULT_CONTEXT else f":{context}:"
-    return Refused(42205, f"Subject {subject or ''} in context {prefix} {why}")
+    return Refused(42205, f"Subject {subject or ''} in context {prefix} {reason}")
 
 
 def told(schema: SchemaVersion, request: Request) -> dict[str, Json]:

@@ -26,7 +26,7 @@ _FAILURES = (Failure, HTTPException, TidingsError, BrokerRefused, ExceptionGroup
 
 def proxy_application(reach: Reach, registry: ASGIApp | None, rng: Random) -> Starlette:
     """Return the proxy for the cluster that `reach` connects to, with its schema registry."""
-    access = ConnectionPool(reach)
+    pool = ConnectionPool(reach)
     consumers = Consumers(reach, rng)
     schemas = ProxySchemas(registry)
 
@@ -35,14 +35,14 @@ def proxy_application(reach: Reach, registry: ASGIApp | None, rng: Random) -> St
         async with supervised("the REST proxy's heartbeats", consumers.run):
             yield
         await consumers.close()
-        access.close()
+        pool.close()
 
     return Starlette(
         routes=[
-            *topics.routes(access),
-            *producer.routes(access, schemas),
+            *topics.routes(pool),
+            *producer.routes(pool, schemas),
             *instances.routes(consumers),
-            *records.routes(access, consumers, schemas),
+            *records.routes(pool, consumers, schemas),
             *positions.routes(consumers),
         ],
         middleware=[Middleware(_RequestContext)],

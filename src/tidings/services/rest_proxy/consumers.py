@@ -142,8 +142,8 @@ class Instance:
             BrokerRefused: The client is not authorized, or the group has rebalanced.
         """
         await self.reader.commit(offsets, metadata)
-        for place in offsets:
-            self._uncommitted.pop(place, None)
+        for partition in offsets:
+            self._uncommitted.pop(partition, None)
 
     async def close(self) -> None:
         """Commit offsets if automatic commits are enabled, and leave the group."""

@@ -92,7 +92,7 @@ class _Handlers:
 
     async def assign(self, request: Request) -> Response:
         instance = self.consumers.of(request)
-        places = _places((await body_of(request, Partitions)).partitions)
+        partitions = _places((await body_of(request, Partitions)).partitions)
         async with instance.lock:
             if instance.reader.is_subscribed:
                 raise Failure(
@@ -101,7 +101,7 @@ class _Handlers:
                     "first.",
                 )
             await instance.auto_commit()
-            await instance.reader.assign(places)
+            await instance.reader.assign(partitions)
         return no_content()
 
     async def assigned(self, request: Request) -> Response:
@@ -115,8 +115,13 @@ class _Handlers:
         if body.offsets is None and body.timestamps is None:
             raise Failure(422, "A seek requires offsets or timestamps.")
         _by_place([*(body.offsets or ()), *(body.timestamps or ())])
-        offsets = {place: item.offset for place, item in _by_place(body.offsets or ()).items()}
-        times = {place: _time_ms(item) for place, item in _by_place(body.timestamps or ()).items()}
+        offsets = {
+            partition: item.offset for partition, item in _by_place(body.offsets or ()).items()
+        }
+        times = {
+            partition: _time_ms(item)
+            for partition, item in _by_place(body.timestamps or ()).items()
+        }
         async with instance.lock:
             _check_assigned(instance, [*offsets, *times])
             instance.advance(offsets | await instance.reader.offsets_at(times))
@@ -127,11 +132,11 @@ class _Handlers:
         end = _ENDS.get(request.path_params["end"])
         if end is None:
             raise Failure(404, "Expected positions/beginning or positions/end.")
-        places = _places((await body_of(request, Partitions)).partitions)
+        partitions = _places((await body_of(request, Partitions)).partitions)
         async with instance.lock:
-            _check_assigned(instance, places)
+            _check_assigned(instance, partitions)
             # As in Kafka's consumer, an empty list stands for all assigned partitions.
-            times = dict.fromkeys(places or instance.reader.positions, end)
+            times = dict.fromkeys(partitions or instance.reader.positions, end)
             instance.advance(await instance.reader.offsets_at(times))
         return no_content()
 
@@ -142,8 +147,8 @@ class _Handlers:
             raise Failure(422, "offsets and partitions are mutually exclusive.")
         items = _by_place(body.offsets or body.partitions or ())
         step = 1 if body.offsets else 0
-        offsets = {place: item.offset + step for place, item in items.items()}
-        metadata = {place: item.metadata or "" for place, item in items.items()}
+        offsets = {partition: item.offset + step for partition, item in items.items()}
+        metadata = {partition: item.metadata or "" for partition, item in items.items()}
         async with instance.lock:
             if body.offsets is None and body.partitions is None:
                 offsets = dict(instance.reader.positions)
@@ -155,10 +160,10 @@ class _Handlers:
     async def committed(self, request: Request) -> Response:
         instance = self.consumers.of(request)
         has_body = bool((await request.body()).strip())
-        places = _places((await body_of(request, Partitions)).partitions) if has_body else None
+        partitions = _places((await body_of(request, Partitions)).partitions) if has_body else None
         async with instance.lock:
             # Some HTTP libraries cannot send a body with GET.
-            requested = sorted(instance.reader.positions) if places is None else places
+            requested = sorted(instance.reader.positions) if partitions is None else partitions
             commits = await instance.reader.committed(requested)
         offsets = [
             {"topic": topic, "partition": number, "offset": offset, "metadata": metadata}
@@ -167,8 +172,8 @@ class _Handlers:
         return json_response({"offsets": offsets})
 
 
-def _check_assigned(instance: Instance, places: Iterable[Place]) -> None:
-    for topic, number in places:
+def _check_assigned(instance: Instance, partitions: Iterable[Place]) -> None:
+    for topic, number in partitions:
         if (topic, number) not in instance.reader.positions:
             raise Failure(ILLEGAL_STATE, f"Partition {number} of {topic} is not assigned.")
 

@@ -39,9 +39,9 @@ _RECORDS_PER_TURN = 200
 """The number of records to convert before yielding to the event loop."""
 
 
-def routes(access: ConnectionPool, consumers: Consumers, schemas: ProxySchemas) -> list[Route]:
+def routes(pool: ConnectionPool, consumers: Consumers, schemas: ProxySchemas) -> list[Route]:
     """Return the routes of this module."""
-    handlers = _Handlers(access, consumers, schemas)
+    handlers = _Handlers(pool, consumers, schemas)
     return [
         Route(f"{INSTANCE}/records", handlers.of_instance),
         Route("/topics/{topic}/partitions/{partition:int}/records", handlers.of_partition),

@@ -16,30 +16,30 @@ from tidings.services.rest_proxy.messages import (
 from tidings.types import Json
 
 
-def routes(access: ConnectionPool) -> list[Route]:
+def routes(pool: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
 
     async def root(_request: Request) -> Response:
         return json_response({})
 
     async def ready(_request: Request) -> Response:
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             await cluster.metadata([])
         return json_response({})
 
     async def brokers(_request: Request) -> Response:
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             metadata = await cluster.metadata([])
         return json_response({"brokers": sorted(node.node_id for node in metadata.brokers)})
 
     async def topics(_request: Request) -> Response:
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             by_name = await summaries(cluster)
         return json_response([name for name, topic in by_name.items() if not topic.is_internal])
 
     async def topic(request: Request) -> Response:
         name = request.path_params["topic"]
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             summary = _existing(await summaries(cluster, [name]), name)
             configs = await all_configs(cluster, name) or []
         values = {config.name: config.value for config in configs}
@@ -47,7 +47,7 @@ def routes(access: ConnectionPool) -> list[Route]:
 
     async def partitions(request: Request) -> Response:
         name = request.path_params["topic"]
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             rows = _partitions(_existing(await summaries(cluster, [name]), name))
         if "partition" not in request.path_params:
             return json_response(rows)
@@ -58,7 +58,7 @@ def routes(access: ConnectionPool) -> list[Route]:
 
     async def offsets(request: Request) -> Response:
         name, number = request.path_params["topic"], request.path_params["partition"]
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             leaders = _existing(await summaries(cluster, [name]), name).leaders
             if number not in leaders:
                 raise Failure(PARTITION_NOT_FOUND, "Partition not found.")

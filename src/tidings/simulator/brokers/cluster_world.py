@@ -47,7 +47,7 @@ class BrokerIncarnation(Incarnation):
 
     def __init__(self, process: Process, number: int, world: "ClusterWorld", crash: Crash) -> None:
         super().__init__(
-            process.host, number, weather=world.weather, trace=world.trace, crash=crash
+            process.host, number, fault_model=world.fault_model, trace=world.trace, crash=crash
         )
         self.process = process
         self.has_local_stores = world.plan.is_standalone
@@ -96,11 +96,11 @@ class ClusterWorld(World[SimBroker]):
     def __init__(self, plan: ClusterPlan, tasks: asyncio.TaskGroup, trace: Trace) -> None:
         loop = asyncio.get_running_loop()
         assert isinstance(loop, ProcessLoop), "it runs on a loop of processes"
-        weather = TcpFaultModel(plan, trace)
+        fault_model = TcpFaultModel(plan, trace)
         brokers = [SimBroker(f"b{number}") for number in range(plan.node_count)]
-        super().__init__(plan, tasks, trace, weather, brokers)
+        super().__init__(plan, tasks, trace, fault_model, brokers)
         self.loop = loop
-        self.network: TcpNetwork = TcpNetwork(loop, weather, trace)
+        self.network: TcpNetwork = TcpNetwork(loop, fault_model, trace)
         self.storage: MemoryStorage = MemoryStorage(plan)
         self.storage.order.is_exclusive = plan.is_standalone
         self.watches = Watches(plan, loop, trace)
@@ -154,7 +154,7 @@ class ClusterWorld(World[SimBroker]):
         )
         settings = self._settings(broker)
         storage = await self._open(life, runtime)
-        place = ClusterPlace(order="sim:", blobs="sim:", gossip_port=BROKER_PORT)
+        location = ClusterPlace(order="sim:", blobs="sim:", gossip_port=BROKER_PORT)
 
         async def surround(
             settings: BrokerSettings, listeners: Sequence[Listener]
@@ -165,7 +165,7 @@ class ClusterWorld(World[SimBroker]):
                 return cast("ClusterMembership", _WatchedMembership(standalone, watch))
             member = await join(
                 storage,
-                place,
+                location,
                 settings,
                 listeners,
                 runtime=runtime,
@@ -259,8 +259,8 @@ class ClusterWorld(World[SimBroker]):
 class _WatchedMembership:
     """Wraps a broker's cluster membership, to pass the log to a callback before first use."""
 
-    def __init__(self, around: ClusterMembership, watch: Callable[[Log], None]) -> None:
-        self._membership = around
+    def __init__(self, membership: ClusterMembership, watch: Callable[[Log], None]) -> None:
+        self._membership = membership
         self._watch = watch
 
     def running(self, log: Log, broker: Broker) -> Sequence[Coroutine[Any, Any, None]]:

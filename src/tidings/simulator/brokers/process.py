@@ -80,9 +80,9 @@ class ProcessLoop(SimLoop):
     def resume(self, process: Process) -> None:
         """Resume a paused process: run the callbacks that are due."""
         process.is_stopped = False
-        held, process.held = process.held, []
+        callbacks, process.held = process.held, []
         self._stopped.pop(process, None)
-        self._ready.extend(held)
+        self._ready.extend(callbacks)
 
     def cancel_all(self) -> None:
         """See `SimLoop`; paused processes are resumed first."""

@@ -188,12 +188,12 @@ class _Stream:
             return
         if isinstance(segment, bytes):
             self.size_bytes += len(segment)
-            if network.weather.resets():
+            if network.fault_model.resets():
                 network.trace.add(sender.process.host, "connection breaks")
                 network.call_later(0, partial(sender.peer.lose, _reset()))
                 network.call_later(0, partial(sender.lose, _reset()))
                 return
-            first = network.weather.split(len(segment))
+            first = network.fault_model.split(len(segment))
             if first:
                 self._put(segment[:first])
                 segment = segment[first:]
@@ -202,7 +202,7 @@ class _Stream:
     def _put(self, segment: bytes | _End) -> None:
         network = self._network
         now = network.loop.time()
-        self._last_s = max(self._last_s, now + network.weather.segment_delay_s())
+        self._last_s = max(self._last_s, now + network.fault_model.segment_delay_s())
         self._segments.append((self._last_s, segment))
         if len(self._segments) == 1:
             network.call_later(self._last_s - now, self._arrive)
@@ -258,10 +258,10 @@ class TcpListening:
 class TcpNetwork(Links):
     """The simulated network, with all connections and listening sockets."""
 
-    def __init__(self, loop: ProcessLoop, weather: TcpFaultModel, trace: Trace) -> None:
+    def __init__(self, loop: ProcessLoop, fault_model: TcpFaultModel, trace: Trace) -> None:
         super().__init__()
         self.loop = loop
-        self.weather = weather
+        self.fault_model = fault_model
         self.trace = trace
         # Hosts that are down and do not respond at all.
         self.vanished: dict[str, None] = {}
@@ -278,7 +278,7 @@ class TcpNetwork(Links):
 
     def reset_soon(self, end: SimTransport) -> None:
         """Schedule a reset for an endpoint whose peer is gone."""
-        self.call_later(self.weather.segment_delay_s(), partial(end.lose, _reset()))
+        self.call_later(self.fault_model.segment_delay_s(), partial(end.lose, _reset()))
 
     def passes(self, source: str, receiver: str) -> bool:
         """Whether the link from one host to another is up."""
@@ -316,7 +316,7 @@ class TcpNetwork(Links):
         own = (process.host, self._new_port())
         client = SimTransport(self, process, own, (host, port))
         response: asyncio.Future[None] = self.loop.create_future()
-        delay_s = self.weather.segment_delay_s()
+        delay_s = self.fault_model.segment_delay_s()
         until_s = self.loop.time() + GIVE_UP_S
         self.call_later(
             delay_s, partial(self._request_connection, client, (host, port), response, until_s)
@@ -352,7 +352,7 @@ class TcpNetwork(Links):
                 self.call_later(RETRANSMIT_S, again)
             return
         listening = self.listening.get(address)
-        delay_s = self.weather.segment_delay_s()
+        delay_s = self.fault_model.segment_delay_s()
         if listening is None or listening.factory is None:
             refusal = ConnectionRefusedError(errno.ECONNREFUSED, "connection refused")
             self.call_later(delay_s, partial(_notify, response, refusal))
@@ -394,7 +394,7 @@ class TcpNetwork(Links):
         for sender in list(self._held_back):
             if self.passes(sender.process.host, sender.peer.process.host):
                 _, resume = self._held_back.pop(sender)
-                self.call_later(self.weather.retransmit_s(), resume)
+                self.call_later(self.fault_model.retransmit_s(), resume)
 
     def end(self, process: Process, *, vanishes: bool) -> None:
         """Close all connections of a process, which must already be marked as ended."""

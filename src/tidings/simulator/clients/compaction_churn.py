@@ -153,8 +153,8 @@ async def _append_in_transaction(
 ) -> None:
     coordinator = TransactionCoordinator(log, node.clock)
     transactional_id = f"{COMPACTED}-{rng.randint(0, 3)}"
-    held = await coordinator.register(transactional_id, TIMEOUT_MS)
-    producer_id, epoch = held.producer_id, held.epoch
+    identity = await coordinator.register(transactional_id, TIMEOUT_MS)
+    producer_id, epoch = identity.producer_id, identity.epoch
     sequence = 0
     for _ in range(rng.randint(1, 2)):
         data, count = _draw_batch(rng, (producer_id, epoch, sequence))

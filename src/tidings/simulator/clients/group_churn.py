@@ -26,12 +26,12 @@ async def churn_groups(world: NodeWorld, node: EngineNode) -> None:
     """Save, use and delete a group through one node, until cancelled."""
     rng = Random(f"{world.plan.seed}/groups/{node.node_id}")
     # The version and text of the group's document, as this node last saved it.
-    held: tuple[int, str] | None = None
+    document: tuple[int, str] | None = None
     while True:
         log = await node.turn(rng, OPERATIONS_PER_S)
         try:
             async with asyncio.timeout(CALL_S):
-                held = await _operate(log, held, rng)
+                document = await _operate(log, document, rng)
             world.trace.count("churn group")
         except Corrupt:
             raise
@@ -39,21 +39,23 @@ async def churn_groups(world: NodeWorld, node: EngineNode) -> None:
             # This node still believes that it is the coordinator.
             world.trace.count("churn group given up")
         except TidingsError:
-            held = None
+            document = None
 
 
-async def _operate(log: Log, held: tuple[int, str] | None, rng: Random) -> tuple[int, str] | None:
-    if held is None:
+async def _operate(
+    log: Log, document: tuple[int, str] | None, rng: Random
+) -> tuple[int, str] | None:
+    if document is None:
         stored = log.state.groups.get(GROUP)
         text = f"{rng.getrandbits(60)}"
         version = await log.save_group(GROUP, stored.version + 1 if stored else 1, text.encode())
         return version, text
-    version, text = held
+    version, text = document
     if rng.random() < 0.3:
         await log.delete_group(GROUP, version=version)
         # The node may keep using the group for a while after deleting it.
-        return held if rng.random() < 0.5 else None
+        return document if rng.random() < 0.5 else None
     details = {NAME: (-1, text)}
     offsets = {NAME: Offset(0)}
     await log.commit_offsets(GROUP, offsets, may_move_back=True, details=details, version=version)
-    return held
+    return document

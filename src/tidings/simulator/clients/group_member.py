@@ -281,7 +281,7 @@ async def observe(world: ClusterWorld, judge: GroupJudge, host: str) -> None:
 
 
 async def _committed_offsets(
-    calls: KafkaCaller, judge: GroupJudge, who: str, host: str, partitions: list[int]
+    calls: KafkaCaller, judge: GroupJudge, caller: str, host: str, partitions: list[int]
 ) -> dict[int, int]:
     """Fetch committed offsets from a broker, which need not be the coordinator.
 
@@ -302,7 +302,7 @@ async def _committed_offsets(
     offsets = {
         result.partition_index: max(0, result.committed_offset) for result in topic.partitions
     }
-    judge.told(who, offsets, floor)
+    judge.told(caller, offsets, floor)
     return offsets
 
 

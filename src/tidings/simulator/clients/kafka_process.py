@@ -190,8 +190,8 @@ class KafkaProcess:
 
     def _assign(self, operation: Operation) -> Json:
         keys: list[str] = operation.value
-        held = {} if operation.seek_to_beginning else self._offsets
-        self._offsets = {key: held.get(key, 0) for key in keys}
+        offsets = {} if operation.seek_to_beginning else self._offsets
+        self._offsets = {key: offsets.get(key, 0) for key in keys}
         return keys
 
     async def _poll(self) -> Json:

@@ -29,10 +29,10 @@ def committed_number(log: Log, name: str) -> int:
 class LoopProducer:
     """Writes the next numbers of a loop. It must not be reused after any method raises."""
 
-    def __init__(self, name: str, held: Identity, next_number: int, *, is_new: bool) -> None:
+    def __init__(self, name: str, identity: Identity, next_number: int, *, is_new: bool) -> None:
         self._name = name
         self._partitions = [TopicPartition(name, 0), TopicPartition(name, 1)]
-        self._held = held
+        self._held = identity
         self._next_number = next_number
         self._is_new = is_new
         self._sequence = 0

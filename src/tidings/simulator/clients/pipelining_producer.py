@@ -250,8 +250,8 @@ class PipeliningProducer:
         pipeline = await self._connection()
         depth = min(IN_FLIGHT_MAX, max(map(len, self._pending.values())))
         requests = [
-            {number: queue[place] for number, queue in self._pending.items() if place < len(queue)}
-            for place in range(depth)
+            {number: queue[index] for number, queue in self._pending.items() if index < len(queue)}
+            for index in range(depth)
         ]
         gap_s = 0.0 if self._world.is_healed else self._rng.choice(SEND_GAPS_S)
         for request in requests:

@@ -12,7 +12,7 @@ from tidings.types import Json
 
 
 @asynccontextmanager
-async def within(timeout_s: float, what: str) -> AsyncIterator[None]:
+async def within(timeout_s: float, description: str) -> AsyncIterator[None]:
     """Require the block to finish within a time limit.
 
     Raises:
@@ -22,7 +22,7 @@ async def within(timeout_s: float, what: str) -> AsyncIterator[None]:
         async with asyncio.timeout(timeout_s):
             yield
     except TimeoutError:
-        raise AssertionError(f"no progress within {timeout_s:g} s: {what}") from None
+        raise AssertionError(f"no progress within {timeout_s:g} s: {description}") from None
 
 
 class Performer(Protocol):

@@ -192,7 +192,7 @@ class ShareMember:
             {"first_offset": offset, "last_offset": offset, "acknowledge_types": [kind]}
             for offset in offsets
         ]
-        named = {"partition_index": partition, "acknowledgement_batches": batches}
+        entry = {"partition_index": partition, "acknowledgement_batches": batches}
         return await self._calls.ask(
             leader,
             "share_fetch",
@@ -204,7 +204,7 @@ class ShareMember:
             max_bytes=2_000,
             max_records=self._rng.randint(1, 20),
             batch_size=10,
-            topics=[{"topic_id": self._topic_id, "partitions": [named]}],
+            topics=[{"topic_id": self._topic_id, "partitions": [entry]}],
             forgotten_topics_data=[],
         )
 

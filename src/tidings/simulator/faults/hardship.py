@@ -154,17 +154,17 @@ async def _reconnect_late(world: NodeWorld) -> None:
     When the node is reconnected, its delayed changes must not affect the new topic.
     """
     world.trace.count("long-away")
-    away, node = world.nodes[:2]
+    isolated, node = world.nodes[:2]
     log = node.running_log
     async with within(ENDURE_S, "a topic exists"):
-        while not await _append(node) or NAME.topic not in away.running_log.state.topics:
+        while not await _append(node) or NAME.topic not in isolated.running_log.state.topics:
             pass
-    repair = world.cut(between([away.node_id], world.others(away)))
-    away.running_life.is_cut_off = True
+    repair = world.cut(between([isolated.node_id], world.others(isolated)))
+    isolated.running_life.is_cut_off = True
     for request in (
-        away.running_log.append(NAME, b"late"),
-        away.running_log.alter_topic(NAME.topic, {"retention.ms": "1"}),
-        away.running_log.delete_topic(NAME.topic),
+        isolated.running_log.append(NAME, b"late"),
+        isolated.running_log.alter_topic(NAME.topic, {"retention.ms": "1"}),
+        isolated.running_log.delete_topic(NAME.topic),
     ):
         with contextlib.suppress(TidingsError, TimeoutError):
             async with asyncio.timeout(CALL_S):
@@ -178,9 +178,9 @@ async def _reconnect_late(world: NodeWorld) -> None:
     recreated = log.state.topics[NAME.topic]
     await asyncio.sleep(AWAY_S)
     repair()
-    away.running_life.reach_stores()
-    async with within(ENDURE_S, f"{away.node_id} recovers"):
-        while not await _append(away, AFTERWARDS):
+    isolated.running_life.reach_stores()
+    async with within(ENDURE_S, f"{isolated.node_id} recovers"):
+        while not await _append(isolated, AFTERWARDS):
             pass
     await asyncio.sleep(CALL_S)
     assert log.state.topics.get(NAME.topic) == recreated, "a late call changed another topic"

@@ -144,10 +144,10 @@ def _store_dying(world: AnyWorld, node: SimNode, rng: Random) -> Repair:
 
 
 def _store_slow(world: AnyWorld, _node: SimNode, _rng: Random) -> Repair:
-    world.weather.is_slow = True
+    world.fault_model.is_slow = True
 
     def repair() -> None:
-        world.weather.is_slow = False
+        world.fault_model.is_slow = False
 
     return repair
 

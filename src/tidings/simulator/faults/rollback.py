@@ -138,15 +138,15 @@ class _Node:
     def send(self, node_id: str, message: bytes) -> None:
         """See `Peers`."""
         loop = asyncio.get_running_loop()
-        for delay_s in self._world.weather.message_delays_s():
+        for delay_s in self._world.fault_model.message_delays_s():
             loop.call_later(delay_s, self._world.deliver, self.node_id, node_id, message)
 
     def observe(self, slot: Slot, _entry: Entry, _applied: list[Applied]) -> None:
         """Remember the folded entry."""
         assert self.log is not None, f"{self.node_id} folds an entry while it is down"
-        held = self.log.journal.entries.get(slot)
-        assert held is not None, f"slot {slot} was folded, but is not cached"
-        self.folded[slot] = mark_of(held[0])
+        cached = self.log.journal.entries.get(slot)
+        assert cached is not None, f"slot {slot} was folded, but is not cached"
+        self.folded[slot] = mark_of(cached[0])
 
     @property
     def has_lost_entries(self) -> bool:
@@ -164,7 +164,7 @@ class _Node:
             life = Incarnation(
                 self.node_id,
                 self.life_count,
-                weather=world.weather,
+                fault_model=world.fault_model,
                 trace=world.trace,
                 crash=lambda _life, _fault: None,
             )
@@ -196,7 +196,7 @@ class _World:
     def __init__(self, plan: Plan, trace: Trace) -> None:
         self.plan = plan
         self.trace = trace
-        self.weather = FaultModel(plan, trace)
+        self.fault_model = FaultModel(plan, trace)
         self.storage = MemoryStorage(plan)
         self.slots = _Slots(self.storage)
         self.page_format = PageFormat(plan.page_slots, 2**31, 2**31, has_segments=plan.trims)
@@ -279,7 +279,7 @@ async def run_restored(plan: Plan, outcome: Outcome) -> None:
         trace.count("store went back")
         trace.add("world", "goes back", f"to slot {snapshot.end}")
         await asyncio.sleep(rng.uniform(0, 5.0))
-        world.weather.heal()
+        world.fault_model.heal()
         async with within(NOTICE_S, "nodes that know the lost entries stop"):
             while True:
                 if not any(node.has_lost_entries for node in world.nodes):

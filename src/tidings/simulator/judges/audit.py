@@ -60,10 +60,10 @@ class Auditor:
         """Check every entry that this log folds (A1)."""
 
         def observe(slot: Slot, entry: Entry, applied: list[Applied]) -> None:
-            held = log.journal.entries.get(slot)
-            assert held is not None, f"slot {slot} was folded, but is not cached"
-            seen = self._folded.setdefault(slot, (held[0], applied))
-            assert seen[0] == held[0], f"A1: {node_id} read different bytes in slot {slot}"
+            cached = log.journal.entries.get(slot)
+            assert cached is not None, f"slot {slot} was folded, but is not cached"
+            seen = self._folded.setdefault(slot, (cached[0], applied))
+            assert seen[0] == cached[0], f"A1: {node_id} read different bytes in slot {slot}"
             assert seen[1] == applied, f"A1: {node_id} got different results for slot {slot}"
             if self._trace.is_kept:
                 self._trace.add(node_id, "folded", f"slot {slot} of {entry.publisher}")
@@ -89,12 +89,12 @@ class Auditor:
 
     def entries(self, storage: Storage) -> list[bytes]:
         """Return the whole journal, trimmed slots included."""
-        kept: list[bytes] = []
-        while (seen := self._folded.get(Slot(len(kept)))) is not None:
-            kept.append(seen[0])
-        rest = storage.entries(Slot(len(kept)))
-        assert rest is not None, f"slot {len(kept)} was trimmed before anybody folded it"
-        return kept + rest
+        collected: list[bytes] = []
+        while (seen := self._folded.get(Slot(len(collected)))) is not None:
+            collected.append(seen[0])
+        rest = storage.entries(Slot(len(collected)))
+        assert rest is not None, f"slot {len(collected)} was trimmed before anybody folded it"
+        return collected + rest
 
 
 def digest(state: State) -> bytes:

@@ -39,11 +39,11 @@ class QueueJudge:
         return len(self._accepted)
 
     def handed(
-        self, member: str, partition: int, found: Sequence[Acquired], before: int
+        self, member: str, partition: int, ranges: Sequence[Acquired], before: int
     ) -> list[int]:
         """Check the records in a response. `before` is `accepted_count` at request time."""
         offsets: list[int] = []
-        for acquired in found:
+        for acquired in ranges:
             span = range(acquired.first, acquired.last + 1)
             offsets += span
             for offset in span:

@@ -148,9 +148,9 @@ class Reference:
         self._check_leftovers(checkpoint)
         if checkpoint:
             self._check_checkpoint(checkpoint)
-        for place, data in read.items():
-            assert self._bytes(self._appended[place]) == data, (
-                f"A6: a different record was read at {place}"
+        for position, data in read.items():
+            assert self._bytes(self._appended[position]) == data, (
+                f"A6: a different record was read at {position}"
             )
         for seen in compacted:
             # A reader may have seen a topic to which nothing was ever appended.
@@ -270,8 +270,8 @@ class Reference:
         self._owners |= dict.fromkeys(names, page.number)
         if self._has_segments:
             parts = [
-                inline_data(decode_entry(entries[place.slot]), place)
-                for place in inline_places(page)
+                inline_data(decode_entry(entries[location.slot]), location)
+                for location in inline_places(page)
             ]
             self._segments[page.number] = b"".join(parts)
             page = move_to_segment(page)

@@ -26,7 +26,7 @@ class Incarnation:
     """A node's process."""
 
     def __init__(
-        self, node_id: str, number: int, *, weather: FaultModel, trace: Trace, crash: Crash
+        self, node_id: str, number: int, *, fault_model: FaultModel, trace: Trace, crash: Crash
     ) -> None:
         self.node_id = node_id
         self.number = number
@@ -46,14 +46,14 @@ class Incarnation:
         # Set when the node is built.
         self.node: Node
         self.task: asyncio.Task[None]
-        self.call_timeout_s = weather.call_timeout_s
-        self._weather = weather
+        self.call_timeout_s = fault_model.call_timeout_s
+        self._fault_model = fault_model
         self._trace = trace
         self._crash = crash
 
     def read_pause_s(self) -> float:
         """See `FaultModel`."""
-        return self._weather.read_pause_s()
+        return self._fault_model.read_pause_s()
 
     def pause(self) -> None:
         """Pause the process."""
@@ -82,7 +82,7 @@ class Incarnation:
     def _begin(self, kind: str, execute: Execute, refuse: Answer | None) -> None:
         if self.is_over:
             return
-        fate = self._weather.fate(kind)
+        fate = self._fault_model.fate(kind)
         if self.is_cut_off:
             self._trace.count("call-cut-off")
             return
@@ -96,14 +96,14 @@ class Incarnation:
             if fate.crash is not None:
                 self._crash(self, fate.crash)
             return
-        self._weather.note_arrival(loop.time() + fate.delay_s)
+        self._fault_model.note_arrival(loop.time() + fate.delay_s)
 
         def arrive() -> None:
             if self.is_over and self.has_local_stores:
                 return
             response = refuse if fate.is_rejected and refuse else execute()
             if fate.is_answered and not self.hears_nothing:
-                loop.call_later(self._weather.answer_delay_s(), self._hear, response)
+                loop.call_later(self._fault_model.answer_delay_s(), self._hear, response)
             elif fate.crash is not None:
                 self._crash(self, fate.crash)
 

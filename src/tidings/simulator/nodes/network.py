@@ -27,11 +27,11 @@ class SimNetwork(Links):
     """Carries messages between the lives of nodes, services and clients."""
 
     def __init__(
-        self, services: dict[str, WatchedService], weather: FaultModel, trace: Trace
+        self, services: dict[str, WatchedService], fault_model: FaultModel, trace: Trace
     ) -> None:
         super().__init__()
         self._services = services
-        self._weather = weather
+        self._fault_model = fault_model
         self._trace = trace
         self._lives: dict[str, Incarnation] = {}
         self._clients: dict[str, Callable[[Message], None] | None] = {}
@@ -87,8 +87,8 @@ class SimNetwork(Links):
     def _send_to_node(self, source: str, destination: str, line: bytes) -> None:
         loop = asyncio.get_running_loop()
         receiver = self._lives[destination]
-        for delay_s in self._weather.message_delays_s():
-            self._weather.note_arrival(loop.time() + delay_s)
+        for delay_s in self._fault_model.message_delays_s():
+            self._fault_model.note_arrival(loop.time() + delay_s)
             loop.call_later(delay_s, self._arrive, source, receiver, line)
 
     def _arrive(self, source: str, receiver: Incarnation, line: bytes) -> None:
@@ -106,8 +106,8 @@ class SimNetwork(Links):
         def execute() -> Answer:
             reply = service.handle(life.node_id, request)
             if self._trace.is_kept:
-                what = f"{name} {request['type']}"
-                self._trace.add(life.node_id, what, f"{request['key']} {reply['type']}")
+                description = f"{name} {request['type']}"
+                self._trace.add(life.node_id, description, f"{request['key']} {reply['type']}")
             body = {**reply, "in_reply_to": request["msg_id"]}
             line = _encode({"src": name, "dest": life.node_id, "body": body})
             return lambda: life.node.receive(line)

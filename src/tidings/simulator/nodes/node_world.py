@@ -128,7 +128,7 @@ class NodeWorld(World[EngineNode]):
         self.memory = None if plan.on_services else MemoryStorage(plan)
         self.services = ServiceStorage(plan, trace)
         self.storage = self.memory or self.services
-        self.network: SimNetwork = SimNetwork(self.services.services, self.weather, trace)
+        self.network: SimNetwork = SimNetwork(self.services.services, self.fault_model, trace)
         self._create = load(plan.design)
         # The sender of `init`, which ignores the reply.
         self._operator = self.network.attach_client(lambda _: None)

@@ -216,9 +216,9 @@ class EtcdOrderStore:
     async def load(self, start: Slot, entries: Sequence[bytes]) -> None:
         """See `LoadableOrderStore`."""
         if start:
-            here = digits(start)
-            is_gap = [is_absent(self._slot_key(start - 1)), is_below(self._boundary, here)]
-            await self._request(TXN, transaction(is_gap, [put(self._boundary, here)]))
+            start_digits = digits(start)
+            is_gap = [is_absent(self._slot_key(start - 1)), is_below(self._boundary, start_digits)]
+            await self._request(TXN, transaction(is_gap, [put(self._boundary, start_digits)]))
         chunk: dict[bytes, bytes] = {}
         size = 0
         for slot, entry in enumerate(entries, start):

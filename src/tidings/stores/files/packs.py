@@ -175,8 +175,8 @@ class Packs:
     def _pack_of(self, name: Numbered) -> Path | None:
         """Return the only pack that may contain a blob."""
         firsts = self._firsts.get(name.series, ())
-        place = bisect_right(firsts, name.number)
-        return self._path(name.series, firsts[place - 1]) if place else None
+        index = bisect_right(firsts, name.number)
+        return self._path(name.series, firsts[index - 1]) if index else None
 
     def _look(self, path: Path) -> _Contents:
         """Return the contents of a pack; the caller holds `_looking`."""

@@ -32,14 +32,14 @@ class PostgresAddress:
     @classmethod
     def parse(cls, url: str) -> "PostgresAddress":
         """Parse a URL; validation is deferred until it is used."""
-        place, _, query = url.partition("?")
-        scheme, _, rest = place.partition("://")
+        base_url, _, query = url.partition("?")
+        scheme, _, rest = base_url.partition("://")
         authority, slash, database = rest.partition("/")
         credentials, at, hosts = authority.rpartition("@")
-        kept = [
+        options = [
             option for option in query.split("&") if option.partition("=")[0] not in _OWN_OPTIONS
         ]
-        end = slash + database + ("?" if any(kept) else "") + "&".join(kept)
+        end = slash + database + ("?" if any(options) else "") + "&".join(options)
         names = tuple(hosts.split(","))
         return cls(
             urls=tuple(f"{scheme}://{credentials}{at}{name}{end}" for name in names),

@@ -65,9 +65,9 @@ class PostgresBlobStore:
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
         """See `BlobStore`. The server reads only the range, so the checksum is not verified."""
         # PostgreSQL counts bytes from 1.
-        place = (min(position, RANGE_BYTES_MAX) + 1, min(size_bytes, RANGE_BYTES_MAX))
+        byte_range = (min(position, RANGE_BYTES_MAX) + 1, min(size_bytes, RANGE_BYTES_MAX))
         rows = await self._connections.read(
-            lambda session: session.fetch(_GET_RANGE, self._journal, name, *place)
+            lambda session: session.fetch(_GET_RANGE, self._journal, name, *byte_range)
         )
         return rows[0][0] if rows else None
 

@@ -185,16 +185,16 @@ class Servers:
         """Return the sort key of a server: the known system first, then the newest timeline."""
         return opened.system == self._seen[0], opened.timeline, -opened.place
 
-    async def _open(self, place: int) -> Opened:
+    async def _open(self, index: int) -> Opened:
         """Open a connection to one server, if it accepts writes and its settings are safe.
 
         Raises:
             InvalidRequest, Unsafe, Unavailable: See `connect`.
         """
-        host = self.address.hosts[place]
+        host = self.address.hosts[index]
         try:
             connection: Connection = await asyncpg.connect(
-                self.address.urls[place],
+                self.address.urls[index],
                 statement_cache_size=0,
                 server_settings={"application_name": APPLICATION_NAME},
                 # If hosts are not in the URL, the library chooses one.
@@ -206,7 +206,7 @@ class Servers:
             kind = AccessDenied if isinstance(error, _DENIALS) else Unavailable
             raise kind(f"cannot connect to PostgreSQL at {host}: {error_text(error)}") from error
         try:
-            return await self._look_at(connection, place)
+            return await self._look_at(connection, index)
         except FAILURES as error:
             connection.terminate()
             raise Unavailable(
@@ -216,8 +216,8 @@ class Servers:
             connection.terminate()
             raise
 
-    async def _look_at(self, connection: Connection, place: int) -> Opened:
-        host = self.address.hosts[place]
+    async def _look_at(self, connection: Connection, index: int) -> Opened:
+        host = self.address.hosts[index]
         (status,) = await in_transaction(connection, _ABOUT)
         if status["is_read_only"]:
             raise Unavailable(
@@ -235,7 +235,7 @@ class Servers:
         process = None
         if status["process"] == connection.get_server_pid():
             process = Process(status["process"], status["started"] or "")
-        return Opened(connection, place, process, system, timeline)
+        return Opened(connection, index, process, system, timeline)
 
     async def _history(self, connection: Connection) -> tuple[int, int]:
         """Return the system identifier and the timeline; zeros if the server hides them."""

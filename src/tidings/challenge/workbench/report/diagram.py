@@ -119,8 +119,8 @@ def _cell(x: int, y: int, message: Json, kind: str) -> Markup:
 
 
 def _label(step: Step) -> str:
-    who = step.who.replace("process ", "p").replace(", on ", " on ")
-    return f"{step.event.time / 1e9:.3f} s  {who}  {step.event.f}"
+    actor = step.who.replace("process ", "p").replace(", on ", " on ")
+    return f"{step.event.time / 1e9:.3f} s  {actor}  {step.event.f}"
 
 
 def _chain(steps: Sequence[Step]) -> Markup:

@@ -69,16 +69,16 @@ def pack(
         )
         for piece in slices
     ]
-    remaining_bytes, kept = PACKED_BYTES_MAX, 0
+    remaining_bytes, kept_count = PACKED_BYTES_MAX, 0
     for index in _by_importance(parts, windows_s):
         data = _pack_part(slices[index], names)
         if len(data) <= remaining_bytes:
             remaining_bytes -= len(data)
-            kept += len(slices[index])
+            kept_count += len(slices[index])
             parts[index].data = data
         else:
             break
-    return PackedMessages(names=list(names), parts=parts, kept=kept, total=len(messages))
+    return PackedMessages(names=list(names), parts=parts, kept=kept_count, total=len(messages))
 
 
 def _by_importance(parts: Sequence[Part], windows_s: Sequence[tuple[float, float]]) -> list[int]:

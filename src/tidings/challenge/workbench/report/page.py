@@ -330,11 +330,11 @@ def _messages(
     )
 
 
-def _kept(kept: int, total: int) -> str:
-    if kept == total:
+def _kept(kept_count: int, total: int) -> str:
+    if kept_count == total:
         return f"All {total:,} messages are included."
     return (
-        f"{kept:,} of {total:,} messages are included, preferring those around anomalies and "
+        f"{kept_count:,} of {total:,} messages are included, preferring those around anomalies and "
         "faults. The run's folder has more."
     )
 

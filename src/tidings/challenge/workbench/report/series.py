@@ -102,14 +102,14 @@ def latencies(operations: Iterable[Operation], bins: Bins) -> Latencies:
         kind = by_kind.setdefault(operation.f, [[] for _ in range(bins.count)])
         kind[index].append(latency_ms)
         heat[index][latency_row(latency_ms)] += 1
-    everything = [
+    all_latencies = [
         [ms for kind in by_kind.values() for ms in kind[index]] for index in range(bins.count)
     ]
     return Latencies(
         p50_ms={
             name: [_quantile(ms, "p50") for ms in kind] for name, kind in sorted(by_kind.items())
         },
-        p99_ms=[_quantile(ms, "p99") for ms in everything],
+        p99_ms=[_quantile(ms, "p99") for ms in all_latencies],
         heat=heat,
         not_ok=not_ok,
     )

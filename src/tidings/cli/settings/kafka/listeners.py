@@ -61,7 +61,7 @@ def translate_listeners(properties: Properties) -> Listeners:
     for name, (host, port) in public.items():
         if advertised and name not in bound:
             raise advertised.error(f"the listener {name} is missing from {source.source}.")
-        # Without an advertised address, clients get the one through which they connected.
+        # Without an advertised address, clients get the address that they connected to.
         if host or port != bound[name].port:
             advertise.append(
                 f"{_prefix(name, protocols[name])}{host or socket.gethostname()}:{port}"

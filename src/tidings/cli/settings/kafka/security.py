@@ -41,7 +41,7 @@ _HARMLESS = re.compile(
     # Credentials with which Kafka itself connects to other brokers, controllers or ZooKeeper.
     r"inter_broker|controller_protocol|^zookeeper_|^jmx_|sasl_login_|token_endpoint_url$"
     r"|ssl_endpoint_identification_algorithm$"
-    # The format of a store is detected.
+    # The format of a keystore or truststore is detected automatically.
     r"|ssl_(key|trust)store_type$"
     # Names that appear in Compose files but that Kafka brokers ignore.
     r"|^ssl_enabled_mechanisms$|^client_sasl_mechanisms$|^rest_|^confluent_metrics_"

@@ -104,6 +104,6 @@ def _cluster_hint(properties: Properties) -> Property | None:
     voters = properties.get("controller.quorum.voters")
     if voters is not None and len(voters.items()) > 1:
         return voters
-    # A single Kafka broker cannot create its offsets topic with a higher factor.
+    # A single Kafka broker cannot create its offsets topic with a higher replication factor.
     factor = properties.get("offsets.topic.replication.factor")
     return factor if factor is not None and factor.value != "1" else None

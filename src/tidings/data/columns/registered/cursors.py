@@ -168,8 +168,8 @@ def unfolded(numbers: pa.Int64Array) -> pa.Int64Array:
 
 def spread(selected: pa.Array, mask: pa.BooleanArray) -> pa.Array:
     """Scatter values to the positions where a mask is true, with nulls elsewhere."""
-    places = pc.subtract(pc.cumulative_sum(mask.cast(_WHOLE)), 1)
-    return selected.take(pc.if_else(mask, places, pa.scalar(None, _WHOLE)))
+    indexes = pc.subtract(pc.cumulative_sum(mask.cast(_WHOLE)), 1)
+    return selected.take(pc.if_else(mask, indexes, pa.scalar(None, _WHOLE)))
 
 
 def joined(rows: Sequence[pa.Int64Array], items: Sequence[pa.Array], count: int) -> pa.ListArray:
@@ -177,13 +177,15 @@ def joined(rows: Sequence[pa.Int64Array], items: Sequence[pa.Array], count: int)
 
     For each array in `items`, `rows` gives the row numbers that its items belong to.
     """
-    places = pa.concat_arrays(rows)
-    counts = pc.value_counts(places)
+    row_numbers = pa.concat_arrays(rows)
+    counts = pc.value_counts(row_numbers)
     sizes = pa.array([0] * count, _WHOLE)
     if len(counts):
         order = pc.sort_indices(counts.field("values"))
-        mask = pc.is_in(pa.array(range(count), _WHOLE), value_set=places)
+        mask = pc.is_in(pa.array(range(count), _WHOLE), value_set=row_numbers)
         sizes = pc.replace_with_mask(sizes, mask, counts.field("counts").take(order))
     ends = pa.concat_arrays([pa.array([0], _WHOLE), pc.cumulative_sum(sizes)]).cast(pa.int32())
     # The sort is stable, so the items of a row keep their order.
-    return pa.ListArray.from_arrays(ends, pa.concat_arrays(items).take(pc.sort_indices(places)))
+    return pa.ListArray.from_arrays(
+        ends, pa.concat_arrays(items).take(pc.sort_indices(row_numbers))
+    )

@@ -216,10 +216,10 @@ def _one(values: Cursors, field: Field) -> pa.Array:
 def _names(numbers: pa.Int64Array, field: Field) -> pa.StringArray:
     assert field.enum_type is not None, "it is an enum"
     members = field.enum_type.values_by_number
-    places = pc.index_in(numbers, pa.array(list(members), pa.int64()))
-    if places.null_count:
+    indexes = pc.index_in(numbers, pa.array(list(members), pa.int64()))
+    if indexes.null_count:
         raise Irregular
-    return pa.array([member.name for member in members.values()], pa.string()).take(places)
+    return pa.array([member.name for member in members.values()], pa.string()).take(indexes)
 
 
 def _default_of(field: Field) -> pa.Scalar:

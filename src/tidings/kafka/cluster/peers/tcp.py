@@ -329,8 +329,8 @@ class TcpPeers:
         now = asyncio.get_running_loop().time()
         if now >= self._complain_at:
             self._complain_at = now + self._settings.complaint_interval_s
-            who = writer.get_extra_info("peername") or "a disconnected client"
-            logger.warning("refused a connection from %s: %s", who, _reason(error))
+            peer = writer.get_extra_info("peername") or "a disconnected client"
+            logger.warning("refused a connection from %s: %s", peer, _reason(error))
 
 
 def _lose(_source: str, _message: bytes) -> None:

@@ -19,13 +19,13 @@ from tidings.services.console.responses import FAILURES, Json, failure
 from tidings.web.guard import OWN_PAGE_HEADER
 
 
-def routes(access: ConnectionPool, queries: Queries) -> list[Route]:
+def routes(pool: ConnectionPool, queries: Queries) -> list[Route]:
     """Return the routes of this module. The caller must close `queries` on shutdown."""
 
     async def topics(_request: Request) -> Response:
         """Return the topics that the visitor may read, and prepare to run a query."""
         extras.SQL.require("SQL")
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             names = await ClusterSource(cluster).topics()
         await queries.prepare()
         return Json({"topics": names})
@@ -57,7 +57,7 @@ def routes(access: ConnectionPool, queries: Queries) -> list[Route]:
 
     async def _steps(query: QueryRequest) -> AsyncGenerator[Progress | Done, None]:
         async with (
-            access.cluster() as cluster,
+            pool.cluster() as cluster,
             aclosing(queries.ask(ClusterSource(cluster), query)) as steps,
         ):
             async for step in steps:

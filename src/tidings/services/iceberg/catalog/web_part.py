@@ -58,7 +58,7 @@ def catalog_part(
     )
 
 
-async def _write(around: tuple[str, str], broker: Broker, address: WebAddress) -> None:
+async def _write(url_affixes: tuple[str, str], broker: Broker, address: WebAddress) -> None:
     """Write the tables of a broker until cancelled."""
     host = f"[{address.host}]" if ":" in address.host else address.host
     broker.catalog = f"http{'s' if address.is_encrypted else ''}://{host}:{address.port}"
@@ -69,7 +69,7 @@ async def _write(around: tuple[str, str], broker: Broker, address: WebAddress) -
     from tidings.services.iceberg.writer import Writer  # noqa: PLC0415
 
     log, clock = broker.log, broker.clock
-    process = WorkerProcess(log, broker.blobs.get, clock, around)
+    process = WorkerProcess(log, broker.blobs.get, clock, url_affixes)
     is_preferred = partial(_is_preferred, broker)
     writer = Writer(log, broker.blobs, clock, process, is_preferred, rng=broker.rng)
     metrics = partial(families, log, clock, writer)

@@ -47,12 +47,14 @@ logger = logging.getLogger(__name__)
 class WorkerProcess:
     """Creates table files in a child process, one table at a time."""
 
-    def __init__(self, log: Log, read: ReadFile, clock: Clock, around: tuple[str, str]) -> None:
-        """`around` is the prefix and suffix of file addresses. Call `close` when finished."""
+    def __init__(
+        self, log: Log, read: ReadFile, clock: Clock, url_affixes: tuple[str, str]
+    ) -> None:
+        """`url_affixes` is the prefix and suffix of file addresses. Call `close` when finished."""
         self._log = log
         self._read = read
         self._clock = clock
-        self._around = around
+        self._around = url_affixes
         self._child: Child | None = None
         # How much of the topic `_schemas` the process has received.
         self._schema_topic = b""

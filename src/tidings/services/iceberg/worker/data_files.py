@@ -54,8 +54,8 @@ def without_placeholders(rows: pa.RecordBatch, schema: Schema) -> pa.RecordBatch
 def write_rows(batches: Iterable[pa.RecordBatch], schema: Schema, io: TableIO) -> DataFile:
     """Write rows to a new data file. Their columns are matched with the schema by name."""
     in_file = file_schema(schema)
-    named, sanitized = arrow_schema(schema), arrow_schema(in_file)
-    rows = (_conformed(_conformed(batch, named), sanitized, field_id) for batch in batches)
+    original, sanitized = arrow_schema(schema), arrow_schema(in_file)
+    rows = (_conformed(_conformed(batch, original), sanitized, field_id) for batch in batches)
     output = io.next_output()
     with output.create() as stream:
         # The specification stores decimals of up to 18 digits as integers.

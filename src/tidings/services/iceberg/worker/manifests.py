@@ -60,22 +60,22 @@ def without(
     """Mark the selected files as deleted. Return the new manifests and the removed files."""
     kept: list[ManifestFile] = []
     stay: list[ManifestEntry] = []
-    gone: list[ManifestEntry] = []
+    deleted: list[ManifestEntry] = []
     for manifest in manifests:
         entries = entries_of(manifest, io)
         removed = [entry for entry in entries if is_removed(entry.data_file)]
         if not removed and len(entries) >= ENTRIES_MIN:
             kept.append(manifest)
             continue
-        gone += [_as(ManifestEntryStatus.DELETED, entry, snapshot_id) for entry in removed]
+        deleted += [_as(ManifestEntryStatus.DELETED, entry, snapshot_id) for entry in removed]
         stay += [
             _as(ManifestEntryStatus.EXISTING, entry, entry.snapshot_id)
             for entry in entries
             if not is_removed(entry.data_file)
         ]
-    if stay or gone:
-        kept.append(_write([*stay, *gone], snapshot_id, schema, io))
-    return kept, [entry.data_file for entry in gone]
+    if stay or deleted:
+        kept.append(_write([*stay, *deleted], snapshot_id, schema, io))
+    return kept, [entry.data_file for entry in deleted]
 
 
 ENTRIES_MIN = 100
