@@ -21,6 +21,9 @@ from tidings.types import Json
 
 PLAIN = "application/vnd.kafka.v2+json"
 
+BODY_BYTES_MAX = 2 * 1024 * 1024
+"""The limit for requests without records, which are decoded in one call on the event loop."""
+
 T = TypeVar("T")
 
 PartitionNumber = Annotated[int, msgspec.Meta(ge=0, lt=2**31)]
@@ -81,10 +84,18 @@ async def body_of(request: Request, kind: type[T]) -> T:
     """Parse the body of a request. An empty body stands for `{}`.
 
     Raises:
-        Failure: The body is invalid.
+        Failure: The body is invalid or too large.
     """
+    body = await request.body()
+    if len(body) > BODY_BYTES_MAX:
+        raise Failure(413, f"The request body is too large (limit: {BODY_BYTES_MAX} bytes).")
+    return decode_body(body, kind)
+
+
+def decode_body(body: bytes, kind: type[T]) -> T:
+    """Decode JSON, or raise Failure. An empty body stands for `{}`."""
     try:
-        return msgspec.json.decode((await request.body()).strip() or b"{}", type=kind)
+        return msgspec.json.decode(body.strip() or b"{}", type=kind)
     except (ValueError, RecursionError) as error:
         raise Failure(422, f"Invalid request body: {error}.") from error
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Annotated
+from typing import Any
 
 import msgspec
 from starlette.requests import Request
@@ -25,34 +25,17 @@ from tidings.services.rest_proxy.messages import (
     RETRIABLE,
     VALUE_SCHEMA_MISSING,
     Failure,
-    PartitionNumber,
-    body_of,
     failure_of,
     json_response,
 )
+from tidings.services.rest_proxy.produce_body import NewRecord, NewRecords, decode_records
 from tidings.services.rest_proxy.schemas import ProxySchemas
 from tidings.types import Json
 
+_CLEAR_STEP = 10_000
+
 _Serialize = Callable[[bytes], bytes]
 """Serializes a key or value from JSON. Raises ValueError on invalid input."""
-
-
-class NewRecord(msgspec.Struct, forbid_unknown_fields=True):
-    """A record in a request."""
-
-    value: msgspec.Raw = NULL
-    key: msgspec.Raw = NULL
-    partition: PartitionNumber | None = None
-
-
-class NewRecords(msgspec.Struct, forbid_unknown_fields=True):
-    """The body of a request. The schemas apply to all of its records."""
-
-    records: Annotated[list[NewRecord], msgspec.Meta(min_length=1)]
-    key_schema: str | None = None
-    key_schema_id: int | None = None
-    value_schema: str | None = None
-    value_schema_id: int | None = None
 
 
 def routes(access: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
@@ -61,9 +44,9 @@ def routes(access: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
     async def produce(request: Request) -> Response:
         topic = request.path_params["topic"]
         form = format_of(request.headers.get("content-type", ""))
-        body = await body_of(request, NewRecords)
         # Loops over the records run in a thread: a request can have a million of them.
         in_thread = partial(asyncio.get_running_loop().run_in_executor, None)
+        body = await in_thread(decode_records, await request.body())
         await in_thread(_check_schemas, form, body)
         partitions = await in_thread(
             _partitions, body.records, request.path_params.get("partition")
@@ -84,9 +67,11 @@ def routes(access: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
             records = await in_thread(_serialize, body.records, key, value, SystemClock().now_ms())
             producer = Producer(cluster, topic, leaders, Compression.NONE)
             outcomes = await producer.send(records, partitions, skips_invalid=True)
+        offsets = await in_thread(_results, outcomes)
+        await in_thread(_clear, body.records, records, outcomes)
         return json_response(
             {
-                "offsets": await in_thread(_results, outcomes),
+                "offsets": offsets,
                 "key_schema_id": key_schema and key_schema.schema_id,
                 "value_schema_id": value_schema and value_schema.schema_id,
             }
@@ -148,7 +133,19 @@ def _results(outcomes: Sequence[Outcome]) -> msgspec.Raw:
     if failure is not None and all(outcome.error is not None for outcome in outcomes):
         unknown = (o.error for o in outcomes if isinstance(o.error, Indeterminate))
         raise failure_of(next(unknown, failure[1]))
-    return msgspec.Raw(b"[%b]" % b",".join(msgspec.json.encode(_result(o)) for o in outcomes))
+    text = bytearray()
+    for outcome in outcomes:
+        text += b"," if text else b"["
+        text += msgspec.json.encode(_result(outcome))
+    text += b"]"
+    return msgspec.Raw(text)
+
+
+def _clear(*lists: list[Any]) -> None:
+    """Free the items of long lists gradually. Freeing all at once would hold the GIL."""
+    for items in lists:
+        while items:
+            del items[-_CLEAR_STEP:]
 
 
 def _result(outcome: Outcome) -> dict[str, Json]:

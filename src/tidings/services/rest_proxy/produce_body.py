@@ -1,0 +1,91 @@
+"""The body of a produce request, and its decoding in slices.
+
+The JSON decoder holds the GIL, so decoding 16 MiB in one call would stop the broker's event loop
+even from a thread.
+"""
+
+import re
+from collections.abc import Iterator
+from typing import Annotated
+
+import msgspec
+
+from tidings.services.rest_proxy.formats import NULL
+from tidings.services.rest_proxy.messages import Failure, PartitionNumber, decode_body
+
+SLICE_BYTES = 64 * 1024
+"""A slice ends with the first record that reaches this size."""
+
+_TOKEN = re.compile(
+    rb'(?:[^"\[\]{}]{1,4096}+|"(?:[^"\\]++|\\.)*+"){0,64}+(?:([\[{])|([\]}])(\s*+,)?)?', re.DOTALL
+)
+"""Skips a bounded amount of JSON, up to an opening bracket or a closing one with its comma."""
+
+_OPENING, _CLOSING, _COMMA = 1, 2, 3
+_ARRAY_DEPTH = 2
+_RECORD_PATH = re.compile(r"(?<=`\$\.records\[)[0-9]+")
+
+
+class NewRecord(msgspec.Struct, forbid_unknown_fields=True, gc=False):
+    """A record in a request."""
+
+    value: msgspec.Raw = NULL
+    key: msgspec.Raw = NULL
+    partition: PartitionNumber | None = None
+
+
+class NewRecords(msgspec.Struct, forbid_unknown_fields=True):
+    """The body of a request. The schemas apply to all of its records."""
+
+    records: Annotated[list[NewRecord], msgspec.Meta(min_length=1)]
+    key_schema: str | None = None
+    key_schema_id: int | None = None
+    value_schema: str | None = None
+    value_schema_id: int | None = None
+
+
+def decode_records(body: bytes) -> NewRecords:
+    """Decode a request. Call this in a thread: it blocks, but releases the GIL between slices.
+
+    Raises:
+        Failure: The body is invalid.
+    """
+    records: list[NewRecord] = []
+    slices = list(_slices(body)) if len(body) > SLICE_BYTES else []
+    for start, end in slices:
+        records += _decode(b'{"records":[%b]}' % body[start : end - 1], len(records)).records
+    rest = body[: slices[0][0]] + body[slices[-1][1] :] if slices else body
+    request = _decode(rest, len(records))
+    records += request.records
+    request.records = records
+    return request
+
+
+def _slices(body: bytes) -> Iterator[tuple[int, int]]:
+    """Yield consecutive ranges of records, each ending with a comma. The last records remain."""
+    depth, position, start = 0, 0, None
+    while (token := _TOKEN.match(body, position)) and token.end() > position:
+        position = token.end()
+        if token.lastindex == _OPENING:
+            depth += 1
+            if depth == _ARRAY_DEPTH:
+                if start is not None:
+                    raise Failure(422, "Invalid request body: only `records` can be a list.")
+                start = position
+        elif token.lastindex in (_CLOSING, _COMMA):
+            depth -= 1
+            is_between_records = depth == _ARRAY_DEPTH and token.lastindex == _COMMA
+            if is_between_records and start is not None and position - start >= SLICE_BYTES:
+                yield start, position
+                start = position
+
+
+def _decode(document: bytes, first_index: int) -> NewRecords:
+    """Decode a part of a request. Errors name a record by its index in the whole request."""
+    try:
+        return decode_body(document, NewRecords)
+    except Failure as failure:
+        text = _RECORD_PATH.sub(lambda index: str(first_index + int(index[0])), failure.text)
+        if first_index:
+            text = re.sub(r" \(byte [0-9]+\)", f" after `$.records[{first_index - 1}]`", text)
+        raise Failure(failure.code, text) from failure
