@@ -11,11 +11,11 @@ from tidings.core.membership.document import (
     AnyGroupDocument,
     ConsumerGroupDocument,
     GroupDocument,
-    GroupEncoder,
     MemberProtocol,
     decode_group,
     encode_group,
 )
+from tidings.core.membership.group_encoder import GroupEncoder
 from tidings.core.membership.messages import (
     JOINS,
     LEAVES,
@@ -70,6 +70,7 @@ class Broker:
         self.limits = GroupLimits(size_max=6)
         self.now_ms = 0
         self.encoder = GroupEncoder()
+        self.stored = b""
         self.saved: list[AnyGroupDocument] = []
         self.group: Group | MixedGroup = Group(self.limits)
         self._tickets = itertools.count(1)
@@ -92,9 +93,14 @@ class Broker:
         for effect in effects:
             if isinstance(effect, Save):
                 assert not self.saved or self.epoch(effect.document) >= self.epoch(self.saved[-1])
-                data = self.encoder.layout(effect.document)
-                assert data == encode_group(effect.document)
-                self.saved.append(decode_group(data))
+                if (amendment := self.encoder.amendment(effect.document)) is not None:
+                    self.stored += amendment
+                else:
+                    data = self.encoder.layout(effect.document)
+                    assert data == encode_group(effect.document)
+                    self.stored = self.encoder.make_amendable(effect.document, data)
+                self.saved.append(decode_group(self.stored))
+                assert encode_group(self.saved[-1]) == encode_group(effect.document)
             elif isinstance(effect, Answer):
                 assert effect.ticket not in self.answers, "M1: answered twice"
                 self.answers[effect.ticket] = effect.body

@@ -185,7 +185,7 @@ def test_layout_of_an_entry_is_as_documented() -> None:
                     [6, "b", {"k": None, "other": "w"}, ids["b"]],
                     [7, a, 7, 99, topic_id_of("a")],
                     [8, False],
-                    [9, "g", 3, b"members"],
+                    [9, "g", 3, b"members", False],
                     [10, "g", [a], 3, {"a": ids["a"]}],
                     [11, "g", 3],
                     [12, a, topic_id_of("a"), -1, 0, 7, [2, 2**63], [2**63, 2**63]],

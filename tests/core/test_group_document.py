@@ -1,12 +1,16 @@
-"""The stored form of a group whose members name many topics."""
+"""The stored forms of a large group: compressed, and as a chain of amendments."""
 
+import random
 import zlib
 
 import pytest
+from msgspec.structs import replace
 
 from tidings.core import documents
 from tidings.core.membership import document as module
 from tidings.core.membership.document import (
+    ConsumerGroupDocument,
+    ConsumerMemberDocument,
     GroupDocument,
     MemberDocument,
     MemberProtocol,
@@ -14,7 +18,9 @@ from tidings.core.membership.document import (
     decode_group,
     encode_group,
     is_packed,
+    pack_group,
 )
+from tidings.core.membership.group_encoder import AMENDMENTS_MAX, GroupEncoder
 from tidings.errors import Corrupt, InvalidRequest
 
 
@@ -51,3 +57,83 @@ def test_packed_group_that_is_damaged_is_noticed(spoil: str) -> None:
     data = documents.encode(documents.Kind.GROUP, PackedGroupDocument(packed), 5)
     with pytest.raises(Corrupt):
         decode_group(data)
+
+
+def consumer(number, epoch=1, topics=("a",)):
+    return ConsumerMemberDocument(
+        f"m{number}", None, None, "", "", 1, list(topics), "", None, epoch, 0, {}, {}, {}, 1, []
+    )
+
+
+class Stored:
+    """Saves documents as a coordinator does."""
+
+    def __init__(self):
+        self.encoder, self.data = GroupEncoder(), b""
+        self.written_bytes = self.amendment_count = 0
+
+    def save(self, members, epoch=1):
+        document = ConsumerGroupDocument(epoch, epoch, {}, list(members))
+        if (data := self.encoder.amendment(document)) is not None:
+            self.data += data
+            self.amendment_count += 1
+        else:
+            data = pack_group(self.encoder.layout(document))
+            data = self.data = self.encoder.make_amendable(document, data)
+        self.written_bytes += len(data)
+        return document
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_chain_decodes_to_the_last_document_and_is_at_most_twice_its_first(seed):
+    rng, stored = random.Random(seed), Stored()
+    members, whole_bytes = {}, 0
+    for epoch in range(300):
+        for number in rng.choices(range(30), k=rng.randrange(4)):
+            # Leave, leave and rejoin, or change in place.
+            if rng.random() < 0.5:
+                members.pop(number, None)
+            if rng.random() < 0.7:
+                members[number] = consumer(number, epoch)
+        count = stored.amendment_count
+        document = stored.save(members.values(), epoch)
+        if stored.amendment_count == count:
+            whole_bytes = len(stored.data)
+        assert decode_group(stored.data) == document
+        assert len(stored.data) <= 2 * whole_bytes
+    assert stored.amendment_count > 100
+
+
+@pytest.mark.parametrize("member_count", [50, 500])
+def test_change_of_one_member_writes_the_same_bytes_in_a_group_of_any_size(member_count):
+    stored, members = Stored(), [consumer(number) for number in range(member_count)]
+    stored.save(members)
+    stored.written_bytes = 0
+    for number in range(member_count):
+        members[number] = replace(members[number], epoch=2)
+        stored.save(members)
+    assert stored.written_bytes / member_count < 150
+
+
+def test_packed_group_takes_a_bounded_number_of_amendments():
+    stored, members = Stored(), [consumer(0, topics=["t" * 1_000_000]), consumer(1), consumer(2)]
+    stored.save(members)
+    for epoch in range(AMENDMENTS_MAX):
+        document = stored.save(members, epoch)
+    assert (stored.amendment_count, decode_group(stored.data)) == (AMENDMENTS_MAX, document)
+    stored.save(members)
+    assert stored.amendment_count == AMENDMENTS_MAX
+
+
+def test_damage_to_any_byte_of_a_chain_is_noticed():
+    stored, members = Stored(), [consumer(number) for number in range(5)]
+    stored.save(members)
+    stored.save(members[1:])
+    assert stored.amendment_count == 1
+    for position in range(len(stored.data)):
+        damaged = bytearray(stored.data)
+        damaged[position] ^= 1
+        with pytest.raises(Corrupt):
+            decode_group(bytes(damaged))
+    with pytest.raises(Corrupt, match="truncated"):
+        decode_group(stored.data[:-1])

@@ -16,12 +16,22 @@ from tidings.core.entry import (
     SaveGroup,
 )
 from tidings.core.groups import Committed
+from tidings.core.levels import AMENDED_LEVEL
+from tidings.core.needed_levels import needed_level
 from tidings.core.pages import PAGE_SLOTS
 from tidings.core.results import Done, GroupSaved, Reason, Refused
 from tidings.core.state import State
 from tidings.types import Offset
 
-from .builders import A, B, fold, fold_until, state_of_newest_level, state_with_topics
+from .builders import (
+    A,
+    B,
+    fold,
+    fold_until,
+    state_of_level,
+    state_of_newest_level,
+    state_with_topics,
+)
 
 FENCED = Refused(Reason.FENCED)
 UNCHANGED = Done(changed=False)
@@ -186,3 +196,22 @@ def test_commit_copies_the_offsets_of_a_group_only_after_a_checkpoint() -> None:
     assert offsets == {A: Committed(Offset(2), -1, "", 0), B: Committed(Offset(1), -1, "", 0)}
     assert state.committed_offset("g", A) == 3
     assert state.committed_offset("g", B) is None
+
+
+def test_amendment_is_appended_from_its_level_on_and_only_to_the_preceding_version() -> None:
+    first, amendment = SaveGroup("g", 1, b"a"), SaveGroup("g", 2, b"b", is_amendment=True)
+    assert needed_level(amendment) == AMENDED_LEVEL
+    below, state = state_of_level(AMENDED_LEVEL - 1), state_of_level(AMENDED_LEVEL)
+    assert fold(below, first, amendment) == [GroupSaved(1), GroupSaved(2)]
+    assert below.groups["g"].document == b"b", "Z3: older nodes ignore the field"
+    assert fold(state, first, amendment, amendment) == [GroupSaved(1), GroupSaved(2), FENCED]
+    assert state.groups["g"].document == b"ab"
+
+
+def test_amendment_of_a_missing_or_oversized_document_is_refused(monkeypatch) -> None:
+    monkeypatch.setattr("tidings.core.groups.AMENDED_BYTES_MAX", 2)
+    state, invalid = state_of_level(AMENDED_LEVEL), Refused(Reason.INVALID)
+    assert fold(state, SaveGroup("g", 1, b"a", is_amendment=True)) == [invalid]
+    fold(state, SaveGroup("g", 1, b"a"))
+    assert fold(state, SaveGroup("g", 2, b"bc", is_amendment=True)) == [invalid]
+    assert state.groups["g"].document == b"a"

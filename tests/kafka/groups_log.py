@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from tidings.core.entry import ANY_VERSION, SaveDocuments
-from tidings.core.levels import FIRST_LEVEL
+from tidings.core.levels import EXACT_LEVEL, FIRST_LEVEL
 from tidings.core.results import Refused
 from tidings.core.shared_documents import SharedDocuments
 from tidings.core.transactions import Transactions
@@ -36,6 +36,7 @@ class State:
         default_factory=lambda: Transactions(new_producer_id=lambda: 0)
     )
     shared: SharedDocuments = field(default_factory=SharedDocuments)
+    level: int = EXACT_LEVEL
 
 
 class GroupsLog:

@@ -27,7 +27,7 @@ MOVED = b"M"
 It is not a valid document kind, so every version of Tidings stops reading there.
 """
 
-GROUP_VERSION = 5
+GROUP_VERSION = 7
 """The newest layout of group documents; each group protocol has its own."""
 
 

@@ -15,6 +15,7 @@ import msgspec
 
 from tidings.core import documents
 from tidings.core.levels import (
+    AMENDED_LEVEL,
     EXACT_LEVEL,
     FIRST_LEVEL,
     SHARED_LEVEL,
@@ -215,6 +216,8 @@ class SaveGroup(msgspec.Struct, frozen=True, array_like=True, tag=9):
     version: int
     document: bytes
     """The encoded document, which is opaque to the fold."""
+    is_amendment: Annotated[bool, Since(AMENDED_LEVEL)] = False
+    """Whether `document` is appended to the stored one, instead of replacing it."""
 
 
 class DeleteOffsets(msgspec.Struct, frozen=True, array_like=True, tag=10):

@@ -18,6 +18,9 @@ from tidings.types import Offset, TopicPartition
 NO_LEADER_EPOCH = -1
 NO_DETAIL = (NO_LEADER_EPOCH, "")
 
+AMENDED_BYTES_MAX = 64 * 1024 * 1024
+"""The maximum size of a document with its amendments. Coordinators stay far below it."""
+
 
 class Committed(msgspec.Struct, frozen=True, array_like=True):
     """A group's committed offset for one partition."""
@@ -135,16 +138,19 @@ class Groups:
                     _overrule(group.pending, partition, committed.committed_ms)
         self._put(name, group)
 
-    def save(self, operation: SaveGroup) -> GroupSaved | Refused:
-        """Replace a group's document, if the stored one is the preceding version."""
+    def save(self, operation: SaveGroup, *, may_amend: bool = True) -> GroupSaved | Refused:
+        """Replace or amend a group's document, if the stored one is the preceding version."""
         if operation.version != self._version(operation.group) + 1:
             return Refused(Reason.FENCED)
         group = self.by_name.get(operation.group) or Group()
+        document = operation.document
+        if operation.is_amendment and may_amend:
+            if not group.version or len(group.document) + len(document) > AMENDED_BYTES_MAX:
+                return Refused(Reason.INVALID)
+            document = group.document + document
         # F6: a new group's first version follows those of all deleted groups.
         version = (group.version or self.deleted_version) + 1
-        self._table.put(
-            operation.group, replace(group, version=version, document=operation.document)
-        )
+        self._table.put(operation.group, replace(group, version=version, document=document))
         return GroupSaved(version)
 
     def delete_offsets(self, operation: DeleteOffsets) -> Done | Refused:

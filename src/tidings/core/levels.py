@@ -41,7 +41,10 @@ EXACT_LEVEL = 7
 A partition accepts any initial sequence number from an unknown producer.
 """
 
-NEWEST_LEVEL = EXACT_LEVEL
+AMENDED_LEVEL = 8
+"""A save can amend the document of a group instead of replacing it."""
+
+NEWEST_LEVEL = AMENDED_LEVEL
 """The highest level that this version of Tidings supports."""
 
 

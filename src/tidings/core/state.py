@@ -62,6 +62,7 @@ from tidings.core.groups import Group, Groups
 from tidings.core.idle_producers import IdleProducers
 from tidings.core.isolation import AbortedTransaction
 from tidings.core.levels import (
+    AMENDED_LEVEL,
     EXACT_LEVEL,
     FENCED_LEVEL,
     FIRST_LEVEL,
@@ -340,7 +341,7 @@ class State:
                 slot, _, _ = place
                 return _INVALID if self.level < SHARED_LEVEL else self.shared.save(operation, slot)
             case SaveGroup():
-                return self._groups.save(operation)
+                return self._groups.save(operation, may_amend=self.level >= AMENDED_LEVEL)
             case DeleteOffsets():
                 if not self._are_meant(operation.topic_ids):
                     return _UNKNOWN

@@ -496,21 +496,29 @@ class Log:
         )
 
     async def save_group(
-        self, group: str, version: int, document: bytes, *, level: int = FIRST_LEVEL
+        self,
+        group: str,
+        version: int,
+        document: bytes,
+        *,
+        level: int = FIRST_LEVEL,
+        is_amendment: bool = False,
     ) -> int:
         """Save a group's document if `version` is the next version; return the stored version.
 
         The first version is 1. If a group of this name was deleted, the document gets a higher
         version than requested, because versions are not reused.
 
-        Only nodes that know the format `level` can read the document.
+        Only nodes that know the format `level` can read the document. With `is_amendment`, it is
+        appended to the stored one.
 
         Raises:
             Fenced: Another coordinator has replaced the document.
             Unavailable: A node runs an older version of Tidings.
         """
         await self._raise_level(level)
-        return (await self._do(SaveGroup(group, version, document), GroupSaved)).version
+        operation = SaveGroup(group, version, document, is_amendment)
+        return (await self._do(operation, GroupSaved)).version
 
     async def delete_offsets(
         self,

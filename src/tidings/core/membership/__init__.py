@@ -22,6 +22,6 @@ In a share group (KIP-932), `share_group`, several members read the same partiti
 - `no_classic_members` rejects classic requests to share and streams groups.
 - `roster` indexes the members of any group by member id and instance id.
 - `messages` defines the requests, responses and effects.
-- `document` is the stored form of a group.
+- `document` is the stored form of a group, and `group_encoder` encodes only what has changed.
 - `subscription` encodes and decodes the metadata and assignments of classic consumers.
 """

@@ -49,7 +49,7 @@ class AssignedMember(Generic[N]):
     def __setattr__(self, name: str, value: object) -> None:
         """Set a field, and invalidate the cached stored form.
 
-        Each save stores the whole group, but few members change between saves.
+        A save encodes only the members whose stored form is a new object.
         """
         object.__setattr__(self, name, value)
         if name not in _NOT_STORED:

@@ -61,7 +61,7 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
     @property
     def document(self) -> SubscribedGroupDocument:
         """The group as it would be stored now."""
-        members = [stored(member) for member in self._members.all()]
+        members = [member.stored or stored(member) for member in self._members.by_id.values()]
         return self._layout(self._epoch, self._target_epoch, self._topics, members)
 
     def is_subscribed(self, topic: str) -> bool:

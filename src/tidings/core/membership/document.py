@@ -2,9 +2,14 @@
 
 `SaveGroup` stores it in the journal, framed by `core/documents.py` as kind G. The frame's layout
 version identifies the group type.
+
+A group can also be stored as a *chain*: the bytes `G` and 6, then a whole document, then any number
+of `GroupAmendment` documents. Each document is preceded by its size in 4 bytes, so the fold adds an
+amendment by appending bytes.
 """
 
 import zlib
+from collections.abc import Iterator
 from typing import TypeAlias
 
 import msgspec
@@ -176,6 +181,15 @@ class PackedGroupDocument(msgspec.Struct, frozen=True, array_like=True):
     """The document in its own layout, compressed with zlib."""
 
 
+class GroupAmendment(msgspec.Struct, frozen=True, array_like=True):
+    """A change to the group that the preceding documents of a chain describe. Level 8."""
+
+    removed_ids: list[str]
+    """The ids of the members that have left."""
+    changes: bytes
+    """The group in its own layout, with only new and changed members. New ones join at the end."""
+
+
 PACKED_FROM_BYTES = 1_000_000
 """The compression threshold. Smaller documents fit any entry, and older brokers can read them."""
 
@@ -189,6 +203,9 @@ _LAYOUTS: dict[int, type[AnyGroupDocument]] = {
     4: StreamsGroupDocument,
 }
 _PACKED = 5
+_CHAIN_START = documents.Kind.GROUP.starts[6]
+_AMENDMENT = 7
+_SIZE_BYTES = 4
 _LAYOUT_OF = {kind: layout for layout, kind in _LAYOUTS.items()}
 _decoders: dict[int, msgspec.msgpack.Decoder[AnyGroupDocument]] = {
     layout: msgspec.msgpack.Decoder(kind) for layout, kind in _LAYOUTS.items()
@@ -209,26 +226,6 @@ def layout_group(document: AnyGroupDocument) -> bytes:
     return documents.encode(documents.Kind.GROUP, document, _LAYOUT_OF[type(document)])
 
 
-class GroupEncoder:
-    """A caching `layout_group` for successive documents of one group.
-
-    Only members whose document is a different object than last time are encoded again.
-    """
-
-    def __init__(self) -> None:
-        # Member documents and their encoding, by `id()`. Holding the document keeps its id unique.
-        self._members: dict[int, tuple[object, msgspec.Raw]] = {}
-
-    def layout(self, document: AnyGroupDocument) -> bytes:
-        """Encode the group without compression, as input for `pack_group`."""
-        before, self._members = self._members, {}
-        for member in document.members:
-            key = id(member)
-            self._members[key] = before.get(key) or (member, msgspec.Raw(_encoder.encode(member)))
-        encoded = [raw for _, raw in self._members.values()]
-        return layout_group(msgspec.structs.replace(document, members=encoded))
-
-
 def pack_group(data: bytes) -> bytes:
     """Return the bytes to store, compressed if they are large; see `encode_group`.
 
@@ -247,8 +244,48 @@ def is_packed(data: bytes) -> bool:
     return data[1] == _PACKED
 
 
+def begin_chain(data: bytes) -> bytes:
+    """Convert a stored group to a chain, to which amendments can be appended."""
+    return _CHAIN_START + _link(data)
+
+
+def encode_amendment(removed_ids: list[str], changes: AnyGroupDocument) -> bytes:
+    """Return the bytes to append to a chain; see `GroupAmendment`."""
+    amendment = GroupAmendment(removed_ids, layout_group(changes))
+    return _link(documents.encode(documents.Kind.GROUP, amendment, _AMENDMENT))
+
+
+def _link(data: bytes) -> bytes:
+    return len(data).to_bytes(_SIZE_BYTES) + data
+
+
+def _links(chain: bytes) -> Iterator[bytes]:
+    end = len(_CHAIN_START)
+    while end < len(chain):
+        start = end + _SIZE_BYTES
+        end = start + int.from_bytes(chain[end:start])
+        if end > len(chain):
+            raise Corrupt("group is truncated in the middle of an amendment")
+        yield chain[start:end]
+
+
 def decode_group(data: bytes) -> AnyGroupDocument:
     """Decode a stored group. Raises `Corrupt` on invalid input."""
+    if not data.startswith(_CHAIN_START):
+        return _decode_whole(data)
+    links = _links(data)
+    document = _decode_whole(next(links, b""))
+    members = {member.member_id: member for member in document.members}
+    for link in links:
+        amendment = documents.decode(documents.Kind.GROUP, link, _amendment_decoder)
+        for member_id in amendment.removed_ids:
+            members.pop(member_id, None)
+        document = _decode_whole(amendment.changes)
+        members.update((member.member_id, member) for member in document.members)
+    return msgspec.structs.replace(document, members=list(members.values()))
+
+
+def _decode_whole(data: bytes) -> AnyGroupDocument:
     if data[1:2] == bytes([_PACKED]):
         data = _unpacked(documents.decode(documents.Kind.GROUP, data, _packed_decoder))
     # Any decoder rejects an unknown layout.
@@ -256,7 +293,7 @@ def decode_group(data: bytes) -> AnyGroupDocument:
     return documents.decode(documents.Kind.GROUP, data, decoder)
 
 
-_encoder = msgspec.msgpack.Encoder()
+_amendment_decoder = msgspec.msgpack.Decoder(GroupAmendment)
 _packed_decoder = msgspec.msgpack.Decoder(PackedGroupDocument)
 
 

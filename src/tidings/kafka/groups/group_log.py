@@ -55,6 +55,10 @@ class State(Protocol):
     """The folded state."""
 
     @property
+    def level(self) -> int:
+        """The format level of the journal."""
+
+    @property
     def groups(self) -> Mapping[str, StoredGroup]:
         """The groups by id."""
 
@@ -81,9 +85,15 @@ class GroupLog(Protocol):
         """Wait until all settled entries are folded."""
 
     async def save_group(
-        self, group: str, version: int, document: bytes, *, level: int = ...
+        self,
+        group: str,
+        version: int,
+        document: bytes,
+        *,
+        level: int = ...,
+        is_amendment: bool = ...,
     ) -> int:
-        """Replace a group's document and return its new version.
+        """Replace a group's document, or append to it, and return its new version.
 
         `version` must be the current version plus 1. The result may be higher if the group had no
         document. All brokers must support the format `level`.

@@ -8,7 +8,8 @@ from collections import deque
 from typing import Protocol, TypeAlias
 
 from tidings.core.membership.classic_group import Group
-from tidings.core.membership.document import AnyGroupDocument, GroupEncoder
+from tidings.core.membership.document import AnyGroupDocument
+from tidings.core.membership.group_encoder import GroupEncoder
 from tidings.core.membership.messages import Answer, Body, Effect, GroupError, Save, Ticket
 from tidings.core.membership.mixed_group import MixedGroup
 from tidings.core.membership.share_group import ShareGroup
@@ -66,8 +67,8 @@ class LiveGroup:
         self._effects.extend(effects)
         if isinstance(self.group, MixedGroup) and self.group.is_classic:
             # The last member that used the new protocol has left.
-            self.group, effects = self.group.downgrade(loop_now_ms())
-            self._effects.extend(effects)
+            self.group, downgrade = self.group.downgrade(loop_now_ms())
+            self._effects.extend(downgrade)
         self.set_timer()
         self._continue()
 

@@ -11,7 +11,7 @@ from typing import Any, TypeVar, cast
 
 import msgspec
 
-from tidings.core.levels import EXACT_LEVEL, FIRST_LEVEL, SHARED_LEVEL, STREAMS_LEVEL
+from tidings.core.levels import AMENDED_LEVEL, EXACT_LEVEL, FIRST_LEVEL, SHARED_LEVEL, STREAMS_LEVEL
 from tidings.core.membership.classic_group import Group, GroupLimits, GroupState
 from tidings.core.membership.document import (
     PACKED_FROM_BYTES,
@@ -428,16 +428,7 @@ class LiveGroups:
             return
         document = msgspec.structs.replace(document, saved_ms=self._clock.now_ms())
         try:
-            data = live.encoder.layout(document)
-            if len(data) > PACKED_FROM_BYTES:
-                data = await self._workers.run(partial(pack_group, data))
-            level = _LEVELS.get(type(document), SHARED_LEVEL)
-            version = await self._log.save_group(
-                live.group_id,
-                live.version + 1,
-                data,
-                level=EXACT_LEVEL if is_packed(data) else level,
-            )
+            version = await self._store(live, document)
         except TidingsError as error:
             logger.info("group %s was not saved: %s", live.group_id, error)
             self._refusals.say(f"a group was not saved: {error}")
@@ -447,6 +438,19 @@ class LiveGroups:
             self._taken_up.clear()
         self._taken_up[live.group_id] = version
         live.note_saved(version)
+
+    async def _store(self, live: LiveGroup, document: AnyGroupDocument) -> int:
+        """Save a document, as an amendment if possible, and return its version."""
+        save = partial(self._log.save_group, live.group_id, live.version + 1)
+        if (amendment := live.encoder.amendment(document)) is not None:
+            return await save(amendment, is_amendment=True)
+        data = live.encoder.layout(document)
+        if len(data) > PACKED_FROM_BYTES:
+            data = await self._workers.run(partial(pack_group, data))
+        level = EXACT_LEVEL if is_packed(data) else _LEVELS.get(type(document), SHARED_LEVEL)
+        if self._log.state.level >= AMENDED_LEVEL:
+            data = live.encoder.make_amendable(document, data)
+        return await save(data, level=level)
 
 
 _keeper: type[Keeper] = LiveGroups

@@ -23,6 +23,7 @@ class GroupReference(Reference):
         super().__init__(storage, trace, page_format)
         # For each group: the version and generation of its document, and its offsets.
         self._documents: dict[str, tuple[int, int]] = {}
+        self._stored: dict[str, bytes] = {}
         self._offsets: dict[tuple[str, TopicPartition], Offset] = {}
         # The newest version of each group's document, even of deleted ones.
         self._newest_versions: dict[str, int] = {}
@@ -50,7 +51,12 @@ class GroupReference(Reference):
         assert operation.version == version + 1, (
             f"Y4: version {operation.version} of a group was saved on top of {version}"
         )
-        new = generation_of(decode_group(operation.document))
+        document = operation.document
+        if operation.is_amendment:
+            self._trace.count("group amended")
+            document = self._stored[operation.group] + document
+        self._stored[operation.group] = document
+        new = generation_of(decode_group(document))
         assert new >= generation, f"Y4: generation {new} of a group follows {generation}"
         newest = self._newest_versions.get(operation.group, 0)
         assert saved_version > newest, f"Y4: version {saved_version} of a group follows {newest}"

@@ -38,6 +38,7 @@ from tidings.errors import (
     UnknownProducer,
 )
 from tidings.ports import Clock
+from tidings.protocol.wire.pacing import Pace
 from tidings.topics.transactions.markers import marker
 from tidings.topics.transactions.timeouts import TransactionTimeouts
 from tidings.types import TopicPartition
@@ -347,7 +348,8 @@ class TransactionCoordinator:
         before_ms = self._clock.now_ms() - self._id_expiration_ms
         idle = [
             (name, *known.identity)
-            for name, known in self._log.state.transactions.by_id.items()
+            async for chunk in Pace().over(self._log.state.transactions.snapshot())
+            for name, known in chunk.items()
             if known.changed_ms < before_ms
             and known.status is not Status.OPEN
             and self._is_own(name)
