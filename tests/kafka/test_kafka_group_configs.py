@@ -137,12 +137,27 @@ async def test_each_group_type_has_its_own_defaults_or_those_of_consumers() -> N
         assert (await described(broker))["streams.num.standby.replicas"] == ("1", 4)
 
 
+@once
+async def test_group_configs_may_exceed_kafkas_limits_by_default() -> None:
+    configs = {"share.record.lock.duration.ms": "3600000"}
+    for group_type in ("consumer", "share", "streams"):
+        configs[f"{group_type}.session.timeout.ms"] = "600000"
+        configs[f"{group_type}.heartbeat.interval.ms"] = "60000"
+    async with serving() as broker:
+        assert broker.group_configs.parse(configs) == configs
+
+
 @pytest.mark.parametrize(
     ("settings", "maximum"),
     [
-        ({}, 60_000),
         ({"group_consumer_max_session_timeout_ms": 70_000}, 70_000),
-        ({"group_consumer_session_timeout_ms": 80_000}, 80_000),
+        (
+            {
+                "group_consumer_max_session_timeout_ms": 1,
+                "group_consumer_session_timeout_ms": 80_000,
+            },
+            80_000,
+        ),
     ],
 )
 def test_session_timeout_of_a_group_is_limited_by_the_broker(settings, maximum) -> None:

@@ -177,15 +177,18 @@ class BrokerSettings:
     group_streams_num_standby_replicas: int = 0
     """The defaults of the group configs with these names."""
 
-    group_consumer_max_session_timeout_ms: int = 60_000
-    group_consumer_max_heartbeat_interval_ms: int = 15_000
-    group_share_max_session_timeout_ms: int = 60_000
-    group_share_max_heartbeat_interval_ms: int = 15_000
-    group_share_max_record_lock_duration_ms: int = 60_000
-    group_streams_max_session_timeout_ms: int = 60_000
-    group_streams_max_heartbeat_interval_ms: int = 15_000
+    group_consumer_max_session_timeout_ms: int = 86_400_000
+    group_consumer_max_heartbeat_interval_ms: int = 86_400_000
+    group_share_max_session_timeout_ms: int = 86_400_000
+    group_share_max_heartbeat_interval_ms: int = 86_400_000
+    group_share_max_record_lock_duration_ms: int = 3_600_000
+    group_streams_max_session_timeout_ms: int = 86_400_000
+    group_streams_max_heartbeat_interval_ms: int = 86_400_000
     group_streams_max_standby_replicas: int = 2
-    """The highest values that clients may set for a group, unless the default is higher."""
+    """The highest values that clients may set for a group, unless the default is higher.
+
+    The limits on timeouts and intervals are far above Kafka's.
+    """
 
     transaction_timeout_max_ms: int = 15 * 60 * 1000
     """The maximum transaction timeout that a producer may request."""
