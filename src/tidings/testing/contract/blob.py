@@ -13,13 +13,13 @@ from tidings.testing.contract.check import (
     ContractError,
     Make,
     Trial,
+    first_contract_error,
     named,
-    raising_one,
     require,
     require_equal,
 )
 from tidings.testing.contract.history import History, RecordingBlobStore
-from tidings.testing.contract.unreliable_stores import Link, UnreliableBlobStore, until_answered
+from tidings.testing.contract.unreliable_stores import Link, UnreliableBlobStore, retry_read
 
 ROUNDS = 20
 """The number of blobs per visibility check, since a stale read does not occur every time."""
@@ -38,7 +38,7 @@ MEBIBYTE = 1024 * 1024
 
 
 class BlobPromise(StrEnum):
-    """Sentences of `tidings.ports.BlobStore`."""
+    """Quotations from `tidings.ports.BlobStore`."""
 
     PUT = "Once a put has returned, every later get by any client finds the blob."
     REPEAT = "Repeating a put with the same data is harmless."
@@ -186,10 +186,14 @@ async def store_with_a_blob_is_not_empty(trial: BlobTrial) -> None:
         return
     for name in ("x", "a/b/1", "data/a/1"):
         is_empty = await reader.is_empty()
-        require(condition=is_empty, promise=BlobPromise.EMPTY, found="a new store is not empty")
+        require(condition=is_empty, promise=BlobPromise.EMPTY, observed="a new store is not empty")
         await writer.put(name, b"data")
         is_empty = await reader.is_empty()
-        require(condition=not is_empty, promise=BlobPromise.EMPTY, found=f"{name} is not seen")
+        require(
+            condition=not is_empty,
+            promise=BlobPromise.EMPTY,
+            observed=f"the blob {name} was missed",
+        )
         if not writer.can_delete:
             return
         await writer.delete(name)
@@ -216,7 +220,7 @@ async def blob_that_is_deleted_while_it_is_read_is_whole_or_missing(trial: BlobT
     for number in range(CONCURRENT_DELETES):
         name, deleted = f"blob/{number}", asyncio.Event()
         await deleter.put(name, data)
-        with raising_one():
+        with first_contract_error():
             async with asyncio.TaskGroup() as tasks:
                 for store in readers:
                     tasks.create_task(read_until(name, deleted, store))
@@ -238,7 +242,7 @@ async def puts_and_gets_that_race_are_linearizable(trial: BlobTrial) -> None:
     for store in trial.clients:
         client = RecordingBlobStore(store, history)
         for number in range(RACE_BLOBS):
-            await until_answered(partial(client.get, f"{number}"))
+            await retry_read(partial(client.get, f"{number}"))
     history.judge(BlobPromise.LASTING)
 
 
@@ -271,7 +275,7 @@ async def deletes_that_race_are_linearizable(trial: BlobTrial) -> None:
     for store in trial.clients:
         client = RecordingBlobStore(store, history)
         for number in range(RACE_BLOBS):
-            await until_answered(partial(client.get, f"{number}"))
+            await retry_read(partial(client.get, f"{number}"))
     can_delete = trial.clients[0].can_delete
     history.judge(BlobPromise.DELETE if can_delete else BlobPromise.CANNOT_DELETE)
 
@@ -289,13 +293,13 @@ async def _require(store: BlobStore, name: str, data: bytes | None, promise: str
 async def _require_range(
     store: BlobStore,
     name: str,
-    place: tuple[int, int],
+    span: tuple[int, int],
     data: bytes | None,
     promise: str | None = None,
 ) -> None:
     promise = promise or (BlobPromise.RANGE_MISS if data is None else BlobPromise.RANGE)
-    actual = await store.get_range(name, *place)
-    require_equal(actual, data, promise, of=f"get_range({name!r:.20}, {place[0]}, {place[1]})")
+    actual = await store.get_range(name, *span)
+    require_equal(actual, data, promise, of=f"get_range({name!r:.20}, {span[0]}, {span[1]})")
 
 
 def blob_store_checks() -> dict[str, Check[BlobStore]]:

@@ -19,21 +19,21 @@ class ContractError(AssertionError):
     """A contract violation. The message quotes `tidings.ports` and says what happened."""
 
 
-def require(*, condition: bool, promise: str, found: str) -> None:
+def require(*, condition: bool, promise: str, observed: str) -> None:
     """Raise `ContractError` unless `condition` holds."""
     if not condition:
-        raise ContractError(f'"{promise}" is broken: {found}')
+        raise ContractError(f'"{promise}" is broken: {observed}')
 
 
-def require_equal(found: object, expected: object, promise: str, *, of: str) -> None:
-    """Raise `ContractError` unless `found` equals `expected`."""
-    if found != expected:
-        answers = f"{_shortened(found)}, not {_shortened(expected)}"
-        require(condition=False, promise=promise, found=f"{of} returned {answers}")
+def require_equal(actual: object, expected: object, promise: str, *, of: str) -> None:
+    """Raise `ContractError` unless `actual` equals `expected`. `of` names the call."""
+    if actual != expected:
+        observed = f"{of} returned {_shortened(actual)}, not {_shortened(expected)}"
+        require(condition=False, promise=promise, observed=observed)
 
 
 @contextmanager
-def raising_one() -> Iterator[None]:
+def first_contract_error() -> Iterator[None]:
     """Unwrap the first `ContractError` from a task group's exception group."""
     try:
         yield

@@ -27,12 +27,12 @@ class History:
     """The calls of all clients, by register."""
 
     def __init__(self) -> None:
-        self._moments = count()
+        self._timestamps = count()
         self._calls: dict[str, list[Call]] = {}
 
-    def moment(self) -> int:
+    def timestamp(self) -> int:
         """Return the next logical timestamp."""
-        return next(self._moments)
+        return next(self._timestamps)
 
     def add(
         self, register: str, text: str, transition: Transition, began: int, ended: int | None
@@ -52,7 +52,7 @@ class History:
             require(
                 condition=not breach,
                 promise=promise,
-                found=f"no order of these calls on {register} explains their results:\n{lines}",
+                observed=f"no order of these calls on {register} explains their results:\n{lines}",
             )
 
 
@@ -69,18 +69,18 @@ class RecordingOrderStore:
 
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         """See `OrderStore`."""
-        began = self._history.moment()
+        began = self._history.timestamp()
         outcome = await self._inner.append(slot, entry)
-        ended = None if isinstance(outcome, Unsettled) else self._history.moment()
+        ended = None if isinstance(outcome, Unsettled) else self._history.timestamp()
         text = f"append {entry!r:.40}: {outcome!r:.60}"
         self._history.add(f"slot {slot}", text, _appended(entry, outcome), began, ended)
         return outcome
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         """See `OrderStore`. Each slot is a separate register."""
-        began = self._history.moment()
+        began = self._history.timestamp()
         entries = await self._inner.read(start, count_max)
-        ended = self._history.moment()
+        ended = self._history.timestamp()
 
         def add(slot: int, value: Value) -> None:
             text = f"read {start}, {count_max}: {value!r:.40}"
@@ -97,34 +97,36 @@ class RecordingOrderStore:
 
     async def trim(self, below: Slot) -> None:
         """See `OrderStore`."""
-        began = self._history.moment()
+        began = self._history.timestamp()
         ended: int | None = None
         try:
             await self._inner.trim(below)
-            ended = self._history.moment()
+            ended = self._history.timestamp()
         finally:
             for slot in range(below if self.can_trim else 0):
                 self._history.add(f"slot {slot}", f"trim {below}", _trimmed, began, ended)
 
     async def read_cell(self, name: str) -> bytes | None:
         """See `OrderStore`."""
-        began = self._history.moment()
+        began = self._history.timestamp()
         value = await self._inner.read_cell(name)
-        ended = self._history.moment()
+        ended = self._history.timestamp()
         self._history.add(f"cell {name}", f"read: {value!r:.40}", _holds(value), began, ended)
         return value
 
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         """See `OrderStore`."""
-        began = self._history.moment()
+        began = self._history.timestamp()
         register, text = f"cell {name}", f"swap {old!r:.40} to {new!r:.40}"
         try:
             is_set = await self._inner.swap_cell(name, old, new)
         except Indeterminate:
-            self._history.add(register, f"{text}: no answer", _swapped(old, new), began, None)
+            self._history.add(register, f"{text}: no response", _swapped(old, new), began, None)
             raise
         transition = _swapped(old, new) if is_set else _other_than(old)
-        self._history.add(register, f"{text}: {is_set}", transition, began, self._history.moment())
+        self._history.add(
+            register, f"{text}: {is_set}", transition, began, self._history.timestamp()
+        )
         return is_set
 
 
@@ -138,27 +140,27 @@ class RecordingBlobStore:
 
     async def put(self, name: str, data: bytes) -> None:
         """See `BlobStore`."""
-        began = self._history.moment()
+        began = self._history.timestamp()
         ended: int | None = None
         try:
             await self._inner.put(name, data)
-            ended = self._history.moment()
+            ended = self._history.timestamp()
         finally:
             self._history.add(f"blob {name}", f"put {data!r:.40}", _fills(data), began, ended)
 
     async def get(self, name: str) -> bytes | None:
         """See `BlobStore`."""
-        began = self._history.moment()
+        began = self._history.timestamp()
         data = await self._inner.get(name)
-        ended = self._history.moment()
+        ended = self._history.timestamp()
         self._history.add(f"blob {name}", f"get: {data!r:.40}", _holds(data), began, ended)
         return data
 
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
         """See `BlobStore`."""
-        began = self._history.moment()
+        began = self._history.timestamp()
         data = await self._inner.get_range(name, position, size_bytes)
-        ended = self._history.moment()
+        ended = self._history.timestamp()
         text = f"get_range {position}, {size_bytes}: {data!r:.40}"
         span = slice(position, position + size_bytes)
         self._history.add(f"blob {name}", text, _holds_part(data, span), began, ended)
@@ -166,11 +168,11 @@ class RecordingBlobStore:
 
     async def delete(self, name: str) -> None:
         """See `BlobStore`."""
-        began = self._history.moment()
+        began = self._history.timestamp()
         ended: int | None = None
         try:
             await self._inner.delete(name)
-            ended = self._history.moment()
+            ended = self._history.timestamp()
         finally:
             if self.can_delete:
                 self._history.add(f"blob {name}", "delete", _emptied, began, ended)
@@ -203,10 +205,10 @@ def _fills(data: bytes) -> Transition:
     return lambda value: [data] if value is None or value == data else []
 
 
-def _holds_part(expected: bytes | None, place: slice) -> Transition:
+def _holds_part(expected: bytes | None, span: slice) -> Transition:
     if expected is None:
         return _holds(None)
-    return only_if(lambda value: isinstance(value, bytes) and value[place] == expected)
+    return only_if(lambda value: isinstance(value, bytes) and value[span] == expected)
 
 
 def _emptied(_value: Value) -> list[Value]:

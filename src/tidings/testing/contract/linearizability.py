@@ -59,19 +59,19 @@ def is_linearizable(calls: Sequence[Call]) -> bool:
     Raises:
         RuntimeError: The search was abandoned because too many calls overlap.
     """
-    answered = sum(1 << place for place, call in enumerate(calls) if call.ended is not None)
+    completed = sum(1 << index for index, call in enumerate(calls) if call.ended is not None)
     states: list[tuple[int, Value]] = [(0, None)]
     seen: set[tuple[int, Value]] = set()
     while states:
-        done, value = place = states.pop()
-        if done & answered == answered:
+        done, value = state = states.pop()
+        if done & completed == completed:
             return True
-        if place in seen:
+        if state in seen:
             continue
-        seen.add(place)
+        seen.add(state)
         if len(seen) > STEPS_MAX:
-            raise RuntimeError(f"{len(calls)} calls overlap too much to be checked")
-        states.extend(_next_places(calls, done, value))
+            raise RuntimeError(f"cannot check {len(calls)} calls: too many of them overlap")
+        states.extend(_successors(calls, done, value))
     return False
 
 
@@ -89,15 +89,15 @@ def first_breach(calls: Sequence[Call]) -> list[Call]:
         begun = [_as_of(moment, call) for call in calls if call.began < moment]
         if not is_linearizable(begun):
             return sorted(begun, key=lambda call: call.began)
-    raise AssertionError("the last answer ends the last prefix, which is the whole history")
+    raise AssertionError("unreachable: the last prefix is the whole history")
 
 
 def _as_of(moment: int, call: Call) -> Call:
-    is_answered = call.ended is not None and call.ended <= moment
-    return call if is_answered else replace(call, ended=None)
+    is_completed = call.ended is not None and call.ended <= moment
+    return call if is_completed else replace(call, ended=None)
 
 
-def _next_places(calls: Sequence[Call], done: int, value: Value) -> list[tuple[int, Value]]:
+def _successors(calls: Sequence[Call], done: int, value: Value) -> list[tuple[int, Value]]:
     """Return the successors of a state. A state is (bit set of applied calls, value)."""
     successors = []
     for index, call in _next_calls(calls, done):

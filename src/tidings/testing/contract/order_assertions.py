@@ -1,4 +1,4 @@
-"""The sentences of the order store contract, and the assertions that the examples use."""
+"""The clauses of the order store contract, and assertions for them."""
 
 from enum import StrEnum
 
@@ -10,12 +10,12 @@ OrderTrial = Trial[OrderStore]
 
 
 class OrderPromise(StrEnum):
-    """Sentences of `tidings.ports.OrderStore`."""
+    """Quotations from `tidings.ports.OrderStore`."""
 
     FILL = "Fill `slot` with `entry` if it is empty: one compare-and-swap."
     APPENDED = "The slot now holds the entry permanently."
     OCCUPIED = "The slot was already filled; nothing was changed."
-    TOLD_ENTRY = "`entry` is the slot's content, if the store learns it at no extra cost."
+    REPORTED_ENTRY = "`entry` is the slot's content, if the store learns it at no extra cost."
     REPEAT = "This is not a failure: repeat the same append to the same slot until it is settled."
     LATE = "a filled or trimmed slot never changes."
     LARGEST = "The largest entry that fits a slot."
@@ -52,16 +52,16 @@ async def require_appended(store: OrderStore, slot: Slot, entry: bytes) -> None:
 
 def require_occupied(outcome: AppendOutcome, held: bytes) -> None:
     """Assert that an append of a different entry returned `Occupied`."""
-    what = f"append of another entry to a slot that holds {held!r}"
+    call = f"append of another entry to a slot that holds {held!r}"
     require(
         condition=isinstance(outcome, Occupied),
         promise=OrderPromise.OCCUPIED,
-        found=f"{what} returned {outcome!r}",
+        observed=f"{call} returned {outcome!r}",
     )
     require(
         condition=outcome in (Occupied(), Occupied(held)),
-        promise=OrderPromise.TOLD_ENTRY,
-        found=f"{what} returned {outcome!r}",
+        promise=OrderPromise.REPORTED_ENTRY,
+        observed=f"{call} returned {outcome!r}",
     )
 
 
@@ -70,7 +70,7 @@ def require_own(outcome: AppendOutcome, entry: bytes) -> None:
     require(
         condition=outcome in (Appended(), Occupied(), Occupied(entry)),
         promise=OrderPromise.REPEAT,
-        found=f"repeating the successful append of {entry!r} returned {outcome!r}",
+        observed=f"repeating the successful append of {entry!r} returned {outcome!r}",
     )
 
 

@@ -1,4 +1,4 @@
-"""What single calls on an order store must do."""
+"""Contract checks for sequential calls on an order store."""
 
 from tidings.errors import Corrupt, InvalidRequest
 from tidings.ports import (
@@ -37,12 +37,12 @@ async def new_store_is_empty(trial: OrderTrial) -> None:
 
 
 async def exclusive_store_has_one_client(trial: OrderTrial) -> None:
-    """An exclusive client never looks for entries of others, so there must be no others."""
+    """An exclusive store has only one client, since that never checks for foreign entries."""
     first, *others = trial.clients
     require(
         condition=not first.is_exclusive or all(store is first for store in others),
         promise=OrderPromise.EXCLUSIVE,
-        found="an exclusive store gave separate clients",
+        observed="an exclusive store has several clients",
     )
 
 
@@ -58,7 +58,7 @@ async def append_fills_an_empty_slot(trial: OrderTrial) -> None:
 
 
 async def append_to_a_filled_slot_changes_nothing(trial: OrderTrial) -> None:
-    """Neither its own writer nor another can change a slot."""
+    """No client can overwrite a slot, not even the one that filled it."""
     first = trial.clients[0]
     await fill(first, b"a", b"b")
     for store in trial.clients:
@@ -69,7 +69,7 @@ async def append_to_a_filled_slot_changes_nothing(trial: OrderTrial) -> None:
 
 
 async def read_stops_at_the_count(trial: OrderTrial) -> None:
-    """A read has at most as many entries as were asked for."""
+    """A read returns at most the requested number of entries."""
     writer, reader, *_ = trial.clients
     await fill(writer, b"a", b"b", b"c", b"d")
     for start, count_max, expected in [
@@ -82,7 +82,7 @@ async def read_stops_at_the_count(trial: OrderTrial) -> None:
 
 
 async def read_stops_at_the_first_empty_slot(trial: OrderTrial) -> None:
-    """Beyond the end there is nothing."""
+    """A read returns no entries past the end of the journal."""
     writer, reader, *_ = trial.clients
     await fill(writer, b"a", b"b", b"c")
     for start, expected in [(0, [b"a", b"b", b"c"]), (2, [b"c"]), (3, []), (4, []), (FAR, [])]:
@@ -100,7 +100,7 @@ async def read_of_many_slots_is_in_order(trial: OrderTrial) -> None:
 
 
 async def entries_come_back_byte_for_byte(trial: OrderTrial) -> None:
-    """Every byte, no byte at all, and what looks like text are kept as they are."""
+    """Binary, empty and text-like entries are returned unchanged."""
     writer, reader, *_ = trial.clients
     entries = [bytes(range(256)), b"", b"\0", b"\xff\xfe", b" \r\n", "ü".encode(), b"null", b"{}"]
     await fill(writer, *entries)
@@ -108,7 +108,7 @@ async def entries_come_back_byte_for_byte(trial: OrderTrial) -> None:
 
 
 async def largest_entry_fits(trial: OrderTrial) -> None:
-    """An entry of `entry_bytes_max` bytes is kept whole."""
+    """An entry of `entry_bytes_max` bytes is stored intact."""
     writer, reader, *_ = trial.clients
     entry = trial.random("entry").randbytes(writer.entry_bytes_max)
     outcome = await writer.append(Slot(0), entry)
@@ -117,7 +117,7 @@ async def largest_entry_fits(trial: OrderTrial) -> None:
 
 
 async def too_large_entry_is_refused_or_kept_whole(trial: OrderTrial) -> None:
-    """One byte more is an `InvalidRequest` without effect, or fits all the same."""
+    """An oversized entry either raises `InvalidRequest` and has no effect, or is stored intact."""
     writer, reader, *_ = trial.clients
     entry = trial.random("entry").randbytes(writer.entry_bytes_max + 1)
     try:
@@ -130,7 +130,7 @@ async def too_large_entry_is_refused_or_kept_whole(trial: OrderTrial) -> None:
 
 
 async def append_after_another_entry_is_refused(trial: OrderTrial) -> None:
-    """A store that can look at the slot before takes nothing after what was not read there."""
+    """`append_after`, if supported, fails unless the previous slot has the expected entry."""
     writer, reader, *_ = trial.clients
     if not hasattr(writer, "append_after"):
         return
@@ -141,10 +141,10 @@ async def append_after_another_entry_is_refused(trial: OrderTrial) -> None:
         except Corrupt:
             await require_read(reader, Slot(0), 9, [b"entry a"], OrderPromise.BEFORE)
         else:
-            found = f"an append after {before!r}, which is not there, gave {outcome!r}"
-            require(condition=False, promise=OrderPromise.BEFORE, found=found)
+            observed = f"an append after the nonexistent entry {before!r} returned {outcome!r}"
+            require(condition=False, promise=OrderPromise.BEFORE, observed=observed)
     outcome = await append_after(writer, Slot(1), b"entry b", b"entry")
-    require_equal(outcome, Appended(), OrderPromise.FILL, of="append after what is there")
+    require_equal(outcome, Appended(), OrderPromise.FILL, of="append after the expected entry")
     await require_read(reader, Slot(0), 9, [b"entry a", b"entry b"])
     if writer.can_trim:
         await writer.trim(Slot(2))
@@ -153,7 +153,7 @@ async def append_after_another_entry_is_refused(trial: OrderTrial) -> None:
 
 
 async def loaded_slots_follow_or_begin_anew(trial: OrderTrial) -> None:
-    """A store that can take over a journal takes it from any slot on, and no slot twice."""
+    """`load`, if supported, can start at any slot, and never overwrites a filled one."""
     writer, reader, *_ = trial.clients
     if not isinstance(writer, LoadableOrderStore):
         return
@@ -167,12 +167,12 @@ async def loaded_slots_follow_or_begin_anew(trial: OrderTrial) -> None:
     await require_appended(reader, Slot(236), b"appended")
     await writer.load(Slot(235), [b"other", b"other"])
     await require_read(reader, Slot(235), 9, [b"next", b"appended"], OrderPromise.LOAD_FILLED)
-    found = await reader.read(Slot(4), 9)
-    require_equal(found, Trimmed(), OrderPromise.LOAD_GAP, of="read(4, 9) after load(5, …)")
+    actual = await reader.read(Slot(4), 9)
+    require_equal(actual, Trimmed(), OrderPromise.LOAD_GAP, of="read(4, 9) after load(5, …)")
     await writer.load(Slot(300), [b"far"])
     for slot in (5, 236, 299):
-        found = await reader.read(Slot(slot), 9)
-        require_equal(found, Trimmed(), OrderPromise.LOAD_GAP, of=f"read({slot}, 9) after a gap")
+        actual = await reader.read(Slot(slot), 9)
+        require_equal(actual, Trimmed(), OrderPromise.LOAD_GAP, of=f"read({slot}, 9) after a gap")
     await require_appended(reader, Slot(301), b"appended")
     await require_read(reader, Slot(300), 9, [b"far", b"appended"], OrderPromise.LOAD)
     # A resumed copy repeats some slots and adds others, in more than one request to the store.
@@ -181,11 +181,11 @@ async def loaded_slots_follow_or_begin_anew(trial: OrderTrial) -> None:
     await require_read(reader, Slot(300), 999, expected, OrderPromise.LOAD)
 
 
-# Appends without an answer -----------------------------------------------------------------------
+# Appends without a response ----------------------------------------------------------------------
 
 
 async def append_that_is_repeated_fills_one_slot(trial: OrderTrial) -> None:
-    """The reply was lost: the same append again finds its entry, and adds none."""
+    """Retrying an append after a lost response does not add a second entry."""
     first, second, *_ = trial.clients
     await fill(first, b"a")
     await first.append(Slot(1), b"mine")
@@ -195,12 +195,12 @@ async def append_that_is_repeated_fills_one_slot(trial: OrderTrial) -> None:
 
 
 async def append_that_arrives_late_changes_nothing(trial: OrderTrial) -> None:
-    """The request was delayed, its caller repeated it, and the others went on."""
-    sleeper, second, third = trial.clients
-    await require_appended(sleeper, Slot(0), b"repeated")
+    """A delayed append has no effect once it was retried, or another client took the slot."""
+    delayed, second, third = trial.clients
+    await require_appended(delayed, Slot(0), b"repeated")
     await require_appended(second, Slot(1), b"theirs")
-    require_own(await sleeper.append(Slot(0), b"repeated"), b"repeated")
-    require_occupied(await sleeper.append(Slot(1), b"lost the slot"), b"theirs")
+    require_own(await delayed.append(Slot(0), b"repeated"), b"repeated")
+    require_occupied(await delayed.append(Slot(1), b"lost the slot"), b"theirs")
     await require_appended(third, Slot(2), b"next")
     expected = [b"repeated", b"theirs", b"next"]
     for store in trial.clients:
@@ -211,7 +211,7 @@ async def append_that_arrives_late_changes_nothing(trial: OrderTrial) -> None:
 
 
 async def trim_lets_go_or_does_nothing(trial: OrderTrial) -> None:
-    """Where a store can trim, slots below are gone for all; where it cannot, nothing happens."""
+    """A trim removes the slots below its boundary for all clients, or is unsupported."""
     first, second, *_ = trial.clients
     entries = [b"a", b"b", b"c", b"d"]
     await fill(first, *entries)
@@ -224,26 +224,26 @@ async def trim_lets_go_or_does_nothing(trial: OrderTrial) -> None:
 
 
 async def trimmed_slot_is_never_filled_again(trial: OrderTrial) -> None:
-    """A writer that slept through the trim finds no empty slot."""
-    first, sleeper, *_ = trial.clients
+    """A writer that is unaware of a trim cannot fill a trimmed slot."""
+    first, delayed, *_ = trial.clients
     await fill(first, b"a", b"b", b"c")
     await first.trim(Slot(3))
     for slot, entry in enumerate([b"a", b"b", b"c"]):
         for late in (entry, b"late"):
-            outcome = await sleeper.append(Slot(slot), late)
+            outcome = await delayed.append(Slot(slot), late)
             if first.can_trim:
                 require_equal(outcome, Trimmed(), OrderPromise.TRIMMED, of="a late append")
             elif late == entry:
                 require_own(outcome, entry)
             else:
                 require_occupied(outcome, entry)
-    await require_appended(sleeper, Slot(3), b"d")
+    await require_appended(delayed, Slot(3), b"d")
     await require_read(first, Slot(3), 9, [b"d"])
     await require_trimmed_or_read(first, 0, 3, [b"a", b"b", b"c", b"d"])
 
 
 async def trim_boundary_never_moves_back(trial: OrderTrial) -> None:
-    """A trim that comes late, with a lower boundary, brings nothing back."""
+    """A delayed trim with a lower boundary restores no slots."""
     first, second, *_ = trial.clients
     entries = [b"a", b"b", b"c", b"d"]
     await fill(first, *entries)
@@ -259,7 +259,7 @@ async def trim_boundary_never_moves_back(trial: OrderTrial) -> None:
 
 
 async def cell_is_set_only_from_what_it_holds(trial: OrderTrial) -> None:
-    """Also where it holds the new value already, and where it holds no bytes."""
+    """A swap succeeds only if the cell holds `old`, even if it is empty or already holds `new`."""
     for old, new, is_set, value in [
         (b"1", b"2", False, None),
         (None, b"1", True, b"1"),
@@ -274,14 +274,14 @@ async def cell_is_set_only_from_what_it_holds(trial: OrderTrial) -> None:
         (b"", b"4", True, b"4"),
     ]:
         for store in trial.clients[:1] if is_set else trial.clients:
-            found = await store.swap_cell("x", old, new)
-            require_equal(found, is_set, OrderPromise.SWAP, of=f"swap_cell('x', {old!r}, {new!r})")
+            actual = await store.swap_cell("x", old, new)
+            require_equal(actual, is_set, OrderPromise.SWAP, of=f"swap_cell('x', {old!r}, {new!r})")
         for store in trial.clients:
             await require_cell(store, "x", value)
 
 
 async def cells_of_different_names_are_different(trial: OrderTrial) -> None:
-    """Names are compared exactly, and no slot is a cell."""
+    """Cell names are compared exactly, and never collide with slots."""
     first, second, *_ = trial.clients
     names = [
         "0",
@@ -302,7 +302,7 @@ async def cells_of_different_names_are_different(trial: OrderTrial) -> None:
         require(
             condition=is_set,
             promise=OrderPromise.NAMES,
-            found=f"cell {name!r:.20} was set before anybody set it",
+            observed=f"cell {name!r:.20} had a value before its first swap",
         )
     for name in names:
         await require_cell(second, name, name.encode() + bytes(range(256)), OrderPromise.NAMES)

@@ -16,7 +16,7 @@ from tidings.testing.contract.unreliable_stores import (
     TRIES_MAX,
     Link,
     UnreliableOrderStore,
-    until_answered,
+    retry_read,
 )
 from tidings.types import Slot
 
@@ -25,7 +25,7 @@ RACE_SWAPS = 12
 """The number of swaps that each client attempts."""
 
 READ_SLOTS_MAX = 6
-NAP_S_MAX = 0.03
+WRITER_PAUSE_MAX_S = 0.03
 """The longest that a writer pauses while the others continue."""
 
 
@@ -50,27 +50,27 @@ async def swaps_that_race_are_linearizable(trial: OrderTrial) -> None:
             tasks.create_task(_swap(client, rng, f"{number}"))
     for store in trial.clients:
         client = RecordingOrderStore(store, history)
-        await until_answered(partial(client.read_cell, "x"))
+        await retry_read(partial(client.read_cell, "x"))
     history.judge(OrderPromise.SWAP)
 
 
-Part = Callable[[RecordingOrderStore, Random, str], Coroutine[Any, Any, None]]
+Worker = Callable[[RecordingOrderStore, Random, str], Coroutine[Any, Any, None]]
 """One task of a race, which runs until all slots are filled."""
 
 
-async def _race_for_slots(trial: OrderTrial, promise: str, *parts: Part) -> None:
+async def _race_for_slots(trial: OrderTrial, promise: str, *workers: Worker) -> None:
     history = History()
     async with asyncio.TaskGroup() as tasks:
         for number, store in enumerate(trial.clients):
-            for part in parts:
-                name = f"{part.__name__.strip('_')} {number}"
+            for worker in workers:
+                name = f"{worker.__name__.strip('_')} {number}"
                 rng = trial.random(name)
                 client = _recorded(store, history, Link(rng, tasks))
-                tasks.create_task(part(client, rng, name))
+                tasks.create_task(worker(client, rng, name))
     for store in trial.clients:
         client = RecordingOrderStore(store, history)
         for slot in range(RACE_SLOTS + 1):
-            await until_answered(partial(client.read, Slot(slot), 1))
+            await retry_read(partial(client.read, Slot(slot), 1))
     history.judge(promise)
 
 
@@ -83,14 +83,14 @@ async def _write(store: RecordingOrderStore, rng: Random, name: str) -> None:
         entry = f"{name}, slot {slot}".encode()
         for _ in range(TRIES_MAX):
             if rng.random() < 0.1:
-                await asyncio.sleep(rng.uniform(0, NAP_S_MAX))
+                await asyncio.sleep(rng.uniform(0, WRITER_PAUSE_MAX_S))
             if not isinstance(await store.append(Slot(slot), entry), Unsettled):
                 break
         else:
             require(
                 condition=False,
                 promise=OrderPromise.REPEAT,
-                found=f"{TRIES_MAX} consecutive appends timed out",
+                observed=f"{TRIES_MAX} consecutive appends timed out",
             )
 
 

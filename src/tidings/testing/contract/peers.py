@@ -19,12 +19,12 @@ ARRIVAL_S_MAX = 2.0
 
 TICK_S = 0.01
 
-AFTERWARDS_S = 0.1
+EXTRA_WAIT_S = 0.1
 """The extra wait for messages that should not arrive at all."""
 
 
 class PeersPromise(StrEnum):
-    """Sentences of `tidings.ports.Peers`."""
+    """Quotations from `tidings.ports.Peers`."""
 
     THIS = "The id of this node."
     ALL = "The ids of all nodes that may exist, including this one."
@@ -49,7 +49,7 @@ class PeersNode:
 PeersTrial = Trial[PeersNode]
 
 
-class Mail:
+class Traffic:
     """Records the messages sent in a trial, and compares them with the ones that arrive."""
 
     def __init__(self, trial: PeersTrial) -> None:
@@ -67,7 +67,7 @@ class Mail:
             if not self.missing():
                 break
             await asyncio.sleep(TICK_S)
-        await asyncio.sleep(AFTERWARDS_S)
+        await asyncio.sleep(EXTRA_WAIT_S)
 
     def missing(self) -> list[tuple[str, str, bytes]]:
         """Return the messages that have not arrived."""
@@ -76,7 +76,7 @@ class Mail:
             for target, node in self._nodes.items()
             for source, message in node.received
         )
-        return [letter for letter in self._sent if letter not in arrived]
+        return [sent for sent in self._sent if sent not in arrived]
 
     def require_only_what_was_sent(self) -> None:
         """Assert that each received message was sent, with the same sender and target."""
@@ -87,104 +87,109 @@ class Mail:
                 require(
                     condition=message in messages,
                     promise=PeersPromise.UNALTERED,
-                    found=f"{what}, which nobody sent",
+                    observed=f"{what}, which was never sent",
                 )
                 require(
                     condition=(source, target, message) in self._sent,
                     promise=PeersPromise.TARGET,
-                    found=f"{what}, which had a different sender or target",
+                    observed=f"{what}, which had a different sender or target",
                 )
 
 
 async def nodes_know_each_other(trial: PeersTrial) -> None:
     """Node ids are unique, and all nodes have the same list."""
-    names = [node.peers.node_id for node in trial.clients]
-    require_equal(len(dict.fromkeys(names)), len(names), PeersPromise.THIS, of="counting names")
+    all_ids = [node.peers.node_id for node in trial.clients]
+    require_equal(
+        len(dict.fromkeys(all_ids)),
+        len(all_ids),
+        PeersPromise.THIS,
+        of="counting distinct node ids",
+    )
     for node in trial.clients:
         node_ids = sorted(node.peers.node_ids)
         require_equal(
-            node_ids, sorted(names), PeersPromise.ALL, of=f"node_ids of {node.peers.node_id}"
+            node_ids, sorted(all_ids), PeersPromise.ALL, of=f"node_ids of {node.peers.node_id}"
         )
 
 
 async def messages_arrive_as_they_were_sent(trial: PeersTrial) -> None:
     """A message that arrives is unaltered, and has the right sender and target."""
-    mail = Mail(trial)
-    _send_to_each_other(trial, mail)
-    await mail.wait()
-    mail.require_only_what_was_sent()
+    traffic = Traffic(trial)
+    _send_to_each_other(trial, traffic)
+    await traffic.wait()
+    traffic.require_only_what_was_sent()
 
 
 async def largest_message_is_whole_or_lost(trial: PeersTrial) -> None:
     """No message is truncated, not even one that exceeds the limit."""
-    mail = Mail(trial)
+    traffic = Traffic(trial)
     source, target, *_ = (node.peers.node_id for node in trial.clients)
     rng = trial.random("message")
     for size in (MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX + 1):
-        mail.send(source, target, rng.randbytes(size))
-    await mail.wait()
-    mail.require_only_what_was_sent()
+        traffic.send(source, target, rng.randbytes(size))
+    await traffic.wait()
+    traffic.require_only_what_was_sent()
 
 
 async def message_to_nobody_is_lost(trial: PeersTrial) -> None:
     """Sending to an unknown id is not an error, and does not affect other messages."""
-    mail = Mail(trial)
+    traffic = Traffic(trial)
     for name in ("nobody", "", "n 99", "ü"):
         _send_safely(trial.clients[0], name, PeersPromise.NOBODY)
-    _send_to_each_other(trial, mail)
-    await mail.wait()
-    mail.require_only_what_was_sent()
+    _send_to_each_other(trial, traffic)
+    await traffic.wait()
+    traffic.require_only_what_was_sent()
 
 
 async def message_to_a_node_that_is_away_is_lost(trial: PeersTrial) -> None:
     """The other nodes keep communicating. Messages in flight may still arrive."""
     first, second, away = trial.clients
-    mail = Mail(Trial([first, second], trial.seed))
+    traffic = Traffic(Trial([first, second], trial.seed))
     away.stop()
     for _ in range(MESSAGES):
         _send_safely(first, away.peers.node_id, PeersPromise.AWAY)
-        mail.send(first.peers.node_id, second.peers.node_id, b"still here")
-    await mail.wait()
-    mail.require_only_what_was_sent()
-    require_equal(away.received, [], PeersPromise.AWAY, of="the node that is away")
+        traffic.send(first.peers.node_id, second.peers.node_id, b"still here")
+    await traffic.wait()
+    traffic.require_only_what_was_sent()
+    require_equal(away.received, [], PeersPromise.AWAY, of="the inbox of the stopped node")
 
 
 async def everything_arrives(trial: PeersTrial) -> None:
     """A lossless link delivers the empty message, the largest one, and all of a burst."""
-    mail = Mail(trial)
-    _send_to_each_other(trial, mail)
+    traffic = Traffic(trial)
+    _send_to_each_other(trial, traffic)
     largest = trial.random("largest").randbytes(MESSAGE_BYTES_MAX)
     first, second, *_ = (node.peers.node_id for node in trial.clients)
-    mail.send(first, second, largest)
-    mail.send(second, first, b"")
-    await mail.wait()
+    traffic.send(first, second, largest)
+    traffic.send(second, first, b"")
+    await traffic.wait()
     missing = [
         f"{message!r:.40} ({len(message)} bytes) from {source} to {target}"
-        for source, target, message in mail.missing()
+        for source, target, message in traffic.missing()
     ]
     require_equal(missing, [], PeersPromise.NO_LOSS, of=f"waiting {ARRIVAL_S_MAX:g} s for messages")
 
 
-def _send_to_each_other(trial: PeersTrial, mail: Mail) -> None:
+def _send_to_each_other(trial: PeersTrial, traffic: Traffic) -> None:
     rng = trial.random("messages")
-    names = [node.peers.node_id for node in trial.clients]
+    all_ids = [node.peers.node_id for node in trial.clients]
     for number in range(MESSAGES):
-        for source in names:
-            for target in names:
+        for source in all_ids:
+            for target in all_ids:
                 if source != target:
-                    mail.send(source, target, _message(rng, f"{source} {target} {number} "))
+                    traffic.send(source, target, _message(rng, f"{source} {target} {number} "))
 
 
-def _message(rng: Random, beginning: str) -> bytes:
+def _message(rng: Random, prefix: str) -> bytes:
     """Return a unique message with random content."""
-    return beginning.encode() + rng.randbytes(rng.randrange(SIZE_MAX))
+    return prefix.encode() + rng.randbytes(rng.randrange(SIZE_MAX))
 
 
 def _send_safely(node: PeersNode, target: str, promise: str) -> None:
     try:
         node.peers.send(target, b"anybody there?")
     except Exception as error:  # noqa: BLE001 -- any exception violates the contract
-        require(condition=False, promise=promise, found=f"send({target!r}) raised {error!r}")
+        require(condition=False, promise=promise, observed=f"send({target!r}) raised {error!r}")
 
 
 def peers_checks(*, is_lossless: bool) -> dict[str, Check[PeersNode]]:

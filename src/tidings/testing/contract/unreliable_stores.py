@@ -34,7 +34,7 @@ TRIES_MAX = 100
 """A store is considered down after this many consecutive calls without a response."""
 
 
-async def until_answered(call: Callable[[], Awaitable[T]]) -> T:
+async def retry_read(call: Callable[[], Awaitable[T]]) -> T:
     """Retry a read until the store responds.
 
     Raises:
@@ -56,9 +56,9 @@ class Link:
     async def read(self, call: Callable[[], Awaitable[T]]) -> T:
         """Make a read-only call, which is only delayed."""
         await self._pause(PAUSE_S_MAX)
-        answer = await call()
+        result = await call()
         await self._pause(PAUSE_S_MAX)
-        return answer
+        return result
 
     async def change(self, call: Callable[[], Awaitable[T]]) -> T:
         """Make a call that changes the store.
@@ -66,22 +66,22 @@ class Link:
         Raises:
             _Lost: There is no response, but the call has taken effect or still will.
         """
-        fate = self._rng.random()
-        if fate < LATE_CHANCE:
+        roll = self._rng.random()
+        if roll < LATE_CHANCE:
             self._tasks.create_task(self._arrive_late(call))
             raise _Lost
-        answer = await self.read(call)
-        if fate < LATE_CHANCE + LOST_REPLY_CHANCE:
+        result = await self.read(call)
+        if roll < LATE_CHANCE + LOST_REPLY_CHANCE:
             raise _Lost
-        return answer
+        return result
 
     async def _arrive_late(self, call: Callable[[], Awaitable[object]]) -> None:
         await self._pause(LATE_S_MAX)
         with contextlib.suppress(TidingsError):
             await call()
 
-    async def _pause(self, s_max: float) -> None:
-        await asyncio.sleep(self._rng.uniform(0, s_max))
+    async def _pause(self, delay_max_s: float) -> None:
+        await asyncio.sleep(self._rng.uniform(0, delay_max_s))
 
 
 class UnreliableOrderStore:
@@ -100,7 +100,7 @@ class UnreliableOrderStore:
         try:
             return await self._link.change(lambda: self._inner.append(slot, entry))
         except _Lost:
-            return Unsettled("no answer")
+            return Unsettled("no response")
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         """See `OrderStore`."""
@@ -111,7 +111,7 @@ class UnreliableOrderStore:
         try:
             await self._link.change(lambda: self._inner.trim(below))
         except _Lost:
-            raise Unavailable("no answer") from None
+            raise Unavailable("no response") from None
 
     async def read_cell(self, name: str) -> bytes | None:
         """See `OrderStore`."""
@@ -122,7 +122,7 @@ class UnreliableOrderStore:
         try:
             return await self._link.change(lambda: self._inner.swap_cell(name, old, new))
         except _Lost:
-            raise Indeterminate("no answer") from None
+            raise Indeterminate("no response") from None
 
 
 class UnreliableBlobStore:
@@ -138,7 +138,7 @@ class UnreliableBlobStore:
         try:
             await self._link.change(lambda: self._inner.put(name, data))
         except _Lost:
-            raise Unavailable("no answer") from None
+            raise Unavailable("no response") from None
 
     async def get(self, name: str) -> bytes | None:
         """See `BlobStore`."""
@@ -153,4 +153,4 @@ class UnreliableBlobStore:
         try:
             await self._link.change(lambda: self._inner.delete(name))
         except _Lost:
-            raise Unavailable("no answer") from None
+            raise Unavailable("no response") from None
