@@ -1,17 +1,20 @@
 """Causes the same trouble with Apache Kafka: `python tests/testing/trouble/compare_with_kafka.py`.
 
-`make clients` does it too. An application copies records with each kind of trouble in `causes`, and
-must leave the same ones as with Tidings, also the same ones twice. Two kinds only change what a
-consumer gets, and must change it in the same way. `scenarios` has five more.
+`make clients` runs it too. An application copies records with each kind of trouble in `causes`, and
+must write the same records, with the same duplicates, as with Tidings. Two kinds only change what a
+consumer receives. `scenarios` and `wire_scenarios` have the other kinds. An optional argument is a
+regular expression that selects kinds.
 """
 
 import asyncio
+import re
 import subprocess
 import sys
 import tempfile
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
+from functools import partial
 from itertools import chain
 from pathlib import Path
 
@@ -19,23 +22,23 @@ HERE = Path(__file__).parent
 sys.path[:0] = [str(HERE), str(HERE.parents[1] / "kafka"), str(HERE.parents[1] / "servers")]
 
 import aiokafka  # noqa: E402 -- the path is set above
-import brokers  # noqa: E402 -- as above
-import fetched  # noqa: E402 -- as above
-from aiokafka.admin import AIOKafkaAdminClient, NewTopic  # noqa: E402 -- as above
-from causes import CAUSES, CONFIG_PAUSE_S, Proxy, Stage  # noqa: E402 -- as above
-from copying import ORDERS, copy, run  # noqa: E402 -- as above
-from forcing import forced, kind_named  # noqa: E402 -- as above
-from ports import free_port  # noqa: E402 -- as above
-from scenarios import SCENARIOS, KafkaCluster, read_invoices  # noqa: E402 -- as above
+import brokers  # noqa: E402
+import fetched  # noqa: E402
+from aiokafka.admin import AIOKafkaAdminClient, NewTopic  # noqa: E402
+from causes import CAUSES, CONFIG_PAUSE_S, Proxy, Stage  # noqa: E402
+from copying import ORDERS, copy, run  # noqa: E402
+from forcing import forced, kind_named  # noqa: E402
+from ports import free_port  # noqa: E402
+from scenarios import SCENARIOS, KafkaCluster, Scenario, read_invoices  # noqa: E402
+from wire_scenarios import COMPACTED, WIRE_SCENARIOS  # noqa: E402
 
-from tidings.embedded import NewRecord  # noqa: E402 -- as above
-from tidings.testing import broker  # noqa: E402 -- as above
-from tidings.testing.real_broker import RunningBroker  # noqa: E402 -- as above
-from tidings.testing.trouble.moments import At  # noqa: E402 -- as above
-from tidings.testing.trouble.plan import Plan  # noqa: E402 -- as above
+from tidings.embedded import NewRecord  # noqa: E402
+from tidings.testing import broker  # noqa: E402
+from tidings.testing.real_broker import RunningBroker  # noqa: E402
+from tidings.testing.trouble.moments import At  # noqa: E402
+from tidings.testing.trouble.plan import Plan  # noqa: E402
 
 PRICES = [(b"apples", b"1"), (b"apples", b"2"), (b"apples", b"3"), (b"pears", b"4")]
-COMPACTED = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
 
 SMALLEST = {"fetch_max_bytes": 1, "max_partition_fetch_bytes": 1}
 """A consumer with these limits gets one batch at a time, as all do with `small batches`."""
@@ -67,14 +70,13 @@ async def _polls(address: str, **limits: int) -> list[list[int]]:
 # Tidings ----------------------------------------------------------------------------------------
 
 
-def with_tidings(kafka: RunningBroker) -> Iterator[tuple[str, Counts]]:
-    """Yield how often each invoice is there after each kind of trouble."""
-    for name, make_cause in CAUSES.items():
-        cause = make_cause()
-        at = At.COMMIT if cause.module == "offset_commit" else None
-        with forced(kind_named(name, at=at), position=cause.position or cause.hit):
-            assert len(run(kafka, Plan(1), **_settings(name))) == 1, name
-        yield name, Counter(record.value for record in kafka.records("invoices", committed=False))
+def _copy_with_tidings(name: str, kafka: RunningBroker) -> Counts:
+    """Return how often each invoice is written with one kind of trouble."""
+    cause = CAUSES[name]()
+    at = At.COMMIT if cause.module == "offset_commit" else None
+    with forced(kind_named(name, at=at), position=cause.position or cause.hit):
+        assert len(run(kafka, Plan(1), **_settings(name))) == 1, name
+    return Counter(record.value for record in kafka.records("invoices", committed=False))
 
 
 def _reading_from_tidings(
@@ -102,9 +104,8 @@ async def prepare(cluster: KafkaCluster) -> None:
             await producer.send_and_wait("orders", order)
 
 
-async def with_kafka(name: str, cluster: KafkaCluster) -> Counts:
+async def _copy_with_kafka(name: str, cluster: KafkaCluster) -> Counts:
     """Return how often each invoice is written with one kind of trouble."""
-    await prepare(cluster)
     cluster.stage.begin(CAUSES[name]())
     await copy(cluster.address, **_settings(name))
     assert cluster.stage.hits == 1, f"{name} did not happen"
@@ -188,7 +189,10 @@ async def kafka_cluster() -> AsyncIterator[KafkaCluster]:
         brokers.kafka(
             advertise=addresses[0],
             kept=Path(folder),
-            settings=["log.cleaner.backoff.ms=100"],
+            settings=[
+                "log.cleaner.backoff.ms=100",
+                "transaction.abort.timed.out.transaction.cleanup.interval.ms=500",
+            ],
             is_measured=False,
         ) as first,
         _second_node(Path(folder), addresses[1]) as second,
@@ -204,53 +208,59 @@ async def kafka_cluster() -> AsyncIterator[KafkaCluster]:
             yield KafkaCluster(proxies, stage)
 
 
-async def compare(
-    counts: dict[str, Counts], polls: dict[str, list[list[int]]], results: dict[str, object]
-) -> int:
+async def _small_batches_with_kafka(cluster: KafkaCluster) -> object:
+    await _fill(cluster.address, {})
+    return await _polls(cluster.address, **SMALLEST)
+
+
+def _compaction_with_tidings(kafka: RunningBroker) -> object:
+    polls = _reading_from_tidings(kafka, "just compacted", {"cleanup.policy": "compact"})
+    return list(chain.from_iterable(polls))
+
+
+async def _compaction_with_kafka(cluster: KafkaCluster) -> object:
+    await _fill(cluster.address, COMPACTED)
+    return await _once_compacted(cluster.address)
+
+
+ALL_SCENARIOS = {
+    **{
+        name: Scenario(partial(_copy_with_tidings, name), partial(_copy_with_kafka, name))
+        for name in CAUSES
+    },
+    "small batches": Scenario(
+        lambda kafka: _reading_from_tidings(kafka, "small batches", {}), _small_batches_with_kafka
+    ),
+    "just compacted": Scenario(_compaction_with_tidings, _compaction_with_kafka),
+    **SCENARIOS,
+    **WIRE_SCENARIOS,
+}
+
+
+async def compare(tidings_results: dict[str, object]) -> int:
     """Compare the results from Tidings with those from Kafka; return the exit status."""
-    outcomes = []
+    status = 0
     async with kafka_cluster() as cluster:
-        for name, ours in counts.items():
-            theirs = await with_kafka(name, cluster)
-            twice = sorted(value.decode() for value, count in theirs.items() if count > 1)
-            outcomes.append(
-                _say(name, f"written twice: {', '.join(twice) or 'none'}", theirs, ours)
-            )
-        for name, result in results.items():
+        for name, ours in tidings_results.items():
             await prepare(cluster)
-            theirs = await SCENARIOS[name].with_kafka(cluster)
-            outcomes.append(_say(name, str(theirs), theirs, result))
-        cluster.stage.begin(None)
-        await _fill(cluster.address, {})
-        batches = await _polls(cluster.address, **SMALLEST)
-        outcomes.append(_say("small batches", f"polls: {batches}", batches, polls["small batches"]))
-        await _fill(cluster.address, COMPACTED)
-        left = await _once_compacted(cluster.address)
-        here = list(chain.from_iterable(polls["just compacted"]))
-        outcomes.append(_say("just compacted", f"offsets left: {left}", left, here))
-    return 0 if all(outcomes) else 1
+            theirs = await ALL_SCENARIOS[name].with_kafka(cluster)
+            outcome = "same" if theirs == ours else f"DIFFERENT\n  Tidings: {ours}"
+            sys.stdout.write(f"{name}: {outcome}\n  Kafka: {theirs}\n")
+            sys.stdout.flush()
+            status |= theirs != ours
+    return status
 
 
-def _say(name: str, said: str, theirs: object, ours: object) -> bool:
-    seen = "as here" if theirs == ours else f"here: {ours}"
-    sys.stdout.write(f"{name:26} {said:34} {seen}\n")
-    sys.stdout.flush()
-    return theirs == ours
-
-
-def main() -> int:
-    """Compare all; the exit status is 1 if something differs."""
+def main(pattern: str = "") -> int:
+    """Compare the kinds whose names match; the exit status is 1 if a result differs."""
     with broker() as kafka:
-        ours = dict(with_tidings(kafka))
-        read = {
-            "small batches": _reading_from_tidings(kafka, "small batches", {}),
-            "just compacted": _reading_from_tidings(
-                kafka, "just compacted", {"cleanup.policy": "compact"}
-            ),
+        results = {
+            name: scenario.with_tidings(kafka)
+            for name, scenario in ALL_SCENARIOS.items()
+            if re.search(pattern, name)
         }
-        results = {name: scenario.with_tidings(kafka) for name, scenario in SCENARIOS.items()}
-    return asyncio.run(compare(ours, read, results))
+    return asyncio.run(compare(results))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(*sys.argv[1:]))

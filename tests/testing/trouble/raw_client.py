@@ -54,13 +54,13 @@ def leader_of(address: str, topic: str, partition: int = 0) -> tuple[str, int]:
 
 
 def produce(
-    address: str, topic: str, *batches: bytes, acks: int = -1, version: int = 8, client_id="app"
+    address: str, topic: str, *batches: bytes, acks=-1, version=8, client_id="app", timeout_ms=5000
 ) -> dict[int, int]:
     """Write one batch each to partition 0, 1 and so on; return the error code by partition."""
     partitions = [{"index": index, "records": batch} for index, batch in enumerate(batches)]
     topics = [{"name": topic, "partition_data": partitions}]
     response = call(
-        address, "produce", version, client_id, acks=acks, timeout=5000, topic_data=topics
+        address, "produce", version, client_id, acks=acks, timeout=timeout_ms, topic_data=topics
     )
     (result,) = response.responses
     return {entry.index: entry.error_code for entry in result.partition_responses}

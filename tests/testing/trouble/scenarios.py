@@ -24,6 +24,7 @@ from raw_client import call
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.trouble.commands import CommandRunner, Task
 from tidings.testing.trouble.input_writer import Input
+from tidings.testing.trouble.moments import At
 from tidings.testing.trouble.plan import Plan
 from tidings.testing.trouble.promises import promise
 
@@ -53,6 +54,9 @@ SEND_PAUSE_S = 0.5
 
 FILLER_COMMITS = 500
 """Enough data in `__consumer_offsets` that a new coordinator takes a while to load it."""
+
+
+in_thread = asyncio.to_thread  # noqa: TID251 -- the proxies must keep running meanwhile
 
 
 class KafkaCluster(NamedTuple):
@@ -104,13 +108,13 @@ async def _send_without_acks(address: str) -> None:
             await asyncio.sleep(SEND_PAUSE_S)
 
 
-def _loss_here(kafka: RunningBroker) -> object:
+def _loss_with_tidings(kafka: RunningBroker) -> object:
     with forced(kind_named("unnoticed loss"), position=2):
         asyncio.run(_send_without_acks(_start(kafka)))
     return _invoices(kafka)
 
 
-async def _loss_there(cluster: KafkaCluster) -> object:
+async def _loss_with_kafka(cluster: KafkaCluster) -> object:
     cluster.stage.begin(Cause("produce", 2, cuts=True))
     await _send_without_acks(cluster.address)
     return await read_invoices(cluster.address)
@@ -135,19 +139,77 @@ def _last_two_results(address: str) -> list[str]:
     return [code.name for code in codes[-2:]]
 
 
-def _refusal_here(kafka: RunningBroker) -> object:
+def _refusal_with_tidings(kafka: RunningBroker) -> object:
     with forced(kind_named("refused commit", "COORDINATOR_LOAD_IN_PROGRESS")):
         return _last_two_results(_start(kafka))
 
 
-async def _refusal_there(cluster: KafkaCluster) -> object:
+async def while_loading(cluster: KafkaCluster, retry: Callable[[str], object]) -> object:
+    """Move the coordinator, and meanwhile call `retry` with the address of the new one."""
     node = await cluster.proxies[0].ask("find_coordinator", 2, {"key": "loading"})
     old, new = sorted(cluster.proxies, key=lambda proxy: proxy.other_id == node.node_id)
     for number in range(FILLER_COMMITS):
-        await asyncio.to_thread(_commit, old.server, f"filler-{number}", "x" * 4000)  # noqa: TID251
+        await in_thread(_commit, old.server, f"filler-{number}", "x" * 4000)
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(MovesLeader("offset_commit", "__consumer_offsets").before(b"", old))
-        return await asyncio.to_thread(_last_two_results, new.server)  # noqa: TID251
+        return await in_thread(retry, new.server)
+
+
+# Second member: the application's rebalance callbacks are those that a real second consumer causes.
+
+
+def _rebalance_callbacks(address: str, settings: dict[str, object], *, is_real: bool) -> object:
+    """Return the callbacks, each with its number of partitions, until both are back."""
+    settings = {"bootstrap.servers": address, "auto.offset.reset": "earliest", **settings}
+    consumer, second = Consumer(settings), Consumer(settings)
+    callbacks: list[str] = []
+
+    def note(name: str) -> Callable[..., None]:
+        return lambda _, names: callbacks.extend([f"{name} {len(names)}"] if names else [])
+
+    def poll_until(partition_count: int, *consumers: Consumer) -> None:
+        deadline_s = time.perf_counter() + TIMEOUT_S
+        while len(consumers[-1].assignment()) != partition_count:
+            assert time.perf_counter() < deadline_s, callbacks
+            for member in consumers:
+                member.poll(0.02)
+
+    listeners = {f"on_{name}": note(name) for name in ("assign", "revoke", "lost")}
+    consumer.subscribe(["pairs"], **listeners)
+    consumer.commit(consumer.poll(TIMEOUT_S), asynchronous=False)
+    if is_real:
+        second.subscribe(["pairs"])
+        poll_until(1, consumer, second)
+    poll_until(1, consumer)
+    second.close()
+    poll_until(2, consumer)
+    result = list(callbacks)
+    consumer.close()
+    return result
+
+
+def _second_member(name: str, settings: dict[str, object]) -> Scenario:
+    settings = {"group.id": name, **settings}
+
+    def with_tidings(kafka: RunningBroker) -> object:
+        with forced(kind_named("second member", at=At.COMMIT)):
+            address = _start(kafka)
+            kafka.create_topic("pairs", partitions=2)
+            kafka.append("pairs", ORDERS, partition=0)
+            return _rebalance_callbacks(address, settings, is_real=False)
+
+    async def with_kafka(cluster: KafkaCluster) -> object:
+        topic = {"name": "pairs", "num_partitions": 2, "replication_factor": 1}
+        await cluster.proxies[0].ask("create_topics", 4, {"topics": [topic], "timeout": 30_000})
+        async with aiokafka.AIOKafkaProducer(bootstrap_servers=cluster.address) as producer:
+            await producer.send_and_wait("pairs", b"1", partition=0)
+        return await in_thread(_rebalance_callbacks, cluster.address, settings, is_real=True)
+
+    return Scenario(with_tidings, with_kafka)
+
+
+def _classic(assignor: str) -> dict[str, object]:
+    return {"partition.assignment.strategy": assignor, "heartbeat.interval.ms": 50}
 
 
 # Rebalance amid records: the member loses its partition, and receives the first record again.
@@ -166,24 +228,24 @@ def _consume_until_redelivery(address: str, evict: Callable[[str], object]) -> o
     return {"lost": lost, "deliveries of record 0": offsets.count(0)}
 
 
-def _eviction_here(kafka: RunningBroker) -> object:
+def _eviction_with_tidings(kafka: RunningBroker) -> object:
     with forced(kind_named("rebalance amid records")):
         return _consume_until_redelivery(_start(kafka), lambda _: None)
 
 
-async def _eviction_there(cluster: KafkaCluster) -> object:
+async def _eviction_with_kafka(cluster: KafkaCluster) -> object:
     def evict(member_id: str) -> None:
         leave = {"group_id": "amid", "member_id": member_id, "member_epoch": -1}
         for proxy in cluster.proxies:  # One of them is the coordinator.
             call(proxy.server, "consumer_group_heartbeat", 1, **leave)
 
-    return await asyncio.to_thread(_consume_until_redelivery, cluster.address, evict)  # noqa: TID251
+    return await in_thread(_consume_until_redelivery, cluster.address, evict)
 
 
 # Restarts: a killed application repeats its last record, and a stopped one repeats nothing.
 
 
-def _restart_here(name: str) -> Callable[[RunningBroker], object]:
+def _restart_with_tidings(name: str) -> Callable[[RunningBroker], object]:
     def run(kafka: RunningBroker) -> object:
         with forced(kind_named(name)), tempfile.TemporaryDirectory() as folder:
             task = Task(
@@ -204,7 +266,7 @@ async def start_process(command: Sequence[str], address: str, **variables: str):
     return await asyncio.create_subprocess_exec(*command, env=environment)
 
 
-def _restart_there(*, is_killed: bool) -> Callable[[KafkaCluster], Awaitable[object]]:
+def _restart_with_kafka(*, is_killed: bool) -> Callable[[KafkaCluster], Awaitable[object]]:
     async def run(cluster: KafkaCluster) -> object:
         command, group_id = [sys.executable, "-c", SERVICE], f"killed-{is_killed}"
 
@@ -230,13 +292,18 @@ def _restart_there(*, is_killed: bool) -> Callable[[KafkaCluster], Awaitable[obj
 
 
 SCENARIOS = {
-    "unnoticed loss": Scenario(_loss_here, _loss_there),
-    "refused commit": Scenario(_refusal_here, _refusal_there),
-    "rebalance amid records": Scenario(_eviction_here, _eviction_there),
+    "unnoticed loss": Scenario(_loss_with_tidings, _loss_with_kafka),
+    "refused commit": Scenario(
+        _refusal_with_tidings, lambda cluster: while_loading(cluster, _last_two_results)
+    ),
+    "second member, eager": _second_member("eager", _classic("range")),
+    "second member, cooperative": _second_member("cooperative", _classic("cooperative-sticky")),
+    "second member, broker-side": _second_member("broker-side", {"group.protocol": "consumer"}),
+    "rebalance amid records": Scenario(_eviction_with_tidings, _eviction_with_kafka),
     "killed application": Scenario(
-        _restart_here("killed application"), _restart_there(is_killed=True)
+        _restart_with_tidings("killed application"), _restart_with_kafka(is_killed=True)
     ),
     "stopped application": Scenario(
-        _restart_here("stopped application"), _restart_there(is_killed=False)
+        _restart_with_tidings("stopped application"), _restart_with_kafka(is_killed=False)
     ),
 }
