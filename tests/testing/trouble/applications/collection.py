@@ -71,8 +71,7 @@ PYTHON = (
 
 def _java() -> list[str]:
     path = f"{fetched.java_applications()}:{fetched.kafka_jars()}/*"
-    quick = ["-XX:TieredStopAtLevel=1", "-Xshare:auto"]
-    return [fetched.program("java"), *quick, "-cp", path, "Applications"]
+    return fetched.java("-cp", path, "Applications")
 
 
 def _go() -> list[str]:

@@ -2,10 +2,12 @@
 
 import pytest
 from collection import PYTHON
-from trying import REJOIN_TIMEOUT_S, run
+from trying import run
 
 import tidings.testing
+from tidings.testing.trouble import idle_detection
 from tidings.testing.trouble.plan import Plan
+from tidings.testing.trouble.promises.verdict import Breach
 
 NEED_TROUBLE = {
     "asks_for_no_acknowledgements",
@@ -30,13 +32,14 @@ def _name(application):
 
 
 @pytest.mark.parametrize("application", PLAIN, ids=_name)
-def test_mistake_that_needs_no_trouble_is_found_without_any(kafka, application):
-    verdict = run(kafka, application, Plan(0), patience_s=1)
-    assert verdict.outputs, "the application never began"
-    assert not verdict.is_kept
+def test_mistake_that_needs_no_trouble_is_found_without_any(kafka, application, monkeypatch):
+    monkeypatch.setattr(idle_detection, "COMMIT_TIMEOUT_S", 1.0)
+    verdict = run(kafka, application, Plan(0))
+    # An application that never started would have unprocessed records too.
+    assert verdict.counts.keys() - {Breach.UNPROCESSED}, str(verdict)
 
 
 @pytest.mark.parametrize("application", RIGHT, ids=_name)
 def test_right_application_keeps_its_promise_with_trouble(kafka, application):
-    verdict = run(kafka, application, Plan(11), REJOIN_TIMEOUT_S)
+    verdict = run(kafka, application, Plan(11))
     assert verdict.is_kept, str(verdict)

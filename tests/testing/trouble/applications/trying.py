@@ -24,25 +24,18 @@ logger = logging.getLogger(__name__)
 ORDERS = 24
 CUSTOMERS = 5
 FIRST_STEPS = 5
-"""How much the application does before more orders come: it joins, receives and writes."""
+"""More orders arrive after this many steps of the application: joining, fetching, writing."""
 
-PATIENCE_S = 10.0
-"""How long an application may do nothing before its run is over."""
+START_TIMEOUT_S = 300.0
 
-REJOIN_TIMEOUT_S = 60.0
-"""The same for a correct one, which after a crash waits for its old session to expire."""
-
-START_PATIENCE_S = 60.0
-"""How long it may take to start: a busy machine needs that for a virtual machine."""
-
-END_PATIENCE_S = 20.0
+STOP_TIMEOUT_S = 20.0
 
 
 class Running(Protocol):
-    """An application that runs."""
+    """A running application."""
 
     def stop(self) -> None:
-        """End it as a deployment does."""
+        """Stop it gracefully."""
 
 
 class Application(NamedTuple):
@@ -52,11 +45,11 @@ class Application(NamedTuple):
     client: str
     name: str
     start: Callable[[str], Running]
-    """Starts it; the argument says where the broker is."""
+    """Starts it, given the bootstrap servers."""
     once: bool = False
     """Whether it promises exactly one invoice, and not at least one."""
     mistake: str = ""
-    """What is wrong with it."""
+    """A description of its bug; empty if it is correct."""
 
 
 class InThread:
@@ -79,7 +72,7 @@ class InThread:
     def stop(self) -> None:
         """See `Running`."""
         self._is_over.set()
-        self._thread.join(END_PATIENCE_S)
+        self._thread.join(STOP_TIMEOUT_S)
 
 
 class InProcess:
@@ -103,7 +96,7 @@ class InProcess:
         """See `Running`."""
         self._is_over.set()
         self._process.send_signal(signal.SIGTERM)
-        self._thread.join(END_PATIENCE_S)
+        self._thread.join(STOP_TIMEOUT_S)
         self._process.kill()
 
 
@@ -151,7 +144,7 @@ class Shop:
             self._producer.init_transactions()
 
     def order(self, first: int, end: int) -> None:
-        """Write orders with these ids. Before that, a customer changes their mind."""
+        """Write orders with these ids. With transactions, an aborted order precedes them."""
         if not self._in_transactions:
             self._write(first, end)
             self._producer.flush()
@@ -171,12 +164,7 @@ class Shop:
             self._producer.produce("orders", order, b"customer %d" % customer, customer % 2)
 
 
-def run(
-    kafka: RunningBroker,
-    application: Application,
-    plan: Plan,
-    patience_s: float = PATIENCE_S,
-) -> Verdict:
+def run(kafka: RunningBroker, application: Application, plan: Plan) -> Verdict:
     """Run an application once, with the trouble of a plan."""
     kafka.begin_trouble(plan, scope=Scope(exempt_clients=("shop",)))
     kafka.reset()
@@ -189,9 +177,9 @@ def run(
     steps = recorder.steps
     running = application.start(kafka.bootstrap_servers)
     try:
-        recorder.wait(steps + FIRST_STEPS, START_PATIENCE_S)
+        recorder.wait(steps + FIRST_STEPS, START_TIMEOUT_S)
         shop.order(ORDERS // 2, ORDERS)
-        wait_until_done([promised], recorder, patience_s, is_rebalancing=kafka.is_rebalancing)
+        wait_until_done([promised], recorder, is_rebalancing=kafka.is_rebalancing)
     finally:
         running.stop()
     return judge(promised, kafka.history())

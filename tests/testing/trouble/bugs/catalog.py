@@ -16,6 +16,8 @@ class Trial(NamedTuple):
     """Without transactions, exactly one output can be promised only under some kinds of trouble."""
     exclude: tuple[str, ...] = ()
     """Kinds that trigger other bugs, which both releases have."""
+    buggy_exclude: tuple[str, ...] = ()
+    """Kinds that trigger another bug, which only the buggy release has."""
     partitions: int = 1
     known_bugs: bool = False
     no_restart: bool = False
@@ -51,7 +53,7 @@ faust = partial(Release, "pypi", "faust-streaming", app="with_faust.py")
 OLD_AIOKAFKA = ("kafka-python==2.0.2", "packaging")
 OLD_FAUST = ("kafka-python==2.0.2", "setuptools<70")
 
-INPUT_LAYOUTS = ("transactional input", "aborted input", "compacted input")
+INPUT_LAYOUTS = ("transactional input", "aborted input", "compacted input", "empty batches")
 
 PIPELINED = Trial(ordered=False)
 """Without idempotence, a producer with several requests in flight does not promise order."""
@@ -82,8 +84,8 @@ BUGS = (
         "https://github.com/IBM/sarama/issues/2053",
         "The consumer is stuck at an empty batch",
         sarama("1.30.0"),
-        sarama("1.46.0"),
-        PIPELINED._replace(known_bugs=True),
+        sarama("1.33.0"),
+        PIPELINED,
     ),
     Bug(
         "Sarama 3150",
@@ -130,7 +132,7 @@ BUGS = (
         "The consumer is stuck at a batch that ends with compacted records",
         kafkajs("1.11.0"),
         kafkajs("1.12.0"),
-        Trial(exclude=("transactional input", "aborted input")),
+        Trial(exclude=("aborted input",), buggy_exclude=("transactional input",)),
     ),
     Bug(
         "KafkaJS 619",
@@ -138,7 +140,7 @@ BUGS = (
         "The consumer is stuck at a fetch that has only a transaction marker",
         kafkajs("1.11.0"),
         kafkajs("1.12.0"),
-        Trial(exclude=("compacted input", "aborted input")),
+        Trial(exclude=("aborted input",), buggy_exclude=("compacted input",)),
     ),
     Bug(
         "KafkaJS 1256",
@@ -168,7 +170,7 @@ BUGS = (
         "A cooperative member keeps committing instead of rejoining",
         java("3.2.0"),
         java("3.2.3"),
-        GRACEFUL_REBALANCES._replace(arguments=("CooperativeStickyAssignor",)),
+        Trial(("CooperativeStickyAssignor",), partitions=2),
     ),
     Bug(
         "KAFKA-14196",

@@ -1,11 +1,16 @@
 """Installs a release of a Kafka library from its registry, and builds an application on it."""
 
-import shutil
+import os
+import subprocess
 import sys
+import time
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 import fetched
+
+from tidings.testing import broker
 
 APPS = Path(__file__).parent / "apps"
 
@@ -33,6 +38,10 @@ class Release(NamedTuple):
     python: str = ""
     """The Python version, if the release does not run on the current one."""
 
+    @property
+    def name(self) -> str:
+        return self.package.rpartition("/")[2]
+
     def command(self) -> list[str]:
         """Return the command line of the application.
 
@@ -40,17 +49,22 @@ class Release(NamedTuple):
             Missing: A tool is not installed, or the registry lacks the release.
         """
         app = APPS / self.app
-        name = f"bug-{self.package.rpartition('/')[2]}-{self.version}{'+'.join(self.requirements)}"
+        name = f"bug-{self.name}-{self.version}{'+'.join(self.requirements)}"
         if self.registry == "pypi":
             folder = fetched._kept(name, [], self._install_python)
-            return ["env", f"PYTHONPATH={folder}", self._python, "-S", str(app)]
+            # Without cached bytecode, every start would compile the library again.
+            variables = [f"PYTHONPATH={folder}", "PYTHONDONTWRITEBYTECODE="]
+            return ["env", *variables, self._python, "-S", str(app)]
         if self.registry == "npm":
             modules = fetched._kept(name, [], self._install_npm) / "node_modules"
             return ["env", f"NODE_PATH={modules}", fetched.program("node"), str(app)]
         if self.registry == "go":
             return [str(fetched._kept(name, [app / "main.go"], self._build_go) / "app")]
-        folder = fetched._kept(name, [app], self._build_java)
-        return fetched.java("-cp", f"{folder}:{folder}/*", app.stem)
+        libraries = fetched._kept(name, [], self._install_java)
+        folder = fetched._kept(f"{name}-app", [app], partial(self._build_java, libraries))
+        jars = ":".join(map(str, [folder / "app.jar", *sorted(libraries.glob("*.jar"))]))
+        classes = fetched._kept(f"{name}-classes", [jars], partial(self._archive_classes, jars))
+        return fetched.java(f"-XX:SharedArchiveFile={classes}/app.jsa", "-cp", jars, app.stem)
 
     @property
     def _python(self) -> str:
@@ -77,9 +91,30 @@ class Release(NamedTuple):
         fetched._run([go, "get", f"{self.package}@v{self.version}"], folder)
         fetched._run([go, "build", "-trimpath", "-mod=mod", "-o", "app", "."], folder)
 
-    def _build_java(self, folder: Path) -> None:
+    def _install_java(self, folder: Path) -> None:
         for artifact in (f"org.apache.kafka:{self.package}:{self.version}", *JAVA_LIBRARIES):
             options = [f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"]
             fetched._run([fetched.program("mvn"), *_MAVEN_COPY, *options], folder)
-        shutil.copy(APPS / self.app, folder)
-        fetched._run([fetched.program("javac"), "-cp", f"{folder}/*", self.app], folder)
+
+    def _build_java(self, libraries: Path, folder: Path) -> None:
+        options = ["-cp", f"{libraries}/*", "-d", "."]
+        fetched._run([fetched.program("javac"), *options, str(APPS / self.app)], folder)
+        classes = [path.name for path in folder.glob("*.class")]
+        fetched._run([fetched.program("jar"), "cf", "app.jar", *classes], folder)
+
+    def _archive_classes(self, jars: str, folder: Path) -> None:
+        """Save the classes that the application loads, which makes each start cheaper."""
+        listing = f"-XX:DumpLoadedClassList={folder}/classes"
+        command = fetched.java(listing, "-cp", jars, Path(self.app).stem, "RangeAssignor")
+        with broker() as kafka:
+            kafka.create_topic("orders")
+            kafka.append("orders", [b"{}"])
+            variables = {**os.environ, "KAFKA_BOOTSTRAP_SERVERS": kafka.bootstrap_servers}
+            with subprocess.Popen(command, env=variables, stderr=subprocess.DEVNULL) as process:
+                try:
+                    while process.poll() is None and not kafka.committed("billing", "orders"):
+                        time.sleep(0.2)
+                finally:
+                    process.terminate()
+        options = [f"-XX:SharedClassListFile={folder}/classes", "-XX:SharedArchiveFile=app.jsa"]
+        fetched._run(fetched.java("-Xshare:dump", *options, "-cp", jars), folder)
