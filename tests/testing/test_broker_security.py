@@ -69,7 +69,7 @@ def test_users_are_there_again_after_a_reset() -> None:
         secure.reset()
         found: list[str] = []
         while not found:
-            found = secure._thread.ask(names)
+            found = secure._thread.with_broker(names)
         assert found == ["alice"]
 
 

@@ -66,7 +66,7 @@ def test_commit_whose_answer_is_lost_happens_once(kafka: RunningBroker) -> None:
     assert lost.hits == 1
     assert values(kafka) == [b"1"]
     # The record, and one marker.
-    assert kafka._thread.call(lambda log: log.offsets("news")) == {0: range(2)}
+    assert kafka._thread.with_log(lambda log: log.offsets("news")) == {0: range(2)}
 
 
 def test_transaction_that_a_test_lets_fail_can_be_aborted(kafka: RunningBroker) -> None:

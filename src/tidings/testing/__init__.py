@@ -1,18 +1,17 @@
-"""Tools to test programs that use Tidings. None needs a test framework.
+"""Tools for testing programs that use Tidings. They work without a test framework.
 
 **A broker in a test.** `real_broker` has `broker`, which `pytest_plugin` offers as fixtures. The
 broker runs in `broker_thread`. `quarantine` keeps out clients of earlier tests, and
-`schema_registry` serves its schemas. `faults` and `full_disk` are faults that a test can
-cause. `security` has users and the settings of their clients; `authority` issues
-certificates and tokens.
+`schema_registry` serves its schemas. `faults` and `full_disk` let a test inject faults. `security`
+manages users and their client settings, and `authority` issues certificates and tokens.
 
 **Tests of applications.** `trouble` injects the faults of real clusters, from a seed.
 `judging` waits for an application and judges its promises.
 
 **Tests of stores**: the suites in `contract`.
 
-**Virtual time**: an event loop in `loop`, and its `clock`. `sweep` fails each call of a simulated
-run in turn.
+**Virtual time**: an event loop in `loop`, and its `clock`. `sweep` repeats a simulated run, and
+makes a different store call fail each time.
 """
 
 TYPE_CHECKING = False  # like typing.TYPE_CHECKING, without importing typing
@@ -53,9 +52,9 @@ def broker(
             that also names the users. `RunningBroker.client` returns client settings.
 
     Raises:
-        Unavailable: Another process has the folder open, or it cannot be used.
-        InvalidRequest: The address cannot be listened on, a value is out of range, or a library
-            for `security` is missing.
+        Unavailable: The data folder is unusable, or open in another process.
+        InvalidRequest: The address cannot be bound, a value is out of range, or `security` needs
+            a library that is not installed.
     """
     # Importing another part of this package must not load the broker.
     from tidings.testing.real_broker import running_broker  # noqa: PLC0415

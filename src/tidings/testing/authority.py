@@ -1,6 +1,6 @@
-"""A certificate authority and an issuer of tokens, for tests.
+"""A certificate authority and token issuer for tests.
 
-Both need the extra `testing`: joserfc, and cryptography, on which that stands.
+It requires the `testing` extra, which installs joserfc and cryptography.
 """
 
 import ipaddress
@@ -53,9 +53,10 @@ class Authority:
         self.keys.write_text(json.dumps(KeySet([self._signing_key]).as_dict()))
 
     def issue(self, name: str, hosts: Sequence[str] = (), *, expired: bool = False) -> Path:
-        """Issue a certificate to a broker at some hosts, or to a user; return its file, with key.
+        """Issue a certificate; return the PEM file that contains it and its private key.
 
-        The file of the same name is replaced.
+        With `hosts` it is a broker certificate, otherwise a user certificate. It replaces an
+        earlier one for the same name.
         """
         key = ec.generate_private_key(ec.SECP256R1())
         builder = (
@@ -68,17 +69,17 @@ class Authority:
             alternatives = x509.SubjectAlternativeName([_general_name(host) for host in hosts])
             builder = builder.add_extension(alternatives, critical=False)
         certificate = builder.sign(self._key, hashes.SHA256())
-        text = key.private_bytes(
+        pem = key.private_bytes(
             serialization.Encoding.PEM,
             serialization.PrivateFormat.PKCS8,
             serialization.NoEncryption(),
         ) + certificate.public_bytes(serialization.Encoding.PEM)
         # Hex keeps a user name from escaping the folder, or from naming the broker's file.
         file = self._folder / f"{'broker' if hosts else 'user'}-{name.encode().hex()}.pem"
-        # Atomically, because a broker may be reading it.
-        draft = file.with_suffix(".draft")
-        draft.write_bytes(text)
-        return draft.replace(file)
+        # Replace it atomically, because a broker may be reading it.
+        temporary = file.with_suffix(".temporary")
+        temporary.write_bytes(pem)
+        return temporary.replace(file)
 
     def token(self, name: str, *, expired: bool = False) -> str:
         """Issue a token to a user."""
@@ -91,14 +92,14 @@ class Authority:
         self, subject: x509.Name, key: ec.EllipticCurvePrivateKey, *, expired: bool
     ) -> x509.CertificateBuilder:
         now = datetime.fromtimestamp(self._clock.now_ms() / 1000, UTC)
-        begins = now - LIFETIME
+        valid_from = now - LIFETIME
         return (
             x509.CertificateBuilder()
             .subject_name(subject)
             .issuer_name(self._name)
             .public_key(key.public_key())
             .serial_number(x509.random_serial_number())
-            .not_valid_before(begins)
+            .not_valid_before(valid_from)
             .not_valid_after(now - timedelta(hours=1) if expired else now + LIFETIME)
         )
 

@@ -1,6 +1,6 @@
 """Runs a broker in its own thread. It can restart at the same address, with or without its data.
 
-The time from one start to the next is called a life.
+The time from one start to the next is called an incarnation.
 """
 
 import asyncio
@@ -70,22 +70,22 @@ class BrokerThread:
         self.idle_timeout_s: float | None = None
         self.promises: list[Promise] = []
         """The promises made since the last reset."""
-        self._is_ended = False
+        self._is_stopping = False
         self._failure: BaseException | None = None
-        # Done when clients can connect.
-        self._begun: Future[None] = Future()
-        self._forgets = False
-        # Whether the clients of this life are kept away from the next.
-        self._shuts_out = False
+        # Completes when clients can connect.
+        self._started: Future[None] = Future()
+        self._clears_data = False
+        # Whether the current clients are quarantined at the next restart.
+        self._quarantines_clients = False
         self._quarantine = Quarantine(self.faults.request_handler)
-        # The broker that answers them instead.
+        # The broker that serves quarantined clients.
         self._substitute: Broker | None = None
         # The current server, and earlier ones that still have connections.
         self._servers: list[Server] = []
         self._registry: SchemaRegistry | None = None
-        # Set before `_begun` is done.
+        # Set before `_started` is done.
         self._loop: asyncio.AbstractEventLoop
-        self._life_ends: asyncio.Event
+        self._shutdown: asyncio.Event
         self._log: EmbeddedLog
         self._broker: Broker
         self._requests: asyncio.TaskGroup
@@ -95,128 +95,124 @@ class BrokerThread:
         """Start the broker; return when clients can connect.
 
         Raises:
-            Unavailable: Another process has the data folder open, or it cannot be used.
+            Unavailable: The data folder is unusable, or open in another process.
         """
         self._thread.start()
-        self._begun.result(TIMEOUT_S)
+        self._started.result(TIMEOUT_S)
 
-    def begin_again(self, *, forgets: bool, shuts_out: bool) -> None:
-        """End this life at once and begin the next, with or without the stored data.
+    def restart(self, *, clear_data: bool, quarantine_clients: bool) -> None:
+        """Stop the broker abruptly, and start it again.
 
-        The connections of this life are cut, or kept away from the next life.
+        Open connections are closed, unless their clients are quarantined.
         """
-        self._check()
-        self._begun = Future()
-        self._forgets = forgets
-        self._shuts_out = shuts_out
-        self._loop.call_soon_threadsafe(self._life_ends.set)
-        self._begun.result(TIMEOUT_S)
+        self._raise_if_crashed()
+        self._started = Future()
+        self._clears_data = clear_data
+        self._quarantines_clients = quarantine_clients
+        self._loop.call_soon_threadsafe(self._shutdown.set)
+        self._started.result(TIMEOUT_S)
 
     def stop(self) -> None:
-        """Stop the broker; raise Unavailable if it has failed before."""
+        """Stop the broker; raise Unavailable if it had crashed."""
         if self._thread.is_alive():
-            self._is_ended = True
-            self._shuts_out = False
+            self._is_stopping = True
+            self._quarantines_clients = False
             # A broker that fails closes its loop a moment before its thread ends.
             with suppress(RuntimeError):
-                self._loop.call_soon_threadsafe(self._life_ends.set)
+                self._loop.call_soon_threadsafe(self._shutdown.set)
             self._thread.join(TIMEOUT_S)
-        self._check()
+        self._raise_if_crashed()
 
-    def call(self, ask: Callable[[EmbeddedLog], Coroutine[Any, Any, T]]) -> T:
-        """Call the broker's log in its thread, and wait for the result."""
-        self._check()
-        return asyncio.run_coroutine_threadsafe(ask(self._log), self._loop).result(TIMEOUT_S)
+    def with_log(self, work: Callable[[EmbeddedLog], Coroutine[Any, Any, T]]) -> T:
+        """Run a coroutine function with the log, in the broker's thread; return its result."""
+        self._raise_if_crashed()
+        return asyncio.run_coroutine_threadsafe(work(self._log), self._loop).result(TIMEOUT_S)
 
-    def ask(self, ask: Callable[[Broker], Coroutine[Any, Any, T]]) -> T:
-        """Call the broker in its thread, and wait for the result."""
-        self._check()
-        return asyncio.run_coroutine_threadsafe(ask(self._broker), self._loop).result(TIMEOUT_S)
+    def with_broker(self, work: Callable[[Broker], Coroutine[Any, Any, T]]) -> T:
+        """Run a coroutine function with the broker, in its thread; return its result."""
+        self._raise_if_crashed()
+        return asyncio.run_coroutine_threadsafe(work(self._broker), self._loop).result(TIMEOUT_S)
 
     def record(self) -> Recorder:
-        """Start recording what clients do, unless that has begun; return the recorder."""
+        """Return the recorder. The first call starts the recording."""
         if self.recorder is None:
             recorder = Recorder(self._loop.time)
-
-            def begin() -> None:
-                self.trouble.record(recorder)
-
-            self.do(begin)
+            self.call(lambda: self.trouble.record(recorder))
             self.recorder = recorder
-            recorder.note(*self.call(lambda log: stored_events(log, ())))
+            recorder.note(*self.with_log(lambda log: stored_events(log, ())))
         return self.recorder
 
     def history(self) -> list[Event]:
-        """Return what clients did since the first call of `record`, and the records before that."""
+        """Return the recorded events, preceded by the records that were stored earlier."""
         recorder = self.record()
-        return self.call(lambda log: recorder.complete(log, lambda: self._broker.log.state))
+        return self.with_log(lambda log: recorder.complete(log, lambda: self._broker.log.state))
 
     def has_clients(self) -> bool:
-        """Whether any client is connected to this life of the broker."""
+        """Whether any client is connected to this incarnation."""
         return self._servers[-1].connections.count > 0
 
     def has_had_clients(self) -> bool:
-        """Whether any client has connected to this life of the broker."""
+        """Whether any client has connected to this incarnation."""
         return self._servers[-1].connections.arrivals > 0
 
     def _disconnect_node(self, port: int) -> None:
         self._servers[-1].connections.end_at(port)
 
     def renew_certificate(self) -> None:
-        """Have the broker read its certificate again at once."""
-        self.do(self._servers[-1].renew_certificate)
+        """Make the broker reload its certificate now."""
+        self.call(self._servers[-1].renew_certificate)
 
-    def do(self, act: Callable[[], None]) -> None:
+    def call(self, function: Callable[[], None]) -> None:
         """Call a function in the broker's thread, and wait until it returns."""
 
-        async def doing(_log: EmbeddedLog) -> None:
-            act()
+        async def call(_log: EmbeddedLog) -> None:
+            function()
 
-        self.call(doing)
+        self.with_log(call)
 
     def registry_port(self) -> int:
-        """Return the port of the schema registry, which listens from the first call on.
+        """Return the port of the schema registry. The first call starts it.
 
         Raises:
-            InvalidRequest: It is not installed.
+            InvalidRequest: The `registry` extra is not installed.
         """
 
-        async def begin(_log: EmbeddedLog) -> int:
+        async def start(_log: EmbeddedLog) -> int:
             if self._registry is None:
                 host, advertised = self._settings.host, self._settings.advertised_host
                 names = [] if advertised is None else [advertised]
                 self._registry = SchemaRegistry(host, names, lambda: self._broker, self._requests)
             return self._registry.port
 
-        return self.call(begin)
+        return self.with_log(start)
 
-    def _check(self) -> None:
+    def _raise_if_crashed(self) -> None:
         if self._failure is not None:
-            raise Unavailable("the broker of this test has ended") from self._failure
+            raise Unavailable("the test broker has crashed") from self._failure
 
     # In the thread ------------------------------------------------------------------------------
 
     def _run(self) -> None:
         try:
             with asyncio.Runner(loop_factory=loop_factory()) as runner:
-                runner.run(self._live())
-        except BaseException as error:  # noqa: BLE001 -- raised in the thread of the test
+                runner.run(self._serve())
+        except BaseException as error:  # noqa: BLE001 -- re-raised in the test's thread
             self._failure = error
-            if not self._begun.done():
-                self._begun.set_exception(error)
+            if not self._started.done():
+                self._started.set_exception(error)
 
-    async def _live(self) -> None:
+    async def _serve(self) -> None:
         self._loop = asyncio.get_running_loop()
         failure: Exception | None = None
-        # It stays open between lives, so that no other process gets the port.
+        # The socket stays open across restarts, so that no other process gets the port.
         with listen_or_explain(self._settings.host, self._settings.port, "port=") as listening:
             self.port = listening.getsockname()[1]
             async with asyncio.TaskGroup() as requests, AsyncExitStack() as stack:
                 self._requests = requests
                 try:
-                    while not self._is_ended:
-                        await self._live_once(listening, requests, stack)
-                except Exception as error:  # noqa: BLE001 -- it is raised below, but not in a group
+                    while not self._is_stopping:
+                        await self._serve_incarnation(listening, requests, stack)
+                except Exception as error:  # noqa: BLE001 -- raised below, outside the task group
                     failure = error
                 for server in self._servers:
                     await server.stop()
@@ -227,48 +223,48 @@ class BrokerThread:
         if failure is not None:
             raise failure
 
-    async def _live_once(
+    async def _serve_incarnation(
         self, listening: socket.socket, requests: asyncio.TaskGroup, stack: AsyncExitStack
     ) -> None:
-        """Serve until this life ends. `stack` holds resources that later lives use too."""
-        self._life_ends = asyncio.Event()
+        """Serve until a restart or stop. `stack` holds the resources that outlast a restart."""
+        self._shutdown = asyncio.Event()
         async with (
             self._storage() as storage,
             self._working(on_disk(storage, self.disk), self._settings) as broker,
         ):
             await broker.log.barrier()
             first = Listening(self._settings.every_listener[0], listening.dup())
-            every = self.trouble.attach(broker, first)
+            listeners = self.trouble.attach(broker, first)
             if self.trouble.is_recorded:
                 self.recorder = Recorder(self._loop.time)
                 self.trouble.record(self.recorder)
             server = Server(broker, requests, self._quarantine.request_handler)
             self._servers.append(server)
-            self._quarantine.begin_life(broker)
-            await server.start(every)
+            self._quarantine.attach(broker)
+            await server.start(listeners)
             self._log, self._broker = EmbeddedLog(broker.log, broker.clock, Lifetime()), broker
-            self._begun.set_result(None)
-            await self._life_ends.wait()
+            self._started.set_result(None)
+            await self._shutdown.wait()
             self.trouble.detach()
             server.stop_accepting()
             await asyncio.sleep(0)
             server.stop_listening()
-            if self._shuts_out:
-                await self._shut_out(server, stack)
+            if self._quarantines_clients:
+                await self._quarantine_clients(server, stack)
             else:
                 await server.stop()
             for idle in [old for old in self._servers if not old.connections.count]:
                 await idle.stop()
                 self._servers.remove(idle)
 
-    async def _shut_out(self, server: Server, stack: AsyncExitStack) -> None:
-        """Keep the clients of this life away from the next ones."""
+    async def _quarantine_clients(self, server: Server, stack: AsyncExitStack) -> None:
+        """Hand the connected clients over to the substitute broker."""
         if self._substitute is None:
             stores = new_memory(self._memory.cluster_id)
             self._substitute = await stack.enter_async_context(
-                self._working(stores, self._for_substitute())
+                self._working(stores, self._substitute_settings())
             )
-        self._quarantine.end_life(self._substitute)
+        self._quarantine.detach(self._substitute)
         if server.connections.count:
             logger.warning(
                 "%d client connections from before the reset were isolated from the broker; "
@@ -276,11 +272,11 @@ class BrokerThread:
                 server.connections.count,
             )
 
-    def _for_substitute(self) -> BrokerSettings:
-        """Return the settings of the broker that answers clients of earlier tests.
+    def _substitute_settings(self) -> BrokerSettings:
+        """Return the settings of the broker that serves quarantined clients.
 
-        To them it looks like their own. It creates missing topics, because some clients request
-        those again without a pause, and it retains few records.
+        It has the same identity as the real one. It creates missing topics, because some clients
+        would request them in a busy loop, and it retains few records.
         """
         return replace(
             self._settings,
@@ -296,16 +292,16 @@ class BrokerThread:
 
     @asynccontextmanager
     async def _storage(self) -> AsyncIterator[Storage]:
-        if self._forgets:
-            self._forget()
+        if self._clears_data:
+            self._clear_data()
         if self._data is None:
             yield self._memory
             return
         async with open_folder(self._data, random.Random()) as folder:
             yield folder
 
-    def _forget(self) -> None:
-        self._forgets = False
+    def _clear_data(self) -> None:
+        self._clears_data = False
         self.disk.is_full = False
         self.faults.clear()
         self.trouble.reset()

@@ -74,11 +74,11 @@ class Fault:
 
     @property
     def hits(self) -> int:
-        """The number of requests that it has hit."""
+        """The number of requests that the fault has affected."""
         return self._hits
 
     def wait(self, hits: int = 1, *, timeout_s: float = 10.0) -> None:
-        """Wait until it has hit this many requests.
+        """Wait until the fault has affected this many requests.
 
         Raises:
             TimeoutError: Fewer requests arrived in time.
@@ -117,22 +117,22 @@ class Faults:
     def __init__(self) -> None:
         self.inner = REQUEST_HANDLER
         """Executes the requests that no fault blocks."""
-        # The faults that may still happen, the oldest first.
-        self._waiting: dict[Fault, None] = {}
+        # The active faults, the oldest first.
+        self._active: dict[Fault, None] = {}
         # The connections that get no more responses.
         self._silent: list[Peer] = []
         self._unpaused = asyncio.Event()
         self._unpaused.set()
-        # Requests in `_answer`.
+        # The number of requests in `_answer`.
         self._in_progress = 0
 
     def add(self, fault: Fault) -> None:
         """Add a fault."""
-        self._waiting[fault] = None
+        self._active[fault] = None
 
     def remove(self, fault: Fault) -> None:
         """Remove a fault."""
-        self._waiting.pop(fault, None)
+        self._active.pop(fault, None)
 
     def pause(self) -> None:
         """Hold back all requests."""
@@ -144,7 +144,7 @@ class Faults:
 
     def clear(self) -> None:
         """Remove all faults."""
-        self._waiting.clear()
+        self._active.clear()
         self._silent.clear()
         self.resume()
 
@@ -155,7 +155,7 @@ class Faults:
 
     @property
     def _is_idle(self) -> bool:
-        return not (self._waiting or self._silent or self._in_progress) and self._unpaused.is_set()
+        return not (self._active or self._silent or self._in_progress) and self._unpaused.is_set()
 
     def _allows_rounds(self, broker: Broker, peer: Peer) -> bool:
         return self._is_idle and self.inner.allows_rounds(broker, peer)
@@ -203,7 +203,7 @@ class Faults:
 
     def _take(self, module: str) -> Fault | None:
         """Return the oldest fault of an API, and count one use."""
-        fault = next((fault for fault in self._waiting if fault.module == module), None)
+        fault = next((fault for fault in self._active if fault.module == module), None)
         if fault is not None:
             fault.times_left -= 1
             if fault.times_left == 0:
@@ -212,7 +212,7 @@ class Faults:
 
 
 def module_of(api: str) -> str:
-    """Return the module of an API by Kafka's name, such as Produce or OffsetCommit.
+    """Return the module name for a Kafka API name, such as Produce or OffsetCommit.
 
     Raises:
         InvalidRequest: The API is unknown.
@@ -240,6 +240,6 @@ def code_of_name(name: str) -> ErrorCode:
 
 
 async def _never_respond() -> Buffers:
-    """Wait until the connection is gone."""
+    """Wait until the connection closes, which cancels this task."""
     silence: asyncio.Future[Buffers] = asyncio.get_running_loop().create_future()
     return await silence

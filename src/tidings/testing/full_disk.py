@@ -1,4 +1,4 @@
-"""Stores with a disk that can be full: they then refuse writes and still serve reads."""
+"""Store wrappers that simulate a full disk: writes fail, and reads still work."""
 
 from tidings.errors import Unavailable
 from tidings.ports import AppendOutcome, BlobStore, OrderStore, Trimmed

@@ -8,7 +8,7 @@ from tidings.testing.trouble.idle_detection import Waiter
 from tidings.testing.trouble.promises import Promise, PromiseBroken, judge
 
 TIME_LIMIT_S = 120.0
-"""The longest wait, besides the idle timeout. An application that retries forever is never idle."""
+"""The overall limit, added to the idle timeout, for an application that is never idle."""
 
 _POLL_S = 0.1
 
@@ -41,11 +41,11 @@ def wait_until_done(
 def check_promises(
     promises: Sequence[Promise], events: Sequence[Event], timed_out_after_s: float | None
 ) -> None:
-    """Judge promises by a history.
+    """Check promises against a history.
 
     Raises:
-        PromiseBroken: The application broke one.
-        InvalidRequest: One cannot be judged.
+        PromiseBroken: The application broke a promise.
+        InvalidRequest: A promise cannot be judged.
     """
     verdicts = [judge(promise, events) for promise in promises]
     for verdict in verdicts:

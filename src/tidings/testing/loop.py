@@ -65,20 +65,20 @@ class SimHandle(msgspec.Struct, eq=False):
     It is a struct, because a run creates hundreds of thousands of them.
     """
 
-    do: Callable[..., object]
+    callback: Callable[..., object]
     arguments: tuple[Any, ...]
     variables: contextvars.Context
     is_cancelled: bool = False
 
     def __repr__(self) -> str:
-        return f"<SimHandle {self.do!r}>"
+        return f"<SimHandle {self.callback!r}>"
 
     def cancel(self) -> None:
         """Cancel the callback; a timer stays in the heap until its time comes."""
         self.is_cancelled = True
 
     def cancelled(self) -> bool:
-        """Whether it was cancelled."""
+        """Whether the callback was cancelled."""
         return self.is_cancelled
 
 
@@ -115,25 +115,25 @@ class SimLoop(asyncio.AbstractEventLoop):
             RuntimeError: An error was reported that no task could raise.
         """
         if isinstance(future, asyncio.Future):
-            wanted: asyncio.Future[T] = future
+            target: asyncio.Future[T] = future
         elif isinstance(future, Generator | Coroutine):
-            wanted = self.create_task(future)
+            target = self.create_task(future)
         else:
-            raise TypeError(f"only coroutines and futures can be run, not {future!r}")
+            raise TypeError(f"expected a coroutine or a future, got {future!r}")
         asyncio._set_running_loop(self)  # noqa: SLF001 -- how a loop announces itself
         self._running, self._steps = True, 0
         try:
-            self._run_until_done(wanted)
+            self._run_until_done(target)
         finally:
             self._running = False
             asyncio._set_running_loop(None)  # noqa: SLF001
         if self.unhandled:
-            raise RuntimeError(f"unhandled in the loop: {self.unhandled}")
-        return wanted.result()
+            raise RuntimeError(f"unhandled errors in the event loop: {self.unhandled}")
+        return target.result()
 
-    def _run_until_done(self, wanted: asyncio.Future[T]) -> None:
+    def _run_until_done(self, target: asyncio.Future[T]) -> None:
         ready = self._ready
-        while not wanted.done():
+        while not target.done():
             handle = ready.popleft() if ready else self._next_timer()
             self._steps += 1
             if self._steps > STEPS_MAX:
@@ -141,7 +141,7 @@ class SimLoop(asyncio.AbstractEventLoop):
             if handle.is_cancelled or self._holds_back(handle):
                 continue
             try:
-                handle.variables.run(handle.do, *handle.arguments)
+                handle.variables.run(handle.callback, *handle.arguments)
             except (SystemExit, KeyboardInterrupt):
                 raise
             except BaseException as error:  # noqa: BLE001 -- reported to the exception handler
@@ -160,7 +160,7 @@ class SimLoop(asyncio.AbstractEventLoop):
                 if when > self._now:
                     self._now, self._steps = when, 0
                 return timer
-        waiting = "\n  ".join(_where_it_waits(task) for task in self._unfinished())
+        waiting = "\n  ".join(_describe_wait(task) for task in self._unfinished())
         raise DeadlockError(f"at {self._now} s all tasks are waiting:\n  {waiting}")
 
     def _unfinished(self) -> list[SimTask[Any]]:
@@ -265,7 +265,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         self._closed = True
 
 
-def _where_it_waits(task: SimTask[Any]) -> str:
+def _describe_wait(task: SimTask[Any]) -> str:
     """Describe a task and its await chain, from the outermost call to the innermost."""
     frames: list[str] = []
     awaited: Any = task.get_coro()

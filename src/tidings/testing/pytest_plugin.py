@@ -17,7 +17,7 @@ pytest_plugins = ["tidings.testing.trouble.pytest_plugin"]
 
 @pytest.fixture(scope="session")
 def kafka_broker() -> "Iterator[RunningBroker]":
-    """One real broker for all tests of this process; with pytest-xdist, one for each worker."""
+    """A real broker that all tests share. With pytest-xdist, each worker has its own."""
     from tidings.testing import broker  # noqa: PLC0415 -- see above
 
     with broker() as running:
@@ -26,7 +26,7 @@ def kafka_broker() -> "Iterator[RunningBroker]":
 
 @pytest.fixture
 def fresh_kafka(kafka_broker: "RunningBroker") -> "Iterator[RunningBroker]":
-    """The same broker, empty: without the topics, groups, clients and faults of earlier tests."""
+    """The shared broker, reset so that no topics, groups, clients or faults remain."""
     kafka_broker.reset()
     yield kafka_broker
     kafka_broker.clear_faults()

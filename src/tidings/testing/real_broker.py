@@ -19,7 +19,7 @@ from tidings.testing.faults import Fault, Kind, code_of_name
 from tidings.testing.trouble.active_brokers import ACTIVE_BROKERS
 from tidings.testing.trouble.history import Event, Recorder, stored_events
 from tidings.testing.trouble.injector import Setup, TroubleEvent
-from tidings.testing.trouble.input_writer import Input, write_input
+from tidings.testing.trouble.input_writer import Input, LateInputs
 from tidings.testing.trouble.members import expire_clients
 from tidings.testing.trouble.plan import Plan
 from tidings.testing.trouble.scope import UNLIMITED, Scope
@@ -33,7 +33,7 @@ _NODE_ID_MAX = 2**31 - 1
 
 
 INITIAL_REBALANCE_DELAY_MS = 50
-"""Apache Kafka waits for 3000 ms. Within 10 ms kafka-python often has no metadata yet.
+"""Apache Kafka's default is 3000 ms. 10 ms is often too short for kafka-python to get metadata.
 
 The broker waits longer for a kafka-python client that it recognizes by its client id.
 """
@@ -52,7 +52,7 @@ def running_broker(
     security: "Security | str | None",
 ) -> Iterator["RunningBroker"]:
     """Run a broker until the block ends; see `tidings.testing.broker`."""
-    _check(port, node_id)
+    _check_ranges(port, node_id)
     if advertised_host is not None:
         advertised_host = read_host(advertised_host)
     settings = BrokerSettings(
@@ -95,7 +95,7 @@ async def _set_password(broker: Broker, user: str, password: str) -> None:
     await broker.users.change(user, dict(broker.users.new_credentials(password)))
 
 
-def _check(port: int, node_id: int) -> None:
+def _check_ranges(port: int, node_id: int) -> None:
     """Raise InvalidRequest for a port or node id that is out of range."""
     if not 0 <= port < 2**16:
         raise InvalidRequest(f"port={port} is out of range: 0 to 65535, where 0 picks a free port")
@@ -105,11 +105,11 @@ def _check(port: int, node_id: int) -> None:
 
 def _reachable(host: str) -> str:
     """Return the address at which this process reaches a broker that listens on `host`."""
-    return {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104 -- nobody listens here
+    return {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104 -- nothing is bound here
 
 
 class RunningBroker:
-    """A running broker. Its methods may be called from any thread, and block for a moment.
+    """A running broker. Its methods are thread-safe, and block briefly.
 
     `api` is the name of a Kafka API: Produce, Fetch, OffsetCommit, JoinGroup, ….
     """
@@ -117,7 +117,7 @@ class RunningBroker:
     def __init__(
         self, thread: BrokerThread, host: str, secure: "SecureBroker | None" = None
     ) -> None:
-        """Control a broker that was started, and that clients reach at `host`."""
+        """Wrap a running broker that clients reach at `host`."""
         self._thread = thread
         self._secure = secure
         self._host = host
@@ -132,7 +132,7 @@ class RunningBroker:
         """The URL of the broker's schema registry. It does not change while the broker runs.
 
         Raises:
-            InvalidRequest: It needs the extra `registry`, which is not installed.
+            InvalidRequest: The `registry` extra is not installed.
         """
         return f"http://{self._address(self._thread.registry_port())}"
 
@@ -143,18 +143,18 @@ class RunningBroker:
     # Security -----------------------------------------------------------------------------------
 
     def client(self, user: str | None = None, *, password: str | None = None) -> "ClientSettings":
-        """Return a user's client settings for each library. Pass `password` to use a wrong one.
+        """Return a user's client settings for each library. `password` overrides the real one.
 
         Without a user, the client presents no certificate, which is only possible with `SSL`.
 
         Raises:
-            InvalidRequest: The broker has no security, or a login is needed.
+            InvalidRequest: The broker has no security, or it requires a user.
         """
         return self._security.client(self.bootstrap_servers, user, password)
 
     def set_password(self, user: str, password: str) -> None:
         """Create a user, or change the password. Existing connections stay open."""
-        self._thread.ask(lambda broker: _set_password(broker, user, password))
+        self._thread.with_broker(lambda broker: _set_password(broker, user, password))
         self._security.note_password(user, password)
 
     def allow(
@@ -166,12 +166,12 @@ class RunningBroker:
         group: str | None = None,
         transactional_id: str | None = None,
     ) -> None:
-        """Allow a user an ACL operation, such as `READ` or `WRITE`.
+        """Grant a user an ACL operation, such as `READ` or `WRITE`.
 
         Without a topic, group or transactional id, the resource is the cluster. `*` matches all.
         """
         resource = {"topic": topic, "group": group, "transactional_id": transactional_id}
-        self._change_right(Permission.ALLOW, user, operation, resource)
+        self._set_acl(Permission.ALLOW, user, operation, resource)
 
     def deny(
         self,
@@ -184,9 +184,9 @@ class RunningBroker:
     ) -> None:
         """Deny an operation at once, even to connected clients; see `allow`."""
         resource = {"topic": topic, "group": group, "transactional_id": transactional_id}
-        self._change_right(Permission.DENY, user, operation, resource)
+        self._set_acl(Permission.DENY, user, operation, resource)
 
-    def _change_right(
+    def _set_acl(
         self,
         permission: Permission,
         user: str,
@@ -194,7 +194,7 @@ class RunningBroker:
         resource: Mapping[str, str | None],
     ) -> None:
         security = self._security
-        self._thread.ask(
+        self._thread.with_broker(
             lambda broker: security.change_right(broker, permission, user, operation, resource)
         )
 
@@ -234,18 +234,18 @@ class RunningBroker:
         Raises:
             InvalidRequest: The name, the number of partitions or a config is invalid.
         """
-        self._thread.call(lambda log: log.create_topic(topic, partitions, configs=configs))
+        self._thread.with_log(lambda log: log.create_topic(topic, partitions, configs=configs))
 
     def append(
         self, topic: str, records: Sequence[NewRecord | bytes], *, partition: int | None = None
     ) -> list[Record]:
-        """Append records without a client; return them with their offsets.
+        """Append records directly, without a client; return them with their offsets.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic or partition.
             InvalidRequest: The topic rejects one of the records.
         """
-        appended = self._thread.call(
+        appended = self._thread.with_log(
             lambda log: log.append_many(topic, records, partition=partition)
         )
         if self._thread.recorder is not None:
@@ -253,7 +253,7 @@ class RunningBroker:
         return appended
 
     def records(self, topic: str, *, committed: bool = True) -> list[Record]:
-        """Return all records of a topic without a client, by partition and offset.
+        """Read all records of a topic directly, ordered by partition and offset.
 
         A topic that does not exist has none. `committed=False` includes the records of open and
         aborted transactions.
@@ -266,22 +266,22 @@ class RunningBroker:
                 return []
             return sorted(records, key=lambda record: (record.partition, record.offset))
 
-        return self._thread.call(read)
+        return self._thread.with_log(read)
 
     def sql(self, query: str) -> list[dict[str, Any]]:
-        """Return the rows of a query on topics, such as `select count(*) as orders from orders`.
+        """Run an SQL query on topics, such as `select count(*) as orders from orders`.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
-            InvalidRequest: The query is invalid, or the extra `sql` is not installed.
+            InvalidRequest: The query is invalid, or the `sql` extra is not installed.
         """
 
-        async def ask(log: EmbeddedLog) -> list[dict[str, Any]]:
+        async def run(log: EmbeddedLog) -> list[dict[str, Any]]:
             result = await log.sql(query)
             rows: list[dict[str, Any]] = result.to_pylist(maps_as_pydicts="strict")
             return rows
 
-        return self._thread.call(ask)
+        return self._thread.with_log(run)
 
     def committed(self, group: str, topic: str) -> dict[int, int]:
         """Return a group's committed offsets by partition. Each is the next offset to read.
@@ -295,23 +295,23 @@ class RunningBroker:
             except UnknownTopicOrPartition:
                 return {}
 
-        return self._thread.call(read)
+        return self._thread.with_log(read)
 
     def transactions(self) -> dict[str, str]:
         """Return the state of each transactional id.
 
         The states have Kafka's names: Empty, Ongoing, CompleteCommit or CompleteAbort.
         """
-        return self._thread.call(lambda log: log.transactional_ids())
+        return self._thread.with_log(lambda log: log.transactional_ids())
 
-    # What an application does ------------------------------------------------------------------
+    # Histories and promises -------------------------------------------------------------------
 
     def record(self) -> Recorder:
         """Start recording what clients do, until the next reset; return the recorder."""
         return self._thread.record()
 
     def history(self) -> Sequence[Event]:
-        """Return what clients did since `record` was called, and the records before that."""
+        """Return the recorded events, preceded by the records that were stored earlier."""
         return self._thread.history()
 
     def expect(
@@ -385,7 +385,7 @@ class RunningBroker:
 
         promises = list(self._thread.promises)
         self._thread.promises.clear()
-        topics = self._thread.call(lambda log: log.topics())
+        topics = self._thread.with_log(lambda log: log.topics())
         for promised in promises:
             if promised.source not in topics:
                 names = ", ".join(topics) or "none"
@@ -399,83 +399,90 @@ class RunningBroker:
             raise InvalidRequest("the history is too long to judge: use fewer records in one test")
         check_promises(promises, self.history(), expired_s)
 
-    # Starting again -----------------------------------------------------------------------------
+    # Reset and restart --------------------------------------------------------------------------
 
     def reset(self, *, keep_clients: bool = False) -> None:
-        """Become a new, empty broker at the same address: no topics, groups, producers, faults.
+        """Delete all topics, groups, producers and faults. The address stays the same.
 
         Connected clients are moved to a separate broker, so that a consumer that an earlier test
         left open cannot take the next test's records. With `keep_clients` they are disconnected and
         may reconnect, which suits an application that runs across several tests. In memory, a reset
         takes a few milliseconds.
         """
-        self._thread.begin_again(forgets=True, shuts_out=not keep_clients)
+        self._thread.restart(clear_data=True, quarantine_clients=not keep_clients)
 
     def restart(self) -> None:
-        """Stop at once, and start again with the stored data. Connections are cut."""
-        self._thread.begin_again(forgets=False, shuts_out=False)
+        """Stop abruptly, closing all connections, and start again with the stored data."""
+        self._thread.restart(clear_data=False, quarantine_clients=False)
 
     # Trouble ------------------------------------------------------------------------------------
 
     def begin_trouble(
         self, plan: Plan | None, *, records: bool = False, scope: Scope = UNLIMITED
     ) -> None:
-        """Inject the trouble of a plan from the next reset on. None ends the trouble.
+        """Inject the trouble of a plan, starting with the next reset. None ends the trouble.
 
-        With `records`, the history is recorded from that reset on.
+        With `records`, that reset also starts the recording.
         """
-        self._thread.do(lambda: self._thread.trouble.configure(Setup(plan, scope, records)))
+        self._thread.call(lambda: self._thread.trouble.configure(Setup(plan, scope, records)))
 
     @contextmanager
     def without_trouble(self) -> Iterator[None]:
         """Exempt all clients from new trouble inside the block, for a test's setup or checks."""
         trouble = self._thread.trouble
         previous = trouble.is_suspended
-        self._thread.do(lambda: trouble.suspend(is_suspended=True))
+        self._thread.call(lambda: trouble.suspend(is_suspended=True))
         try:
             yield
         finally:
-            self._thread.do(lambda: trouble.suspend(is_suspended=previous))
+            self._thread.call(lambda: trouble.suspend(is_suspended=previous))
 
-    def write_input(self, source: Input) -> None:
-        """Create a topic with an application's input, in the layout that the plan draws."""
+    def write_input(self, source: Input) -> LateInputs:
+        """Create a topic with an application's input, in the layout that the plan draws.
+
+        Returns:
+            The records that the caller must append once the application is idle.
+        """
         self.create_topic(source.topic, source.partition_count)
         trouble = self._thread.trouble
-        self._thread.ask(
-            lambda broker: write_input(broker, source, trouble.draw_input(broker, source))
-        )
+        late = self._thread.with_broker(lambda broker: trouble.write_input(broker, source))
         recorder = self._thread.recorder
         if recorder is not None:
-            recorder.note(*self._thread.call(lambda log: stored_events(log, recorder.events)))
+            recorder.note(*self._thread.with_log(lambda log: stored_events(log, recorder.events)))
+        return late
 
     def allow_restarts(self, shut_down: "ShutDown | None") -> None:
         """Let trouble end the application's process with `shut_down`; None revokes that.
 
         Afterwards call `expire_clients`, and start the application again.
         """
-        self._thread.do(lambda: self._thread.trouble.allow_restarts(shut_down))
+        self._thread.call(lambda: self._thread.trouble.allow_restarts(shut_down))
 
     def expire_clients(self) -> None:
         """Time out all group members and open transactions now."""
-        expired = self._thread.ask(expire_clients)
+        expired = self._thread.with_broker(expire_clients)
         if self._thread.recorder is not None:
             self._thread.recorder.note_expired(expired)
 
     def trouble(self) -> list[TroubleEvent]:
-        """Return the events of trouble since the last reset."""
+        """Return the trouble events since the last reset."""
         return list(self._thread.trouble.events)
 
     def opportunities(self) -> list[Opportunity]:
-        """Return what trouble could have happened since the last reset, in a baseline run."""
+        """Return the opportunities for trouble that a baseline run has had so far."""
 
         async def read(_: Broker) -> list[Opportunity]:
             return self._thread.trouble.opportunities
 
-        return self._thread.ask(read)
+        return self._thread.with_broker(read)
 
     def is_rebalancing(self) -> bool:
         """Whether trouble's second member is visiting a group."""
         return self._thread.trouble.is_rebalancing
+
+    def is_rejoin_overdue(self) -> bool:
+        """Whether a group member keeps polling, but ignores a rebalance."""
+        return self._thread.trouble.is_rejoin_overdue
 
     def has_clients(self) -> bool:
         """Whether any client is connected."""
@@ -489,34 +496,34 @@ class RunningBroker:
 
     def delay(self, api: str, seconds: float, *, times: int = 1) -> Fault:
         """Execute the next requests of an API, and delay their responses."""
-        return self._begin(Fault(Kind.DELAY, api, times, self._end, seconds=seconds))
+        return self._add_fault(Fault(Kind.DELAY, api, times, self._remove_fault, seconds=seconds))
 
     def fail(self, api: str, error: str, *, times: int = 1) -> Fault:
         """Reject the next requests with a Kafka error, given by name, without executing them."""
         code = code_of_name(error)
-        return self._begin(Fault(Kind.ERROR, api, times, self._end, code=code))
+        return self._add_fault(Fault(Kind.ERROR, api, times, self._remove_fault, code=code))
 
     def drop(self, api: str, *, times: int = 1) -> Fault:
         """Ignore the next requests and all that follow on their connections, which stay open."""
-        return self._begin(Fault(Kind.DROP, api, times, self._end))
+        return self._add_fault(Fault(Kind.DROP, api, times, self._remove_fault))
 
     def cut(self, api: str, *, times: int = 1) -> Fault:
         """Cut the connections of the next requests before they are executed."""
-        return self._begin(Fault(Kind.CUT, api, times, self._end))
+        return self._add_fault(Fault(Kind.CUT, api, times, self._remove_fault))
 
     def cut_before_reply(self, api: str, *, times: int = 1) -> Fault:
         """Execute the next requests, and cut their connections instead of responding."""
-        return self._begin(Fault(Kind.CUT_BEFORE_REPLY, api, times, self._end))
+        return self._add_fault(Fault(Kind.CUT_BEFORE_REPLY, api, times, self._remove_fault))
 
     @contextmanager
     def paused(self) -> Iterator[None]:
         """Hold back all requests until the block ends."""
         faults = self._thread.faults
-        self._thread.do(faults.pause)
+        self._thread.call(faults.pause)
         try:
             yield
         finally:
-            self._thread.do(faults.resume)
+            self._thread.call(faults.resume)
 
     @contextmanager
     def full_disk(self) -> Iterator[None]:
@@ -528,13 +535,13 @@ class RunningBroker:
             self._thread.disk.is_full = False
 
     def clear_faults(self) -> None:
-        """End all faults."""
+        """Remove all faults."""
         self._thread.disk.is_full = False
-        self._thread.do(self._thread.faults.clear)
+        self._thread.call(self._thread.faults.clear)
 
-    def _begin(self, fault: Fault) -> Fault:
-        self._thread.do(lambda: self._thread.faults.add(fault))
+    def _add_fault(self, fault: Fault) -> Fault:
+        self._thread.call(lambda: self._thread.faults.add(fault))
         return fault
 
-    def _end(self, fault: Fault) -> None:
-        self._thread.do(lambda: self._thread.faults.remove(fault))
+    def _remove_fault(self, fault: Fault) -> None:
+        self._thread.call(lambda: self._thread.faults.remove(fault))

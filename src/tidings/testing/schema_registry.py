@@ -34,7 +34,7 @@ class SchemaRegistry:
         extras.REGISTRY.require("The schema registry")
         self._names = names
         self._current_broker = current_broker
-        # The current broker, and the server of its schemas.
+        # The current broker and its registry service.
         self._service: tuple[Broker, RegistryService] | None = None
         self._socket = listen(host, 0)
         self.port: int = self._socket.getsockname()[1]
@@ -55,9 +55,9 @@ class SchemaRegistry:
     def _application(self) -> "ASGIApp":
         from tidings.services.registry.application import registry_application  # noqa: PLC0415 -- on the first request
 
-        return registry_application(self._find)
+        return registry_application(self._current_service)
 
-    def _find(self) -> "RegistryService":
+    def _current_service(self) -> "RegistryService":
         from tidings.services.registry.service import RegistryService  # noqa: PLC0415 -- see above
 
         broker = self._current_broker()

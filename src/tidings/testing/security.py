@@ -73,15 +73,19 @@ class SecureBroker:
         """Create certificates and users for a broker at these hosts.
 
         Raises:
-            InvalidRequest: There is no such protocol or mechanism, or a library is missing.
+            InvalidRequest: The protocol or mechanism is unknown, or a library is missing.
         """
         if isinstance(security, str):
             security = Security(protocol=security)
         self.security = security
-        known = [each.value for each in SecurityProtocol if each is not SecurityProtocol.PLAINTEXT]
-        if security.protocol not in known:
+        protocols = [
+            protocol.value
+            for protocol in SecurityProtocol
+            if protocol is not SecurityProtocol.PLAINTEXT
+        ]
+        if security.protocol not in protocols:
             raise InvalidRequest(
-                f"unknown protocol {security.protocol!r}: use {' or '.join(known)}"
+                f"unknown protocol {security.protocol!r}: use {' or '.join(protocols)}"
             )
         if security.mechanism not in (*MECHANISMS, OAUTHBEARER):
             mechanisms = ", ".join((*MECHANISMS, OAUTHBEARER))
@@ -102,7 +106,7 @@ class SecureBroker:
         self._folder.cleanup()
 
     def secured(self, settings: BrokerSettings) -> BrokerSettings:
-        """Return the settings of a broker whose only listener has this security."""
+        """Return a copy of the broker settings with a single, secured listener."""
         authority, protocol = self._authority, self.protocol
         listener = replace(settings.every_listener[0], name=protocol.value, protocol=protocol)
         tls = TlsSettings(
@@ -135,29 +139,29 @@ class SecureBroker:
         resource: Mapping[str, str | None],
     ) -> None:
         """Allow or deny an operation to a user, and remove the opposite rule."""
-        contrary = Permission.DENY if permission is Permission.ALLOW else Permission.ALLOW
+        opposite = Permission.DENY if permission is Permission.ALLOW else Permission.ALLOW
         kind, name = _resource(resource)
-        place = kind, name, PatternType.LITERAL
-        acl = Acl(*place, principal(user), ANYTHING, _operation(operation), permission)
+        pattern = kind, name, PatternType.LITERAL
+        acl = Acl(*pattern, principal(user), ANYTHING, _operation(operation), permission)
         check_acl(acl)
         documents: dict[str, bytes | None] = dict([document(acl)])
-        documents[document(msgspec.structs.replace(acl, permission=contrary))[0]] = None
+        documents[document(msgspec.structs.replace(acl, permission=opposite))[0]] = None
         if not self.security.super_users:
             # All other users keep their access.
-            everybody = Acl(*place, EVERYBODY, ANYTHING, Operation.ALL, Permission.ALLOW)
+            everybody = Acl(*pattern, EVERYBODY, ANYTHING, Operation.ALL, Permission.ALLOW)
             documents |= [document(everybody)]
         await broker.log.save_documents(documents)
 
     def replace_certificate(self, *, expired: bool) -> None:
-        """Replace the certificate of the broker, which must then read it again."""
+        """Replace the broker's certificate file. The broker must then reload it."""
         self._authority.issue("broker", self._hosts, expired=expired)
 
     def expire_tokens(self, *, expired: bool) -> None:
-        """Choose whether later tokens are expired."""
+        """Set whether tokens that are issued from now on are already expired."""
         self._has_expired_tokens = expired
 
     def note_password(self, user: str, password: str) -> None:
-        """Use another password in client settings from now on."""
+        """Set the password that a user's client settings contain."""
         self._passwords[user] = password
 
     def client(self, servers: str, user: str | None, password: str | None) -> "ClientSettings":
@@ -190,23 +194,23 @@ _RESOURCES = {
 
 def _resource(named: Mapping[str, str | None]) -> tuple[ResourceType, str]:
     """Return the named resource; the cluster if there is none."""
-    found = [(_RESOURCES[kind], name) for kind, name in named.items() if name is not None]
-    if len(found) > 1:
-        raise InvalidRequest(f"an ACL applies to one resource, but {len(found)} were given")
-    return found[0] if found else (ResourceType.CLUSTER, CLUSTER_NAME)
+    resources = [(_RESOURCES[kind], name) for kind, name in named.items() if name is not None]
+    if len(resources) > 1:
+        raise InvalidRequest(f"an ACL applies to one resource, but {len(resources)} were given")
+    return resources[0] if resources else (ResourceType.CLUSTER, CLUSTER_NAME)
 
 
 def _operation(text: str) -> Operation:
     """Parse an operation's Kafka name: `Read`, `DESCRIBE_CONFIGS`, `alter configs`."""
     letters = re.sub(r"[^a-z]", "", text.lower())
-    for each in Operation:
-        if each.name.lower().replace("_", "") == letters:
-            return each
+    for operation in Operation:
+        if operation.name.lower().replace("_", "") == letters:
+            return operation
     raise InvalidRequest(f"unknown operation {text!r}: use READ, WRITE, CREATE, …")
 
 
 def new_authority(folder: Path) -> "Authority":
-    """Return an authority that keeps its files in a folder.
+    """Return a certificate authority that keeps its files in a folder.
 
     Raises:
         InvalidRequest: A library is missing.
@@ -219,7 +223,7 @@ def new_authority(folder: Path) -> "Authority":
 
 @dataclass(frozen=True)
 class ClientSettings:
-    """The settings of a client, in the form of each library."""
+    """Client settings, in the format of each library."""
 
     bootstrap_servers: str
     _protocol: SecurityProtocol
@@ -228,7 +232,7 @@ class ClientSettings:
     _user: str
     _password: str = field(repr=False)
     _authority: Path | None
-    """The certificate of the broker's authority; None if it has none."""
+    """The CA certificate; None without TLS."""
     _certificate: Path | None
     """The user's certificate."""
     _token: Callable[[], str] = field(repr=False)
@@ -236,72 +240,72 @@ class ClientSettings:
     @property
     def confluent_kafka(self) -> dict[str, Any]:
         """For `confluent_kafka.Producer`, `Consumer` and `AdminClient`."""
-        found: dict[str, Any] = {
+        settings: dict[str, Any] = {
             "bootstrap.servers": self.bootstrap_servers,
             "security.protocol": self._protocol.value,
         }
         if self._authority is not None:
-            found["ssl.ca.location"] = str(self._authority)
+            settings["ssl.ca.location"] = str(self._authority)
         if self._certificate is not None:
-            found["ssl.certificate.location"] = str(self._certificate)
-            found["ssl.key.location"] = str(self._certificate)
+            settings["ssl.certificate.location"] = str(self._certificate)
+            settings["ssl.key.location"] = str(self._certificate)
         if self._mechanism is not None:
-            found["sasl.mechanism"] = self._mechanism
+            settings["sasl.mechanism"] = self._mechanism
         if self._mechanism == OAUTHBEARER:
             # The client would not send a token that it knows to be expired.
-            found["oauth_cb"] = lambda _: (self._token(), SystemClock().now_ms() / 1000 + 3600)
+            settings["oauth_cb"] = lambda _: (self._token(), SystemClock().now_ms() / 1000 + 3600)
         elif self._mechanism is not None:
-            found["sasl.username"] = self._user
-            found["sasl.password"] = self._password
-        return found
+            settings["sasl.username"] = self._user
+            settings["sasl.password"] = self._password
+        return settings
 
     @property
     def aiokafka(self) -> dict[str, Any]:
         """Keyword arguments for the clients of aiokafka."""
-        found = self._of_python_clients()
+        settings = self._python_settings()
         if self._mechanism == OAUTHBEARER:
             from aiokafka.abc import AbstractTokenProvider  # noqa: PLC0415 -- the test has it
 
-            found["sasl_oauth_token_provider"] = _provider(AbstractTokenProvider, self._token)
-        return found
+            settings["sasl_oauth_token_provider"] = _provider(AbstractTokenProvider, self._token)
+        return settings
 
     @property
     def kafka_python(self) -> dict[str, Any]:
         """Keyword arguments for the clients of kafka-python."""
-        found = self._of_python_clients()
+        settings = self._python_settings()
         if self._mechanism == OAUTHBEARER:
-            found["sasl_oauth_token_provider"] = _provider(_abstract_provider(), self._token)
-        return found
+            settings["sasl_oauth_token_provider"] = _provider(_abstract_provider(), self._token)
+        return settings
 
     @property
     def properties(self) -> dict[str, str]:
-        """For clients in Java, Kafka's own tools, and `tidings --command-config`."""
-        found = {
+        """For Java clients, Kafka's own tools, and `tidings --command-config`."""
+        settings = {
             "bootstrap.servers": self.bootstrap_servers,
             "security.protocol": self._protocol.value,
         }
         if self._authority is not None:
-            found["ssl.truststore.type"] = "PEM"
-            found["ssl.truststore.location"] = str(self._authority)
+            settings["ssl.truststore.type"] = "PEM"
+            settings["ssl.truststore.location"] = str(self._authority)
         if self._certificate is not None:
-            found["ssl.keystore.type"] = "PEM"
-            found["ssl.keystore.location"] = str(self._certificate)
+            settings["ssl.keystore.type"] = "PEM"
+            settings["ssl.keystore.location"] = str(self._certificate)
         if self._mechanism is not None and self._mechanism != OAUTHBEARER:
             module = "plain.Plain" if self._mechanism == "PLAIN" else "scram.Scram"
             user, password = (_ESCAPED.sub(r"\\\g<0>", text) for text in self._login)
-            found["sasl.mechanism"] = self._mechanism
-            found["sasl.jaas.config"] = (
+            settings["sasl.mechanism"] = self._mechanism
+            settings["sasl.jaas.config"] = (
                 f"org.apache.kafka.common.security.{module}LoginModule required "
                 f'username="{user}" password="{password}";'
             )
-        return found
+        return settings
 
     @property
     def _login(self) -> tuple[str, str]:
         return self._user, self._password
 
-    def _of_python_clients(self) -> dict[str, Any]:
-        found: dict[str, Any] = {
+    def _python_settings(self) -> dict[str, Any]:
+        settings: dict[str, Any] = {
             "bootstrap_servers": self.bootstrap_servers,
             "security_protocol": self._protocol.value,
         }
@@ -309,37 +313,37 @@ class ClientSettings:
             context = ssl.create_default_context(cafile=self._authority)
             if self._certificate is not None:
                 context.load_cert_chain(self._certificate)
-            found["ssl_context"] = context
+            settings["ssl_context"] = context
         if self._mechanism is not None:
-            found["sasl_mechanism"] = self._mechanism
+            settings["sasl_mechanism"] = self._mechanism
             if self._mechanism != OAUTHBEARER:
-                found["sasl_plain_username"] = self._user
-                found["sasl_plain_password"] = self._password
-        return found
+                settings["sasl_plain_username"] = self._user
+                settings["sasl_plain_password"] = self._password
+        return settings
 
 
 def _abstract_provider() -> Any:  # noqa: ANN401 -- kafka-python has no types
-    """Return the class that kafka-python requires; versions have it in different modules."""
+    """Return kafka-python's base class for token providers, whose module depends on the version."""
     with suppress(ImportError):
         from kafka.net.sasl.oauth import AbstractTokenProvider  # noqa: PLC0415 -- the test has it
 
         return AbstractTokenProvider
-    from kafka.sasl.oauth import AbstractTokenProvider as Former  # noqa: PLC0415
+    from kafka.sasl.oauth import AbstractTokenProvider as OldTokenProvider  # noqa: PLC0415
 
-    return Former
+    return OldTokenProvider
 
 
 def _provider(base: Any, token: Callable[[], str]) -> Any:  # noqa: ANN401 -- see above
-    """Return the token provider of a client; aiokafka awaits its tokens."""
+    """Return a token provider that subclasses `base`. For aiokafka it is asynchronous."""
     from inspect import iscoroutinefunction  # noqa: PLC0415
 
     if iscoroutinefunction(base.token):
 
-        async def give(_self: object) -> str:
+        async def get_token(_self: object) -> str:
             return token()
     else:
 
-        def give(_self: object) -> str:  # type: ignore[misc] # one of the two
+        def get_token(_self: object) -> str:  # type: ignore[misc] # only one is defined
             return token()
 
-    return type("TokenProvider", (base,), {"token": give})()
+    return type("TokenProvider", (base,), {"token": get_token})()

@@ -1,6 +1,7 @@
 """Trouble looks on the wire as it does with Apache Kafka, and happens only where Kafka allows."""
 
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from forcing import forced, kind_named
@@ -13,9 +14,12 @@ from tidings.protocol.batches.record_batch import read_header
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.trouble.history import What
+from tidings.testing.trouble.input_writer import Input
 from tidings.testing.trouble.moments import At
-from tidings.testing.trouble.plan import Plan
+from tidings.testing.trouble.plan import BASELINE, Plan
+from tidings.testing.trouble.rejoins import REPEATED_COMMITS_MAX
 from tidings.testing.trouble.scope import UNLIMITED, Scope
+from tidings.testing.trouble.seeds import choose_seeds
 
 pytestmark = pytest.mark.real
 
@@ -102,6 +106,7 @@ def test_error_hits_one_partition_of_a_request(kafka, name, variant, stored) -> 
         ("refused write", "NOT_ENOUGH_REPLICAS", {"acks": 1}, {}),
         ("refused write", "NOT_ENOUGH_REPLICAS", {}, {"min_insync_replicas": "1"}),
         ("refused write", "CONCURRENT_TRANSACTIONS", {}, {}),
+        ("refused write", "CORRUPT_MESSAGE", {}, {}),
         ("unconfirmed write", "REQUEST_TIMED_OUT", {"acks": 1}, {}),
         ("unconfirmed write", "NOT_ENOUGH_REPLICAS_AFTER_APPEND", {}, {"min_insync_replicas": "1"}),
         ("new leader", "KAFKA_STORAGE_ERROR", {"version": 3}, {}),
@@ -169,6 +174,78 @@ def test_error_that_hangs_librdkafka_is_opt_in(kafka, software, scope, is_refuse
         call(address, "join_group", 3, **JOIN)
         response = call(address, "offset_fetch", 5, group_id="billing", topics=[])
     assert bool(response.error_code) == is_refused
+
+
+def test_batch_does_not_overtake_one_that_was_rejected_as_corrupt(kafka) -> None:
+    with forced(kind_named("refused write", "CORRUPT_MESSAGE")):
+        address = start(kafka)
+        software = {"client_software_name": "apache-kafka-java", "client_software_version": "4"}
+        call(address, "api_versions", 3, **software)
+        batches = [batch_of(b"%d" % sequence, (7, 0, sequence)) for sequence in (0, 1, 0, 1)]
+        codes = [produce(address, "orders", batch)[0] for batch in batches]
+    assert codes[0] == ErrorCode.corrupt_message
+    assert [record.value for record in kafka.records("orders")] == [b"0", b"1"]
+
+
+def test_evicted_fetch_session_rejects_the_next_incremental_fetch(kafka) -> None:
+    topics = [{"topic": "orders", "partitions": [{"partition_max_bytes": 2**20}]}]
+    with forced(kind_named("evicted fetch session")):
+        address = start(kafka)
+        kafka.append("orders", [b"1"])
+        session_id = call(address, "fetch", 11, session_epoch=0, topics=topics).session_id
+        rejected = call(address, "fetch", 11, session_id=session_id, session_epoch=1)
+        full = call(address, "fetch", 11, session_id=session_id, session_epoch=0, topics=topics)
+    assert rejected.error_code == ErrorCode.fetch_session_id_not_found
+    assert (full.error_code, full.session_id) == (ErrorCode.none, 0)
+    assert full.responses[0].partitions[0].records
+
+
+@pytest.mark.parametrize(
+    ("handshake_version", "fetch_version", "scope", "is_chosen"),
+    [
+        pytest.param(0, 11, UNLIMITED, True, id="aiokafka"),
+        pytest.param(0, 10, UNLIMITED, False, id="kafka-go"),
+        pytest.param(2, 11, UNLIMITED, False, id="KafkaJS"),
+        pytest.param(2, 11, Scope(triggers_known_bugs=True), True, id="KafkaJS, known bugs"),
+    ],
+)
+def test_seeds_with_empty_batches_are_chosen_only_for_clients_that_can_read_them(
+    kafka, handshake_version, fetch_version, scope, is_chosen
+) -> None:
+    def write_input(plan: Plan) -> list[str]:
+        kafka.begin_trouble(plan, scope=scope)
+        kafka.reset()
+        kafka.write_input(Input("orders", [(b"key", b"value")]))
+        return [event.kind for event in kafka.trouble()]
+
+    write_input(BASELINE)
+    call(kafka.bootstrap_servers, "api_versions", handshake_version)
+    fetch(kafka.bootstrap_servers, "orders", version=fetch_version)
+    seeds = choose_seeds(kafka.opportunities(), 4)
+    kinds = {kind for seed in seeds for kind in write_input(Plan(seed))}
+    assert "compacted input" in kinds
+    assert ("empty batches" in kinds) == is_chosen
+
+
+@pytest.mark.parametrize(("step", "is_overdue"), [(0, True), (1, False)], ids=["idle", "busy"])
+def test_member_that_repeats_its_commit_instead_of_rejoining_is_overdue(kafka, step, is_overdue):
+    with forced():
+        address = start(kafka)
+        joined = call(address, "join_group", 3, **JOIN)
+        member = {"group_id": "billing", "member_id": joined.member_id}
+        member["generation_id"] = joined.generation_id
+        call(address, "sync_group", 2, **member)
+        with ThreadPoolExecutor() as pool:
+            pool.submit(call, address, "join_group", 3, **JOIN)
+            while not call(address, "heartbeat", 2, **member).error_code:
+                pass
+            member["generation_id_or_member_epoch"] = member.pop("generation_id")
+            for number in range(REPEATED_COMMITS_MAX + 2):
+                topics = [{"name": "orders", "partitions": [{"committed_offset": number * step}]}]
+                call(address, "offset_commit", 6, **member, topics=topics)
+            was_overdue = kafka.is_rejoin_overdue()
+            call(address, "join_group", 3, **JOIN, member_id=joined.member_id)
+    assert (was_overdue, kafka.is_rejoin_overdue()) == (is_overdue, False)
 
 
 def test_group_does_not_wait_for_a_member_that_came_back_as_a_new_one(kafka) -> None:

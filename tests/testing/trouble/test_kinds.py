@@ -1,7 +1,7 @@
 """Each kind of trouble happens to real clients, and a correct application survives it."""
 
 from collections.abc import Iterator
-from itertools import combinations
+from itertools import accumulate, combinations
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -32,6 +32,7 @@ DUPLICATING = {
 TESTED_SEPARATELY = {
     *(kind.name for kind in INPUT_KINDS),
     "just compacted",
+    "evicted fetch session",
     "rebalance amid records",
     "second member",
     "unnoticed loss",
@@ -39,6 +40,8 @@ TESTED_SEPARATELY = {
     "killed application",
     "stopped application",
 }
+
+LAYOUTS = [kind for kind in INPUT_KINDS if kind.at is At.INPUT]
 
 
 @pytest.fixture(scope="module")
@@ -91,19 +94,18 @@ def test_second_member_takes_a_partition_and_returns_it(kafka, settings, revoked
         kafka.append("orders", ORDERS, partition=0)
         recorder = kafka.record()
         consumer = consumer_of(kafka, **settings)
-        revocations, losses = [], []
+        changes, losses = [], []
         consumer.subscribe(
             ["orders"],
-            on_revoke=lambda _, partitions: revocations.append(len(partitions)),
+            on_assign=lambda _, partitions: changes.append(len(partitions)),
+            on_revoke=lambda _, partitions: changes.append(-len(partitions)),
             on_lost=lambda _, partitions: losses.append(partitions),
         )
         consumer.commit(consumer.poll(TIMEOUT_S), asynchronous=False)
-        counts = [len(consumer.assignment())]
-        while 1 not in counts or counts[-1] != 2:
+        while 1 not in accumulate(changes) or sum(changes) != 2:
             consumer.poll(0.02)
-            counts.append(len(consumer.assignment()))
-            assert recorder.now() < TIMEOUT_S, counts[-1]
-        assert (revocations[0], losses) == (revoked_count, [])
+            assert recorder.now() < TIMEOUT_S, changes
+        assert (min(changes), losses) == (-revoked_count, [])
         consumer.close()
     visit = [event.what for event in recorder.events if event.client == "second member"]
     assert visit == [What.JOINED, What.LEFT]
@@ -142,7 +144,7 @@ def test_transaction_that_timed_out_cannot_commit(kafka: RunningBroker) -> None:
 
 @pytest.mark.parametrize(
     "layout",
-    [layout for count in (1, 4) for layout in combinations(INPUT_KINDS, count)],
+    [layout for count in (1, 4) for layout in combinations(LAYOUTS, count)],
     ids=lambda layout: " + ".join(kind.name for kind in layout),
 )
 def test_every_input_layout_has_the_same_committed_records(kafka, layout) -> None:

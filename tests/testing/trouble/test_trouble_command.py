@@ -13,7 +13,8 @@ from click.testing import CliRunner, Result
 from forcing import forced, kind_named
 
 from tidings.cli import main
-from tidings.testing.trouble import commands, search
+from tidings.testing.real_broker import RunningBroker
+from tidings.testing.trouble import commands, idle_detection, search
 from tidings.testing.trouble.history import Content, Event, Recorder, What
 from tidings.testing.trouble.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S, Waiter
 from tidings.testing.trouble.promises import promise
@@ -22,7 +23,7 @@ pytestmark = pytest.mark.real
 
 SERVICE = """
 import os, signal, sys, time
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 print("started", flush=True)
 common = {"bootstrap.servers": os.environ["MY_KAFKA"], "log_level": 0}
@@ -114,19 +115,55 @@ def test_application_that_exits_after_a_rejected_commit_is_restarted(tmp_path: P
         ("sys.exit(3)", [], "crashed with exit status 3", "unprocessed: id 1", 3),
         ("sys.exit(3)", ["--no-restart"], "crashed with exit status 3", "unprocessed: id 1", 1),
         ("time.sleep(60)", ["--idle-timeout", "0.5"], "hung", "use --idle-timeout", 1),
-        ("commit(order)", ["--idle-timeout", "3"], "broke its promise", "lost: id 1", 1),
+        ("commit(order)", [], "broke its promise", "lost: id 1", 1),
     ],
     ids=["crash", "no restart", "hang", "loss"],
 )
 def test_crash_hang_and_loss_are_told_apart(
-    *, tmp_path, step, options, outcome, violation, starts
+    *, tmp_path, monkeypatch, step, options, outcome, violation, starts
 ) -> None:
+    monkeypatch.setattr(idle_detection, "COMMIT_TIMEOUT_S", 0.2)
     result = serve(tmp_path, *options, step=step)
     assert result.exit_code == 1
     assert f" s: {outcome}\n" in result.output
     assert violation in result.output
     assert ("lost:" in result.output) == ("lost" in violation)
     assert (tmp_path / "runs" / "run-1.log").read_text().count("started") == starts
+
+
+def test_late_input_reveals_a_consumer_that_stopped_reading(tmp_path, monkeypatch) -> None:
+    # Late input must wait for the commit, however long that takes.
+    monkeypatch.setattr(commands, "LATE_INPUT_TIMEOUT_S", EXIT_TIMEOUT_S)
+    setup = (
+        "orders = [consumer.poll(60)]\n"
+        "if consumer.get_watermark_offsets(TopicPartition('orders', 0))[1] == 2:\n"
+        "    orders.append(consumer.poll(60))\n"
+        "for order in orders: write(order)\n"
+        "commit(order)\n"
+        "while consumer.get_watermark_offsets(TopicPartition('orders', 0))[1] < 2:\n"
+        "    time.sleep(0.05)\n"
+        "sys.exit()"
+    )
+    with forced(kind_named("late input")):
+        result = serve(tmp_path, "--seed", "1", "--no-restart", setup=setup)
+    assert "1. orders got its last records only when the application had become" in result.output
+    assert "unprocessed: id 2" in result.output
+    assert "id 1" not in result.output
+
+
+def test_batch_job_gets_no_late_input(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(commands, "QUIET_S", EXIT_TIMEOUT_S)
+    setup = "for order in consumer.consume(2, 60): write(order); commit(order)\nsys.exit()"
+    result = serve(tmp_path, "--runs", "2", "--only", "late-input", setup=setup)
+    assert "No trouble could happen" in result.output
+
+
+def test_member_that_never_rejoins_is_reported_as_hung(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(commands, "WORK_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(RunningBroker, "is_rejoin_overdue", lambda _: True)
+    result = serve(tmp_path, "--runs", "1")
+    assert " s: hung in a rebalance\n" in result.output
+    assert "kept repeating its commit" in result.output
 
 
 def test_order_is_judged_by_the_input_key(tmp_path: Path) -> None:

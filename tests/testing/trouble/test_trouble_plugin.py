@@ -5,9 +5,12 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from _pytest.config.argparsing import Parser
 
+from tidings.testing.trouble import pytest_plugin
 from tidings.testing.trouble.kinds import KIND_NAMES
 
 pytestmark = pytest.mark.real
@@ -16,7 +19,7 @@ PATIENCE_S = 300.0
 GUIDE = Path(__file__).parents[3] / "docs" / "testing-your-app.md"
 
 TESTS = '''
-import asyncio, time, unittest, aiokafka, pytest, tidings.testing
+import asyncio, signal, time, unittest, aiokafka, pytest, tidings.testing
 
 STARTS = []
 
@@ -80,10 +83,13 @@ def test_own_broker():
 def test_skipped(fresh_kafka):
     pytest.skip("later")
 
-@pytest.mark.timeout(1, method="signal")
+@pytest.mark.timeout(3000, method="signal")
 @pytest.mark.kafka_trouble(runs=2)
 def test_hangs(fresh_kafka):
     send(fresh_kafka)
+    # Each run starts with a full timer, and then shortens it, so that load cannot matter.
+    remaining_s, _ = signal.setitimer(signal.ITIMER_REAL, 0.05 if fresh_kafka.trouble() else 1000)
+    assert remaining_s > 1000
     while fresh_kafka.trouble():
         time.sleep(0.01)
 
@@ -125,6 +131,7 @@ def test_report_names_the_least_trouble_and_its_command_repeats_it(tmp_path: Pat
     assert re.search(r"Kafka trouble that occurred: .*lost acknowledgement \(\d+\)", report)
     # The plain bug has no such section; each run of the one that hangs has its own time limit.
     assert report.count("- Kafka trouble -") == 4
+    assert "Failed: Timeout" in report
     assert report.count("sends\n") == 1  # Only the last run is shown.
     assert report.count("It passes without trouble, and fails with seed 1.") == 4
     assert re.search(r"1\. record \d of orders was written, .* the producer wrote it again", report)
@@ -142,6 +149,22 @@ def test_options_cause_trouble_in_unmarked_tests_and_workers_share_the_runs(tmp_
     assert "PASSED test_it.py::test_unmarked[trouble 1 of 2]" in report
     assert "PASSED test_it.py::test_unmarked[trouble 2 of 2]" in report
     assert "Kafka trouble that occurred: " in report
+
+
+@pytest.mark.parametrize(
+    ("mark", "options", "is_triggered"),
+    [({}, [], False), ({"known_bugs": True}, [], True), ({}, ["--kafka-trouble-known-bugs"], True)],
+)
+def test_known_bugs_are_opt_in(mark, options, is_triggered) -> None:
+    parser = Parser(_ispytest=True)
+    pytest_plugin.pytest_addoption(parser)
+    values = vars(parser.parse(options))
+    config = SimpleNamespace(getoption=values.__getitem__)
+    marker = pytest.mark.kafka_trouble(**mark).mark
+    item = SimpleNamespace(config=config, get_closest_marker=lambda _: marker)
+    assert pytest_plugin._runs_of(item) == pytest_plugin.RUNS
+    assert pytest_plugin._scope_of(item).triggers_known_bugs == is_triggered
+    assert pytest_plugin._limit_options(config) == options
 
 
 def test_wrong_seed_or_mark_is_refused(tmp_path: Path) -> None:

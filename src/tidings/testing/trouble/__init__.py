@@ -2,11 +2,11 @@
 
 **Injection.** `injector` sits between a broker's connections and its handlers. For each request,
 `moments` finds where it makes progress, and `schedule` draws from the seed of the `plan` whether an
-event happens there, within the limits of a `scope` and of `known_bugs`. The event is one of the
-`kinds`. It acts on the `exchange`, using `messages`, `error_responses` and `fetches`, and on the
-simulated `cluster`: its `nodes`, leader `epochs`, group `members` and `second_member`.
-`input_writer` and `transaction_writer` write to the log directly. `consequences` observes how
-clients react.
+event happens there, within the limits of a `scope` and of client `libraries`. The event is one of
+the `kinds`. It acts on the `exchange`, using `messages`, `error_responses` and `fetches`, and on
+the simulated `cluster`: its `nodes`, leader `epochs`, group `members` and `second_member`.
+`input_writer` and `transaction_writer` write to the log directly. `consequences` and `rejoins`
+observe how clients react.
 
 **Runs.** `seeds` chooses seeds from a baseline run, `search` runs them and shrinks a failure, and
 `summary` reports it. `pytest_plugin` and `pytest_runner` run tests on the `active_brokers`.

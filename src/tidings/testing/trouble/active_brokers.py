@@ -17,12 +17,12 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class Observations:
-    """What the brokers saw during one run."""
+    """The observations of all brokers in one run."""
 
     events: list[TroubleEvent] = field(default_factory=list)
     opportunities: list[Opportunity] = field(default_factory=list)
     history: list[Event] = field(default_factory=list)
-    """Recorded only while a failure is shrunk, since only then a report shows it."""
+    """Recorded only while a failure is shrunk, since only that report shows it."""
 
 
 class ActiveBrokers:

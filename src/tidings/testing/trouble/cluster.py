@@ -8,10 +8,11 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.state.encoded_topics import EncodedTopics
 from tidings.testing.trouble.epochs import LeaderEpochs
 from tidings.testing.trouble.history import Event, Recorder, What
-from tidings.testing.trouble.known_bugs import KnownBugs
+from tidings.testing.trouble.libraries import Libraries
 from tidings.testing.trouble.members import ConsumerGroup, Members, Subscriber
 from tidings.testing.trouble.moments import Moments
 from tidings.testing.trouble.nodes import ThreeNodes
+from tidings.testing.trouble.rejoins import Rejoins
 from tidings.testing.trouble.scope import Scope
 from tidings.testing.trouble.second_member import CLIENT_ID, SecondMember
 from tidings.types import TopicPartition
@@ -44,8 +45,9 @@ class Cluster:
         """Closes all connections to a port."""
         self.nodes = ThreeNodes()
         self.epochs = LeaderEpochs()
-        self.known_bugs = KnownBugs()
+        self.libraries = Libraries(triggers_known_bugs=scope.triggers_known_bugs)
         self.members = Members()
+        self.rejoins = Rejoins()
         self.moments = Moments()
         self.recorder: Recorder | None = None
         self.shut_down: ShutDown | None = None

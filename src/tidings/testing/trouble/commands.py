@@ -1,16 +1,18 @@
-"""Runs a command with the trouble of a plan: a project's tests, or the application itself."""
+"""Runs a command, which is a test suite or an application, with the trouble of a plan."""
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum
 from functools import partial
+from itertools import repeat
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, NamedTuple
 
 from tidings.testing.trouble.cluster import Shutdown
 from tidings.testing.trouble.history import Event, Recorder, What
-from tidings.testing.trouble.idle_detection import Waiter
-from tidings.testing.trouble.input_writer import Input
+from tidings.testing.trouble.idle_detection import WORK_TIMEOUT_S, Waiter
+from tidings.testing.trouble.input_writer import Input, LateInputs
+from tidings.testing.trouble.kinds.inputs import LateInput
 from tidings.testing.trouble.plan import Plan
 from tidings.testing.trouble.process import STOP_TIMEOUT_S, Process
 from tidings.testing.trouble.promises import Promise, Verdict, judge
@@ -18,6 +20,7 @@ from tidings.testing.trouble.promises.progress import Progress, progress_of
 from tidings.testing.trouble.promises.verdict import Breach
 from tidings.testing.trouble.scope import UNLIMITED, Scope
 from tidings.testing.trouble.search import Run
+from tidings.testing.trouble.seeds import avoid
 
 if TYPE_CHECKING:
     from tidings.testing.real_broker import RunningBroker
@@ -41,6 +44,10 @@ POLL_S = 0.1
 QUIET_S = 1.0
 """An application that has finished its work is stopped after it has been idle for this long."""
 
+LATE_INPUT_QUIET_S = 0.3
+LATE_INPUT_TIMEOUT_S = 2.0
+"""Late input is written after this idle time: the first if no work is left, else the second."""
+
 START_S = 10.0
 """How long after it connected an application with no work left may take to fetch."""
 
@@ -55,6 +62,11 @@ DISCONNECT_TIMEOUT_S = 5.0
 
 OUTPUT_BYTES_MAX = 1024 * 1024 * 1024
 """How much a command may print in one run."""
+
+_STALLED = (
+    "A member was told to rejoin its group, but kept repeating its commit instead. The group can "
+    "assign no partitions until max.poll.interval.ms has passed."
+)
 
 
 class Task(NamedTuple):
@@ -81,13 +93,15 @@ class End(Enum):
     """Why a process, or a run, ended."""
 
     EXITED = "exited"
-    """By itself."""
+    """The process exited on its own."""
     FINISHED = "finished"
     """It had nothing left to do."""
     IDLE = "idle"
     """It made no progress for too long."""
+    STALLED = "stalled"
+    """It had nothing left to do, but kept its group from rebalancing."""
     SHUT_DOWN = "shut down"
-    """By trouble."""
+    """Trouble stopped or killed the process."""
     TIME_LIMIT = "the time limit"
     OUTPUT_LIMIT = "1 GiB of output"
 
@@ -118,6 +132,8 @@ class Result(NamedTuple):
         if self.status:
             cause = f"signal {-self.status}" if self.status < 0 else f"exit status {self.status}"
             return f"crashed with {cause}" if self.verdict else f"failed with {cause}"
+        if self.end is End.STALLED and not breaches:
+            return "hung in a rebalance"
         if breaches == {Breach.UNPROCESSED}:
             return "hung" if self.end is End.IDLE else "exited with records unprocessed"
         return "broke its promise" if breaches else ""
@@ -143,28 +159,39 @@ class CommandRunner:
         recorder = broker.record() if task.promise else None
         for topic, partition_count in task.topics.items():
             broker.create_topic(topic, partition_count)
-        if task.input is not None:
-            broker.write_input(task.input)
+        late = {} if task.input is None else broker.write_input(task.input)
         self._run_count += 1
         output = task.folder / f"run-{self._run_count}.log"
         with output.open("wb") as file:
-            supervisor = _Supervisor(task, broker, recorder, file)
+            supervisor = _Supervisor(task, broker, recorder, file, late)
             result = supervisor.run(output)
         if task.promise is not None:
             history = broker.history()
             verdict = judge(task.promise, history)
             if supervisor.timed_out_after_s is not None:
                 verdict.note_timeout(supervisor.timed_out_after_s, "--idle-timeout")
+            if result.end is End.STALLED:
+                verdict.remarks.append(_STALLED)
             result = result._replace(verdict=verdict, history=history)
-        return Run(plan, bool(result.failure), broker.trouble(), result, broker.opportunities())
+        opportunities = broker.opportunities()
+        if result.end is End.EXITED:
+            # A batch job need not wait for more input.
+            opportunities = avoid(opportunities, LateInput)
+        return Run(plan, bool(result.failure), broker.trouble(), result, opportunities)
 
 
 class _Supervisor:
     """Keeps the application running for one run, as its deployment would."""
 
     def __init__(
-        self, task: Task, broker: "RunningBroker", recorder: Recorder | None, output: IO[bytes]
+        self,
+        task: Task,
+        broker: "RunningBroker",
+        recorder: Recorder | None,
+        output: IO[bytes],
+        late_inputs: LateInputs,
     ) -> None:
+        self._late_inputs = late_inputs
         self._task = task
         self._broker = broker
         self._recorder = recorder
@@ -179,11 +206,11 @@ class _Supervisor:
         restarts = exits = futile_exits = 0
         was_killed = False
         while True:
-            achievements = self._achievements()
+            counts_before = self._progress_counts()
             end, status, is_graceful = self._run_once(path)
             was_killed |= not is_graceful
             if end is End.EXITED:
-                futile_exits = futile_exits + 1 if achievements == self._achievements() else 0
+                futile_exits = futile_exits + 1 if counts_before == self._progress_counts() else 0
                 is_futile = futile_exits >= FUTILE_EXITS_MAX or restarts >= RESTARTS_MAX
                 if is_futile or not self._needs_restart(status):
                     break
@@ -197,7 +224,7 @@ class _Supervisor:
         had_clients = self._broker.has_had_clients()
         return Result(end, status, seconds, path, exits, was_killed, had_clients=had_clients)
 
-    def _achievements(self) -> tuple[int, int]:
+    def _progress_counts(self) -> tuple[int, int]:
         """Return counts that rise when the application commits further, or meets trouble."""
         events = self._recorder.events if self._recorder else ()
         commits = {
@@ -255,9 +282,11 @@ class _Supervisor:
         return end, status, is_graceful
 
     def _watch(self, process: Process, path: Path) -> tuple[End, int | None]:
+        """Wait until a process exits or has to be stopped; return why, and its exit status."""
         promise, recorder = self._task.promise, self._recorder
-        first_event = len(recorder.events) if recorder else 0
-        waiter, connected_s = None, None
+        checks: Iterator[End | None] = repeat(None)
+        if promise is not None and recorder is not None:
+            checks = self._check_work(promise, recorder, len(recorder.events))
         while time.perf_counter() - self._started_s < self._task.time_limit_s:
             status = process.wait(POLL_S)
             if process in self._interrupted:
@@ -266,26 +295,40 @@ class _Supervisor:
                 return End.EXITED, status
             if path.stat().st_size > OUTPUT_BYTES_MAX:
                 return End.OUTPUT_LIMIT, None
-            if promise is None or recorder is None:
-                continue
-            if waiter is None and self._broker.has_clients():
-                # The idle timer starts only now, since an application may take long to start.
-                waiter, connected_s = self._waiter(promise, recorder), recorder.now()
-            if waiter is None or connected_s is None or not waiter.is_over():
-                continue
-            # After a restart all outputs may exist already. It must get the chance to repeat them.
-            has_fetched = any(event.what is What.FETCHED for event in recorder.events[first_event:])
-            if has_fetched or waiter.timed_out_after_s or recorder.now() > connected_s + START_S:
-                self.timed_out_after_s = waiter.timed_out_after_s
-                return End.FINISHED if self.timed_out_after_s is None else End.IDLE, None
+            if end := next(checks):
+                return end, None
         return End.TIME_LIMIT, None
 
-    def _waiter(self, promise: Promise, recorder: Recorder) -> Waiter:
-        return Waiter(
-            [promise],
-            recorder,
-            self._broker.is_rebalancing,
-            idle_timeout_s=self._task.idle_timeout_s,
-            quiet_s=QUIET_S,
-            is_running=True,
-        )
+    def _check_work(
+        self, promise: Promise, recorder: Recorder, first_event: int
+    ) -> Iterator[End | None]:
+        """Yield None each time the application has to keep running, and then why it need not."""
+        broker = self._broker
+        # The idle timer starts with the first connection, since a start may take long.
+        while not broker.has_clients():
+            yield None
+        connected_s = recorder.now()
+        new_waiter = partial(Waiter, [promise], recorder, broker.is_rebalancing, is_running=True)
+        if self._late_inputs:
+            waiter = new_waiter(idle_timeout_s=LATE_INPUT_TIMEOUT_S, quiet_s=LATE_INPUT_QUIET_S)
+            while not waiter.is_over():
+                yield None
+            while self._late_inputs:
+                partition, record = self._late_inputs.popitem()
+                broker.append(promise.source, [record], partition=partition)
+
+        def has_started() -> bool:
+            # After a restart all outputs may exist already. It must get the chance to repeat them.
+            has_fetched = any(event.what is What.FETCHED for event in recorder.events[first_event:])
+            return has_fetched or recorder.now() > connected_s + START_S
+
+        waiter = new_waiter(idle_timeout_s=self._task.idle_timeout_s, quiet_s=QUIET_S)
+        while not (waiter.is_over() and (waiter.timed_out_after_s or has_started())):
+            yield None
+        self.timed_out_after_s = waiter.timed_out_after_s
+        if self.timed_out_after_s is not None:
+            yield End.IDLE
+        deadline_s = recorder.now() + (self._task.idle_timeout_s or WORK_TIMEOUT_S)
+        while broker.is_rejoin_overdue():
+            yield None if recorder.now() < deadline_s else End.STALLED
+        yield End.FINISHED

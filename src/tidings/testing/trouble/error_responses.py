@@ -123,17 +123,19 @@ def check_has_errors(module: str) -> None:
 def refuse(broker: Broker, pending: Pending, code: ErrorCode) -> Buffers:
     """Return the error response to a whole request; nothing if it has acks=0."""
     body = decode(pending.api.module, pending.prefix.api_version, pending.frame).body
-    note_rejected_batches(broker, pending, body, code)
+    note_rejected_batches(broker, pending, body, is_retried=code in PASSING)
     return error_response(pending, body, code) if field(body, "acks", -1) else ()
 
 
-def note_rejected_batches(broker: Broker, pending: Pending, body: Entity, code: ErrorCode) -> None:
+def note_rejected_batches(
+    broker: Broker, pending: Pending, body: Entity, *, is_retried: bool = True
+) -> None:
     """Keep an idempotent producer's later batches from overtaking those of a rejected request."""
     if pending.api.module == "produce":
         for topic in body.topic_data:
             name = named_topic(broker.log.state, topic, "name")
             for partition in topic.partition_data:
-                note_refused(broker, name, partition, may_skip=code not in PASSING)
+                note_refused(broker, name, partition, may_skip=not is_retried)
 
 
 def error_response(pending: Pending, body: Entity, code: ErrorCode) -> Buffers:

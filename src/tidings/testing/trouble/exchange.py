@@ -11,6 +11,7 @@ from tidings.errors import InvalidRequest
 from tidings.kafka.known_brokers import group_key
 from tidings.kafka.partitions import NO_LEADER_EPOCH
 from tidings.kafka.server.request_handler import Peer, Pending, RequestHandler
+from tidings.kafka.server.request_handler import response as response_of
 from tidings.protocol.wire.codec import Buffers, field
 from tidings.protocol.wire.schema import Entity
 from tidings.testing.trouble import messages
@@ -39,6 +40,8 @@ _ONE_BATCH_BYTES = 0
 """With this limit a fetch returns one batch, because the first is returned whatever its size."""
 
 _NO_SESSION_EPOCH = -1
+
+_SESSION_ID = 2**31 - 1
 
 Step = Callable[[], Awaitable[Buffers]]
 
@@ -75,7 +78,7 @@ class Exchange:
 
     def is_at_former_coordinator(self) -> bool:
         """Whether this is a group's request, and its coordinator has moved to another node."""
-        if self.cluster.known_bugs.is_triggered_by(self.request, ErrorCode.not_coordinator):
+        if self.cluster.libraries.avoids_error(self.request, ErrorCode.not_coordinator):
             return False
         return self.request.module in COORDINATOR_APIS and self.cluster.nodes.has_moved_from(
             group_key(group_of(self.request)), self.port
@@ -114,11 +117,29 @@ class Exchange:
             response = messages.merge_partitions(others, failure, layout)
         return messages.write_response(self._pending, response)
 
+    def has_error(self, response: Buffers, code: ErrorCode) -> bool:
+        """Whether a response to this request has an error at its top level."""
+        return bool(messages.read_response(self._pending, response).error_code == code)
+
+    async def open_session(self) -> Buffers:
+        """Execute a fetch, and tell the client that a fetch session has been created."""
+        response = messages.read_response(self._pending, await self.proceed())
+        return messages.write_response(self._pending, replace(response, session_id=_SESSION_ID))
+
+    def is_in_evicted_session(self) -> bool:
+        """Whether this is an incremental fetch in a session from `open_session`."""
+        body = self.request.body
+        is_incremental = self.request.module == "fetch" and field(body, "session_epoch", 0) > 0
+        return is_incremental and body.session_id == _SESSION_ID
+
+    def reject_session(self) -> Buffers:
+        """Return the response to a fetch whose session does not exist."""
+        values = {"error_code": ErrorCode.fetch_session_id_not_found, "responses": []}
+        return response_of(self._pending.api, self._pending.prefix, values)
+
     def drop(self) -> NoReturn:
         """Close the connection before the request arrives. The history shows the attempt."""
-        note_rejected_batches(
-            self.cluster.broker, self._pending, self.request.body, ErrorCode.network_exception
-        )
+        note_rejected_batches(self.cluster.broker, self._pending, self.request.body)
         self.reject(ErrorCode.network_exception)
         self.disconnect()
 
@@ -151,7 +172,7 @@ class Exchange:
         for code in dict.fromkeys(self.errors.values()):
             partitions = {name for name, error in self.errors.items() if error is code}
             rejected = self._select(partitions.__contains__)
-            note_rejected_batches(self.cluster.broker, self._pending, rejected, code)
+            note_rejected_batches(self.cluster.broker, self._pending, rejected)
             parts.append(self._error_response(rejected, code))
         remaining = self._select(lambda name: name not in self.errors)
         if getattr(remaining, REQUEST_LAYOUTS[module].topics):

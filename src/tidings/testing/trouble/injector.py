@@ -24,16 +24,16 @@ from tidings.testing.trouble.consequences import Consequences
 from tidings.testing.trouble.exchange import COORDINATOR_APIS, LEADER_APIS, Disconnect, Exchange
 from tidings.testing.trouble.history import Event, Recorder, What
 from tidings.testing.trouble.history.events import NO_OFFSET
-from tidings.testing.trouble.input_writer import Input
+from tidings.testing.trouble.input_writer import Input, LateInputs, write_input
 from tidings.testing.trouble.kinds import INPUT_KINDS, KINDS, Kind
-from tidings.testing.trouble.kinds.inputs import CompactedInput
+from tidings.testing.trouble.kinds.inputs import CompactedInput, EmptyBatches
 from tidings.testing.trouble.kinds.kind import RequestKind
-from tidings.testing.trouble.moments import At, Moment, group_of
+from tidings.testing.trouble.moments import Moment, group_of
 from tidings.testing.trouble.nodes import with_nodes
 from tidings.testing.trouble.plan import BASELINE, Plan
 from tidings.testing.trouble.schedule import DrawnEvent, Schedule
 from tidings.testing.trouble.scope import UNLIMITED, Scope
-from tidings.testing.trouble.seeds import Opportunity, Profile
+from tidings.testing.trouble.seeds import Opportunity, Profile, avoid
 from tidings.types import TopicPartition
 
 logger = logging.getLogger(__name__)
@@ -59,6 +59,8 @@ _INTERCEPTED = frozenset(
 )
 
 _REVEAL_REBALANCE = ("heartbeat", "consumer_group_heartbeat")
+
+_REJOIN = ErrorCode.rebalance_in_progress
 
 
 class TroubleEvent(NamedTuple):
@@ -141,9 +143,9 @@ class _Run:
         cluster, request = self.cluster, exchange.request
         if request.module == "fetch":
             exchange.may_wait = await fetches.wait_for_records(cluster.broker.log, request.body)
-        if request.module == "api_versions" and not cluster.scope.triggers_known_bugs:
-            cluster.known_bugs.note_software(request)
+        cluster.libraries.note_request(request)
         cluster.members.note_request(request)
+        cluster.rejoins.note_request(request)
         if exchange.is_exempt():
             cluster.ports_with_exemptions.add(exchange.port)
             return await exchange.execute()
@@ -157,6 +159,8 @@ class _Run:
         ):
             cluster.ports_down.remove(exchange.port)
             exchange.drop()
+        if exchange.is_in_evicted_session():
+            return exchange.reject_session()
         exchange.check_leaders()
         if request.module == "join_group":
             await cluster.members.expire_abandoned(cluster.broker, request)
@@ -176,6 +180,8 @@ class _Run:
         buffers = await exchange.proceed()
         if second_member is not None and request.module in _REVEAL_REBALANCE:
             second_member.noticed.set()
+        if request.module == "heartbeat" and exchange.has_error(buffers, _REJOIN):
+            cluster.rejoins.expect(request)
         return buffers
 
     async def _apply_next(self, exchange: Exchange, moments: Iterable[Moment]) -> Buffers:
@@ -208,8 +214,11 @@ class Trouble:
 
     @property
     def opportunities(self) -> list[Opportunity]:
-        """What could have happened, if the current run is a baseline."""
-        return self._run.profile.opportunities
+        """The opportunities for trouble. Only a baseline run has any."""
+        opportunities = self._run.profile.opportunities
+        if self._run.cluster.libraries.avoids_empty_batches:
+            return avoid(opportunities, EmptyBatches)
+        return opportunities
 
     @property
     def is_recorded(self) -> bool:
@@ -220,6 +229,11 @@ class Trouble:
     def is_rebalancing(self) -> bool:
         """Whether a second member's visit is in progress."""
         return bool(self._run.cluster.second_members)
+
+    @property
+    def is_rejoin_overdue(self) -> bool:
+        """Whether a group member keeps polling, but ignores a rebalance."""
+        return self._run.cluster.rejoins.is_overdue
 
     def configure(self, setup: Setup) -> None:
         """Start a new run. Clients see three nodes after the next call of `attach`."""
@@ -269,8 +283,13 @@ class Trouble:
         """Add requests and trouble to a history."""
         self._inner, self._run.cluster.recorder = recorder.request_handler, recorder
 
-    def draw_input(self, broker: Broker, source: Input) -> list[Kind]:
-        """Return the kinds of trouble that apply to the application's input in this run."""
+    async def write_input(self, broker: Broker, source: Input) -> LateInputs:
+        """Write the application's input as this run lays it out; return the part that is late."""
+        known_bugs = self._run.setup.scope.triggers_known_bugs
+        layout = self._draw_layout(broker, source)
+        return await write_input(broker, source, layout, triggers_known_bugs=known_bugs)
+
+    def _draw_layout(self, broker: Broker, source: Input) -> list[Kind]:
         run, topic = self._run, source.topic
         run.cluster.broker = broker
         if run.setup.plan is None or run.setup.scope.exempts_topic(topic):
@@ -280,7 +299,7 @@ class Trouble:
             if isinstance(kind, CompactedInput) and not source.has_keys:
                 continue  # A compacted topic rejects records without a key.
             # Each kind is a subject of its own, so that they combine.
-            moment = Moment(At.INPUT, kind.name, 1, 1, partition=TopicPartition(topic, 0))
+            moment = Moment(kind.at, kind.name, 1, 1, partition=TopicPartition(topic, 0))
             drawn = run.draw(moment)
             if drawn is not None:
                 run.report(drawn, moment)

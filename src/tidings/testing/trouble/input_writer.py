@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from itertools import count
 from typing import NamedTuple
 
+from tidings.embedded import NewRecord
 from tidings.engine.log import NewBatch
 from tidings.kafka.broker import Broker
 from tidings.protocol.batches.partitioning import partition_of
@@ -26,6 +27,7 @@ from tidings.testing.trouble.kinds.inputs import (
     AbortedInput,
     CompactedInput,
     EmptyBatches,
+    LateInput,
     TransactionalInput,
 )
 from tidings.testing.trouble.transaction_writer import TransactionWriter
@@ -58,8 +60,14 @@ class Input(NamedTuple):
         return all(key is not None for key, _ in self.records)
 
 
-async def write_input(broker: Broker, source: Input, layout: Sequence[Kind]) -> None:
-    """Append the records to their topic, which must exist."""
+LateInputs = dict[int, NewRecord]
+"""The records that have yet to be written, by partition."""
+
+
+async def write_input(
+    broker: Broker, source: Input, layout: Sequence[Kind], *, triggers_known_bugs: bool
+) -> LateInputs:
+    """Append the records to their topic, which must exist; return those that are held back."""
     now_ms = broker.clock.now_ms()
     by_partition: dict[int, list[RecordFields]] = defaultdict(list)
     turns = count()
@@ -67,9 +75,17 @@ async def write_input(broker: Broker, source: Input, layout: Sequence[Kind]) -> 
         partitions = source.partition_count
         number = next(turns) % partitions if key is None else partition_of(key, partitions)
         by_partition[number].append(RecordFields(now_ms, key, value, ()))
+    late: LateInputs = {}
     for number, records in by_partition.items():
-        writer = _PartitionWriter(broker, TopicPartition(source.topic, number), layout)
+        if len(records) > 1 and LateInput in map(type, layout):
+            last = records.pop()
+            late[number] = NewRecord(last.value, key=last.key)
+        partition = TopicPartition(source.topic, number)
+        writer = _PartitionWriter(
+            broker, partition, layout, triggers_known_bugs=triggers_known_bugs
+        )
         await writer.write(list(_batches(records)))
+    return late
 
 
 def _batches(records: Sequence[RecordFields]) -> Iterator[list[RecordFields]]:
@@ -87,7 +103,15 @@ def _batches(records: Sequence[RecordFields]) -> Iterator[list[RecordFields]]:
 
 
 class _PartitionWriter:
-    def __init__(self, broker: Broker, partition: TopicPartition, layout: Sequence[Kind]) -> None:
+    def __init__(
+        self,
+        broker: Broker,
+        partition: TopicPartition,
+        layout: Sequence[Kind],
+        *,
+        triggers_known_bugs: bool,
+    ) -> None:
+        self._triggers_known_bugs = triggers_known_bugs
         self._broker = broker
         self._partition = partition
         kinds = {type(kind) for kind in layout}
@@ -123,10 +147,10 @@ class _PartitionWriter:
 
     async def _write_empty_batches(self, now_ms: int) -> None:
         """Write the last batches of other producers, which compaction keeps even when empty."""
-        removed = _REMOVED._replace(timestamp_ms=now_ms)
+        removed = [_REMOVED._replace(timestamp_ms=now_ms)] * (2 if self._triggers_known_bugs else 1)
         producer_id = await self._broker.log.allocate_producer_id()
-        batches = [encode_batch([removed, removed], Compression.NONE, (producer_id, 0, 0))]
-        if self._is_transactional:
+        batches = [encode_batch(removed, Compression.NONE, (producer_id, 0, 0))]
+        if self._is_transactional and self._triggers_known_bugs:
             producer_id = await self._broker.log.allocate_producer_id()
             batches.append(marker(producer_id, 0, is_commit=True, now_ms=now_ms))
         for data in batches:

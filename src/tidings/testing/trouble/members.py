@@ -27,7 +27,7 @@ ConsumerGroup = GroupDocument | ConsumerGroupDocument
 
 
 class Subscriber(NamedTuple):
-    """What a new instance of the application would send to join its group."""
+    """The subscription with which a new instance of the application would join its group."""
 
     topics: tuple[str, ...]
     protocols: tuple[MemberProtocol, ...] = ()

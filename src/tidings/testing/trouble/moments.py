@@ -38,6 +38,8 @@ class At(Enum):
 
     INPUT = "input"
     """No client is involved: the runner writes the application's input."""
+    LAST_INPUT = "last input"
+    """The same, for the last records of the input."""
     FIRST_FETCH = "first fetch"
     """The first fetch of a run that has records to return."""
     PRODUCE = "produce"

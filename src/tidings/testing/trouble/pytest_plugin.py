@@ -30,6 +30,8 @@ _LIMITS = {
 }
 """The mark's arguments that limit trouble, each with the name, value and help of its option."""
 
+_KNOWN_BUGS = "--kafka-trouble-known-bugs"
+
 _RUNNER: "pytest.StashKey[TroubleRunner]" = pytest.StashKey()
 _SHARE = pytest.StashKey[tuple[str, int, int]]()
 """The test's original node id, the number of this share of its runs, and the number of shares."""
@@ -49,6 +51,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--kafka-trouble-seed",
         metavar="SEED",
         help="run each test that uses a Kafka broker once, with the trouble of this seed",
+    )
+    group.addoption(
+        _KNOWN_BUGS,
+        action="store_true",
+        help="also cause trouble that triggers known bugs in client libraries",
     )
     for name, (option, metavar, text) in _LIMITS.items():
         group.addoption(
@@ -71,8 +78,8 @@ def pytest_configure(config: pytest.Config) -> None:
     """Declare the mark, and validate the seed."""
     config.addinivalue_line(
         "markers",
-        f"{MARK}(runs={RUNS}, {', '.join(f'{name}=()' for name in _LIMITS)}): run the test this "
-        "many times with different Kafka trouble, and report the least trouble that makes it fail",
+        f"{MARK}(runs={RUNS}, {', '.join(f'{name}=()' for name in _LIMITS)}, known_bugs=False): "
+        "run the test repeatedly with different Kafka trouble, and shrink a failure",
     )
     _replayed_plan(config)
 
@@ -99,11 +106,11 @@ def _runs_of(item: pytest.Item) -> int:
         is_replay = item.config.getoption("kafka_trouble_seed") is not None
         return (override or int(is_replay)) if has_broker else 0
     runs = mark.kwargs.get("runs", mark.args[0] if mark.args else RUNS)
-    has_unknown = len(mark.args) > 1 or set(mark.kwargs) - {"runs", *_LIMITS}
+    has_unknown = len(mark.args) > 1 or set(mark.kwargs) - {"runs", "known_bugs", *_LIMITS}
     if not isinstance(runs, int) or runs < 1 or has_unknown:
         raise pytest.UsageError(
             f"{item.nodeid}: @pytest.mark.{MARK}(runs=N) takes a positive integer, and optionally "
-            f"{', '.join(_LIMITS)}"
+            f"{', '.join(_LIMITS)} and known_bugs"
         )
     return override or runs
 
@@ -128,18 +135,26 @@ def _scope_of(item: pytest.Item) -> "Scope":
         excluded = excluded_kinds(limits["exclude"], limits["only"])
     except InvalidRequest as error:
         raise pytest.UsageError(f"{item.nodeid}: {error}") from error
+    known_bugs = mark.kwargs.get("known_bugs", False) if mark else False
+    if not isinstance(known_bugs, bool):
+        raise pytest.UsageError(f"{item.nodeid}: known_bugs takes True or False")
     return Scope(
-        limits["exempt_clients"], limits["exempt_topics"], limits["exempt_groups"], excluded
+        limits["exempt_clients"],
+        limits["exempt_topics"],
+        limits["exempt_groups"],
+        excluded,
+        triggers_known_bugs=known_bugs or item.config.getoption("kafka_trouble_known_bugs"),
     )
 
 
 def _limit_options(config: pytest.Config) -> list[str]:
     """Return the limits on the command line, which a replay needs too."""
-    return [
+    options = [
         f"--kafka-trouble-{option}={value}"
         for name, (option, _, _) in _LIMITS.items()
         for value in config.getoption(f"kafka_trouble_{name}")
     ]
+    return [*options, _KNOWN_BUGS] if config.getoption("kafka_trouble_known_bugs") else options
 
 
 @pytest.hookimpl(trylast=True)

@@ -34,10 +34,10 @@ Reports = list[pytest.TestReport]
 
 
 class _Details(NamedTuple):
-    """What is kept of a run."""
+    """The results of one run."""
 
     reports: Reports
-    """Including those of subtests."""
+    """The reports of the test and its subtests."""
     history: Sequence[Event]
     verdicts: Sequence[Verdict]
     failed_subtests: dict[Any, int]

@@ -13,7 +13,7 @@ class Scope(NamedTuple):
     exempt_groups: tuple[str, ...] = ()
     excluded_kinds: frozenset[str] = frozenset()
     triggers_known_bugs: bool = False
-    """See `known_bugs`, and the kind `EmptyBatches`."""
+    """Whether to cause trouble that hits open bugs of client `libraries`."""
 
     def exempts_client(self, client_id: str) -> bool:
         """Whether a client id is exempt."""

@@ -35,9 +35,9 @@ class Run(NamedTuple, Generic[T]):
     has_failed: bool
     events: Sequence[TroubleEvent]
     details: T
-    """Whatever the runner wants to keep."""
+    """Runner-specific data."""
     opportunities: Sequence[Opportunity] = ()
-    """What trouble could have happened, if this is a baseline run."""
+    """The opportunities for trouble. Only a baseline run has any."""
 
     @property
     def names(self) -> list[str]:

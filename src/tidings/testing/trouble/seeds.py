@@ -31,6 +31,9 @@ class Opportunity(NamedTuple):
 
     moment: Moment
     kinds: frozenset[Kind]
+    is_avoided: bool = False
+    """Whether seeds with an event here must not be chosen. That is for trouble that is drawn
+    before the application starts, when only the baseline can tell that it is unsuitable."""
 
 
 class Profile:
@@ -49,8 +52,8 @@ class Profile:
             kinds = frozenset(kind for kind in KINDS if kind.at is moment.at and fits(kind))
             opportunities.append(Opportunity(moment._replace(request=NO_REQUEST), kinds))
         else:
-            latest, kinds = opportunities[-1]
-            opportunities[-1] = Opportunity(latest._replace(last=moment.last), kinds)
+            latest = opportunities[-1]
+            opportunities[-1] = latest._replace(moment=latest.moment._replace(last=moment.last))
 
     @property
     def opportunities(self) -> list[Opportunity]:
@@ -58,9 +61,17 @@ class Profile:
         return [entry for entries in self._subjects.values() for entry in entries]
 
 
+def avoid(opportunities: Sequence[Opportunity], kind: type[Kind]) -> list[Opportunity]:
+    """Return the opportunities, with those for a kind marked as avoided."""
+    return [
+        entry._replace(is_avoided=True) if kind in map(type, entry.kinds) else entry
+        for entry in opportunities
+    ]
+
+
 def choose_seeds(opportunities: Sequence[Opportunity], count: int) -> list[int]:
     """Return `count` ascending seeds that cause trouble; none if no kind of trouble can happen."""
-    if not any(opportunity.kinds for opportunity in opportunities):
+    if not any(entry.kinds and not entry.is_avoided for entry in opportunities):
         return []
     candidates = _predictions(opportunities)
     tried: Counter[object] = Counter()
@@ -77,13 +88,19 @@ def choose_seeds(opportunities: Sequence[Opportunity], count: int) -> list[int]:
 
 
 def _predictions(opportunities: Sequence[Opportunity]) -> Iterator[tuple[int, list[DrawnEvent]]]:
-    """Yield the seeds that have events, with those events."""
+    """Yield the seeds that have events, none of them avoided, with those events."""
     seed = last_with_events = 0
     while seed - last_with_events < EMPTY_SEEDS_MAX:
         seed += 1
         schedule = Schedule(seed, KINDS)
-        drawn = [schedule.draw(moment, kinds.__contains__) for moment, kinds in opportunities]
-        events = [event for event in drawn if event is not None]
+        events: list[DrawnEvent] = []
+        for moment, kinds, is_avoided in opportunities:
+            event = schedule.draw(moment, kinds.__contains__)
+            if event is not None and is_avoided:
+                events.clear()
+                break
+            if event is not None:
+                events.append(event)
         if events:
             last_with_events = seed
             yield seed, events

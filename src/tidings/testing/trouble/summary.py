@@ -1,4 +1,4 @@
-"""The text of reports: what a failure needs, and which trouble was tried."""
+"""Report texts: the events behind a failure, and the kinds of trouble that occurred."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
@@ -18,7 +18,7 @@ def describe_finding(
     Args:
         finding: The result of shrinking.
         command: Returns the command line that repeats a plan.
-        verdicts: Those of the smallest run, if the application made promises.
+        verdicts: The verdicts of the smallest run, if the application made promises.
     """
     return "\n".join(_lines(finding, command, verdicts))
 

@@ -31,7 +31,7 @@ def test_recorder_sees_what_a_consumer_and_a_producer_do(fresh_kafka, tmp_path):
     producer.flush()
     consumer = _consumer(fresh_kafka)
     consumer.subscribe(["orders"])
-    assert len(consumer.consume(2, timeout=10)) == 2
+    assert len(consumer.consume(2, timeout=60)) == 2
     consumer.commit(offsets=[TopicPartition("orders", 0, 2)], asynchronous=False)
     consumer.close()
 

@@ -46,6 +46,7 @@ INPUT_KINDS: tuple[Kind, ...] = (
     inputs.AbortedInput(),
     inputs.CompactedInput(),
     inputs.EmptyBatches(),
+    inputs.LateInput(),
 )
 
 KINDS: tuple[Kind, ...] = (
@@ -58,6 +59,7 @@ KINDS: tuple[Kind, ...] = (
     produce.RestartedBroker(fails_retry=True),
     produce.RefusedWrite(At.PRODUCE, ErrorCode.not_enough_replicas),
     produce.RefusedWrite(At.PRODUCE, ErrorCode.concurrent_transactions),
+    produce.RefusedWrite(At.PRODUCE, ErrorCode.corrupt_message),
     produce.UnconfirmedWrite(At.PRODUCE, ErrorCode.request_timed_out),
     produce.UnconfirmedWrite(At.PRODUCE, ErrorCode.not_enough_replicas_after_append),
     produce.UnconfirmedWrite(At.PRODUCE, ErrorCode.not_leader_or_follower),
@@ -67,6 +69,7 @@ KINDS: tuple[Kind, ...] = (
     leaders.NewLeaderForConsumer(At.FETCH, ErrorCode.unknown_leader_epoch),
     fetch.LateRecords(),
     fetch.SmallBatches(),
+    fetch.EvictedSession(),
     fetch.JustCompacted(),
     *(
         rebalances.SecondMemberJoins(at, sorts_first=sorts_first, holds_request=holds_request)

@@ -24,7 +24,7 @@ class _Rejection(ErrorKind):
     """A coordinator rejects a request with a retriable error."""
 
     def fits(self, cluster: Cluster, moment: Moment) -> bool:
-        return not cluster.known_bugs.is_triggered_by(moment.request, self.code)
+        return not cluster.libraries.avoids_error(moment.request, self.code)
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:
         return f"{_request_name(moment)} was rejected with {self.variant}"

@@ -4,7 +4,7 @@
 
 import asyncio
 
-from tidings.protocol.wire.codec import Buffers
+from tidings.protocol.wire.codec import Buffers, field
 from tidings.testing.trouble.cluster import Cluster
 from tidings.testing.trouble.exchange import Exchange
 from tidings.testing.trouble.kinds.kind import RequestKind
@@ -18,6 +18,8 @@ COMPACTION_POLLS_MAX = 50
 """How often a fetch checks whether compaction has finished, before it proceeds anyway."""
 
 COMPACTION_POLL_S = 0.02
+
+_NEW_SESSION_EPOCH = 0
 
 _COMPACT_NOW = {"segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
 
@@ -59,6 +61,28 @@ class SmallBatches(RequestKind):
         """See `RequestKind`."""
         exchange.cluster.moments.small_fetches = True
         return await exchange.proceed()
+
+
+class EvictedSession(RequestKind):
+    """The broker creates a fetch session and evicts it, so the next fetch is rejected.
+
+    A broker keeps at most `max.incremental.fetch.session.cache.slots` sessions (KIP-227).
+    """
+
+    name = "evicted fetch session"
+    at = At.FETCH
+
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
+        """See `Kind`."""
+        return field(moment.request.body, "session_epoch", -1) == _NEW_SESSION_EPOCH
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        return f"the consumer's fetch session was evicted after it received {moment.records}"
+
+    async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
+        """See `RequestKind`."""
+        return await exchange.open_session()
 
 
 class JustCompacted(RequestKind):

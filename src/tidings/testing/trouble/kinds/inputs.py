@@ -43,12 +43,21 @@ class CompactedInput(_Layout):
 class EmptyBatches(CompactedInput):
     """Compaction has emptied batches, but keeps them because they are their producers' last.
 
-    KafkaJS and kafka-go cannot read past one, whatever the application does, so this is opt-in.
+    Each spans one offset. Sarama before 1.46 hangs at longer ones, so those and empty transaction
+    markers are written only if the scope `triggers_known_bugs`.
     """
 
     name = "empty batches"
     description = "had the empty batches that compaction leaves"
 
-    def fits(self, cluster: Cluster, moment: Moment) -> bool:
-        """See `Kind`."""
-        return cluster.scope.triggers_known_bugs and super().fits(cluster, moment)
+
+class LateInput(_Layout):
+    """Each partition's last record arrives once the application is idle.
+
+    This reveals a consumer that has stopped reading after other trouble, but had already fetched
+    all earlier records.
+    """
+
+    name = "late input"
+    at = At.LAST_INPUT
+    description = "got its last records only when the application had become idle"

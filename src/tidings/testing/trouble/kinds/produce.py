@@ -97,6 +97,8 @@ class RefusedWrite(ErrorKind):
             return request.version >= _TRANSACTION_V2_VERSION and bool(
                 request.body.transactional_id
             )
+        if self.code is ErrorCode.corrupt_message:  # The batch was damaged in transit.
+            return bool(request.body.acks) and cluster.libraries.retries_corrupt_write(request)
         return _needs_followers(cluster, moment)
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:

@@ -12,7 +12,7 @@ from tidings.testing.trouble.promises.records import Topics
 
 
 class Progress(IntEnum):
-    """What an application has left to do."""
+    """The stages of an application's work."""
 
     WORKING = 0
     """Some inputs have no output, and would be delivered again after a restart."""

@@ -19,7 +19,7 @@ class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     sink: str
     """The output topic."""
     key: tuple[str, ...] = (RECORD_KEY,)
-    """What links an input to its output: fields of JSON values, `header:NAME`, or `RECORD_KEY`.
+    """The names that link an input to its output: JSON fields, `header:NAME`, or `RECORD_KEY`.
     Several names form a composite key."""
     sink_key: tuple[str, ...] = ()
     """The same for the sink, if the names differ there."""

@@ -1,7 +1,7 @@
 """Selects the events that explain a violation.
 
-A story has the proof, and what happened to the records concerned: who received them, which commit
-passed them, who joined or left meanwhile, and the trouble in between.
+A story consists of the events that prove the violation, the fetches and commits of the affected
+records, and the membership changes and trouble around them.
 """
 
 from collections.abc import Sequence
@@ -25,7 +25,7 @@ def story_of(violation: Violation, events: Sequence[Event]) -> list[int]:
     related = dict.fromkeys(violation.events)
     for index, event in enumerate(events):
         if event.what is What.FETCHED:
-            if _has_one_of(event, locations):
+            if _contains_any(event, locations):
                 related[index] = None
         elif event.what is What.COMMITTED:
             name = event.group, event.topic, event.partition
@@ -49,7 +49,7 @@ def story_of(violation: Violation, events: Sequence[Event]) -> list[int]:
     return sorted((kept + context)[:EVENTS_MAX])
 
 
-def _has_one_of(event: Event, locations: dict[tuple[str, int, int], None]) -> bool:
+def _contains_any(event: Event, locations: dict[tuple[str, int, int], None]) -> bool:
     return any(
         topic == event.topic
         and partition == event.partition

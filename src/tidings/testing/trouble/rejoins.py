@@ -1,0 +1,51 @@
+"""Detects a member that has been told about a rebalance, keeps polling, and never rejoins.
+
+Its group can assign no partitions until the rebalance timeout expires, by default after five
+minutes. A member that is merely slow or blocked does not count: it repeats no commits.
+"""
+
+from dataclasses import dataclass
+
+from tidings.protocol.wire.codec import field
+from tidings.testing.trouble.members import GROUPS_MAX
+from tidings.testing.trouble.messages import ClientRequest
+
+REPEATED_COMMITS_MAX = 20
+"""A member that repeats a commit more often than this, instead of rejoining, is overdue."""
+
+
+@dataclass(slots=True)
+class _Awaited:
+    member_id: str
+    offsets: object = None
+    """Those of its latest commit."""
+    repeats: int = 0
+
+
+class Rejoins:
+    """The members of classic groups that have yet to rejoin."""
+
+    def __init__(self) -> None:
+        self._by_group: dict[str, _Awaited] = {}
+        self.is_overdue = False
+        """Whether one of them is overdue. Any thread may read it."""
+
+    def expect(self, heartbeat: ClientRequest) -> None:
+        """Note that the response to a heartbeat has told a member to rejoin."""
+        if len(self._by_group) < GROUPS_MAX:
+            self._by_group.setdefault(heartbeat.body.group_id, _Awaited(heartbeat.body.member_id))
+
+    def note_request(self, request: ClientRequest) -> None:
+        """Note a member's reaction, if the request is one."""
+        body = request.body
+        member = self._by_group.get(field(body, "group_id", ""))
+        if member is None:
+            return
+        if request.module in ("join_group", "leave_group"):
+            del self._by_group[body.group_id]
+        elif request.module == "offset_commit" and field(body, "member_id", "") == member.member_id:
+            member.repeats = member.repeats + 1 if body.topics == member.offsets else 0
+            member.offsets = body.topics
+        self.is_overdue = any(
+            member.repeats > REPEATED_COMMITS_MAX for member in self._by_group.values()
+        )
