@@ -326,7 +326,11 @@ def _write_gaps(address: str) -> object:
 
 
 def _write_empty_batch(address: str) -> object:
-    producer_id = call(address, "init_producer_id", 4, transactional_id=None).producer_id
+    def initialize() -> Any:
+        response = call(address, "init_producer_id", 4, transactional_id=None)
+        return None if response.error_code else response
+
+    producer_id = _wait_for(initialize).producer_id
     return _compact(
         address, lambda: _batch(KEYS[:3]), lambda: _batch([b"old"], (producer_id, 0, 0))
     )
