@@ -185,7 +185,8 @@ class LiveGroups:
     def find(self, group_id: str) -> LiveGroup | None:
         """Return a group if it has current or pending members, otherwise None."""
         former = self._live.get(group_id)
-        if group_id not in self._log.state.groups:
+        stored = self._log.state.groups.get(group_id)
+        if stored is None or (former is None and not document_of(stored).members):
             return former
         # Another coordinator may have saved it.
         live = self._load(group_id)

@@ -44,7 +44,7 @@ from tidings.kafka.security.rights import (
     READ_TOPIC,
 )
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.pacing import slices
+from tidings.protocol.wire.pacing import Pace, slices
 from tidings.protocol.wire.schema import Entity
 from tidings.types import Offset, TopicPartition
 
@@ -82,7 +82,7 @@ def _name_of(broker: Broker, topic: Entity) -> str | None:
 
 async def offset_commit(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
     """Commit offsets."""
-    (response,) = await _commit_for_member(broker, context, [request])
+    (response,) = await _commit_for_member(broker, context, [request], Pace())
     return response
 
 
@@ -100,8 +100,9 @@ async def offset_commits(
         latest.pop(shape, None)
         latest[shape] = request
     responses: list[dict[str, Any]] = []
+    pace = Pace()
     for _, of_member in groupby(latest.values(), _member_of):
-        responses += await _commit_for_member(broker, context, list(of_member))
+        responses += await _commit_for_member(broker, context, list(of_member), pace)
     by_shape = dict(zip(latest, responses, strict=True))
     return [by_shape[shape] for shape in shapes]
 
@@ -126,12 +127,15 @@ def _shape_of(request: Entity) -> Hashable:
 
 
 async def _commit_for_member(
-    broker: Broker, context: Context, requests: Sequence[Entity]
+    broker: Broker, context: Context, requests: Sequence[Entity], pace: Pace
 ) -> list[dict[str, Any]]:
     """Handle commits that name the same group, member and generation."""
     first = requests[0]
     refusal = None if context.allows(READ_GROUP, first.group_id) else READ_GROUP.refusal
-    commits = [await offsets_to_commit(broker, context, request, refusal) for request in requests]
+    commits = []
+    for request in requests:
+        commits.append(await offsets_to_commit(broker, context, request, refusal))
+        await pace.step()
     has_epochs = context.api_version >= 9
     if not has_epochs and broker.coordinator.has_member_epoch(first.group_id, first.member_id):
         codes = [ErrorCode.unsupported_version] * len(commits)
@@ -200,15 +204,17 @@ async def _commit_in_order(
     broker: Broker, request: Entity, commits: Sequence[OffsetsToCommit]
 ) -> list[ErrorCode]:
     """Commit for the member that `request` names, in one operation if possible."""
-    if len(commits) > 1 and sum(len(commit.offsets) for commit in commits) <= NAMES_PER_PART:
+    if len(commits) > 1:
         merged = OffsetsToCommit({}, {}, {})
         for commit in commits:
             merged.offsets.update(commit.offsets)
             merged.details.update(commit.details)
-        code = await _commit(broker, request, merged)
-        # Other errors leave no effect, and may concern only some of the partitions.
-        if code in (ErrorCode.none, ErrorCode.coordinator_not_available):
-            return [code] * len(commits)
+        # With more partitions it might be split, and a commit could take effect only in part.
+        if len(merged.offsets) <= NAMES_PER_PART:
+            code = await _commit(broker, request, merged)
+            # Other errors leave no effect, and may concern only some of the partitions.
+            if code in (ErrorCode.none, ErrorCode.coordinator_not_available):
+                return [code] * len(commits)
     return [await _commit(broker, request, commit) for commit in commits]
 
 

@@ -49,9 +49,12 @@ ITEMS_DROPPED_AT_ONCE_MAX = 10_000
 ITEMS_ON_LOOP_MAX = 1000
 """Produce requests with more array items are decoded on another thread."""
 
-BURST_REQUESTS_MAX = 500
-BURST_BYTES_MAX = 64 * 1024
-"""The limits of a burst, which is decoded without yielding to the event loop."""
+BURST_REQUESTS_MAX = 1000
+BURST_BYTES_MAX = 128 * 1024
+"""The limits of a burst, which shares one round trip to the order store."""
+
+BURST_STEP_BYTES = 16 * 1024
+"""The number of bytes of a burst to decode before yielding to the event loop."""
 
 _SCALARS = frozenset([int, bool, str, ErrorCode, type(None)])
 """A response with only such values is small, and is encoded in one step."""
@@ -155,7 +158,7 @@ def take_burst(pending: Pending, queue: deque[bytes | memoryview], bytes_max: in
     followers: list[bytes | memoryview] = []
     while queue and len(followers) < BURST_REQUESTS_MAX - 1 and queue[0][:4] == key_and_version:
         room_bytes -= len(queue[0])
-        if room_bytes < 0:
+        if room_bytes < 0 or len(queue[0]) > BURST_STEP_BYTES:
             break
         followers.append(queue.popleft())
     return Pending(pending.api, pending.prefix, pending.frame, followers)
@@ -208,13 +211,19 @@ async def _handle_burst(
     """Return the encoded body of the first response, and the complete later responses."""
     api, version = pending.api, context.api_version
     assert api.burst_handler is not None, f"{api.module} has no bursts"
-    requests = [request]
+    requests, step_bytes = [request], 0
     try:
         for frame in pending.followers:
-            requests.append(decode(api.module, version, frame).body)  # noqa: PERF401
-    finally:
+            if step_bytes >= BURST_STEP_BYTES:
+                step_bytes = 0
+                await asyncio.sleep(0)
+            step_bytes += len(frame)
+            requests.append(decode(api.module, version, frame).body)
+    except InvalidRequest:
         # The requests before a malformed one still take effect.
-        answers = await api.burst_handler(broker, context, requests)
+        await api.burst_handler(broker, context, requests)
+        raise
+    answers = await api.burst_handler(broker, context, requests)
     bodies: dict[int, Encoded | None] = {}
     async for values in Pace().over({id(values): values for values in answers}.values()):
         bodies[id(values)] = await _encoded(broker, context, api, values)
