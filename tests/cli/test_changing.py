@@ -99,7 +99,7 @@ def test_exported_offsets_can_be_restored(run: Run, kafka: RunningBroker, tmp_pa
     ("text", "error"),
     [
         ("news,0,5\nnews,zero,5\n", "Line 2 is not topic,partition,offset"),
-        ("news,0,5\nnews,0,6\n", "Line 2 names partition 0 of news again"),
+        ("news,0,5\nnews,0,6\n", "Line 2 repeats partition 0 of news"),
         ("news,1,3\nnews,0,5,000\n", "Line 2 is not topic,partition,offset"),
         ("other,news,0,5\n", "no offsets for readers"),
         ("news,7,5\n", "news has no partition 7"),

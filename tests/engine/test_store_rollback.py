@@ -88,5 +88,5 @@ async def test_barrier_notices() -> None:
         await log.append(A, b"lost", create_topic=True)
         go_back(store, 1)
         asking = tasks.create_task(log.end_offset(A))
-        assert "went back" in await running
+        assert "rolled back" in await running
         asking.cancel()

@@ -329,7 +329,7 @@ def test_request_that_is_recalled_is_dropped_unless_its_copy_is_recognized(data:
     (partition,) = response.responses[0].partition_responses
     assert partition.error_code == ErrorCode.request_timed_out
     assert was_dropped is (data is GOOD)
-    assert ("others may have taken over" in partition.error_message) is was_dropped
+    assert ("another broker may have taken over" in partition.error_message) is was_dropped
 
 
 def ask_without_acknowledgement(broker: Broker, data: bytes) -> bytes:

@@ -109,7 +109,7 @@ def test_file_that_cannot_be_used_is_named(authority: Authority, tmp_path: Path)
     broken.write_text(both.read_text().replace("M", "N"))
     missing = tmp_path / "missing.pem"
     for settings, reason in (
-        (TlsSettings(missing), "missing.pem cannot be read: No such file"),
+        (TlsSettings(missing), "Cannot read .*missing.pem: No such file"),
         (TlsSettings(keystore), "keystore.jks is neither a PEM file.*openssl pkcs12"),
         (TlsSettings(certificate), "broker.crt has no private key"),
         (TlsSettings(key), "broker.key has no certificate"),

@@ -337,7 +337,7 @@ def test_users_who_are_there_get_in_while_a_new_one_cannot_be_stored(
 
 @pytest.mark.parametrize(
     ("begun", "reason"),
-    [(b"\x16\x03\x01\x02", "it speaks TLS"), (b"GET / HTTP/1.1", "it speaks HTTP")],
+    [(b"\x16\x03\x01\x02", "it sent TLS data"), (b"GET / HTTP/1.1", "it sent an HTTP request")],
 )
 def test_guest_of_another_protocol_is_named_in_the_log(
     run: Run, caplog: pytest.LogCaptureFixture, begun: bytes, reason: str

@@ -48,9 +48,9 @@ def test_impossible_size_behind_a_frame_is_refused() -> None:
 @pytest.mark.parametrize(
     ("begun", "reason"),
     [
-        (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "speaks TLS"),
-        (b"GET / HTTP/1.1\r\n", "speaks HTTP"),
-        (b"PRI * HTTP/2.0\r\n", "speaks HTTP"),
+        (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "sent TLS data"),
+        (b"GET / HTTP/1.1\r\n", "sent an HTTP request"),
+        (b"PRI * HTTP/2.0\r\n", "sent an HTTP request"),
     ],
 )
 def test_client_of_another_protocol_is_told_from_a_frame_that_is_too_large(

@@ -34,7 +34,7 @@ def test_broker_can_use_a_keystore_of_java(kind: str) -> None:
         ("broker.p12", "wrong", "broker.p12 cannot be opened: the password is wrong"),
         ("broker.jks", "wrong", "broker.jks cannot be opened: the password is wrong"),
         ("broker.p12", None, "broker.p12 cannot be opened: a password is required"),
-        ("broker.jks", None, "broker.jks has no private key, or needs its password"),
+        ("broker.jks", None, "broker.jks has no private key, or its password is missing"),
         ("trusted.p12", "truststore", "trusted.p12 has no private key"),
         ("trusted.jks", "truststore", "trusted.jks has no private key"),
     ],

@@ -213,7 +213,7 @@ def test_blob_in_the_place_of_another_is_reported(tmp_path: Path) -> None:
     files.put("x", DATA)
     files.put("y", b"1")
     files.path("y").write_bytes(files.path("x").read_bytes())
-    with pytest.raises(Corrupt, match="blob x is in its place"):
+    with pytest.raises(Corrupt, match="found blob x instead"):
         files.get("y")
     with pytest.raises(Corrupt, match="does not belong"):
         files.check(Place(files.path("y")))

@@ -57,7 +57,7 @@ def test_store_says_how_much_room_its_disk_has(path: Path) -> None:
             assert 0 < room.free_bytes <= room.total_bytes
             assert room.total_bytes == shutil.disk_usage(path.parent).total
             shutil.rmtree(path.parent)
-            with pytest.raises(Unavailable, match="how full it is"):
+            with pytest.raises(Unavailable, match="free disk space"):
                 await order.room()
 
     run_real(main())
@@ -329,9 +329,9 @@ def test_q3_append_whose_sync_failed_is_unsettled_and_nothing_is_written_any_mor
         disk.mood = "sync"
         assert isinstance(await order.append(Slot(1), b"b"), Unsettled)
         disk.mood = ""
-        with pytest.raises(Corrupt, match="opened again"):
+        with pytest.raises(Corrupt, match="is reopened"):
             await order.append(Slot(1), b"b")
-        with pytest.raises(Corrupt, match="opened again"):
+        with pytest.raises(Corrupt, match="is reopened"):
             await order.swap_cell("x", None, b"1")
         assert (await order.read(Slot(0), 1)) == [b"a"]
         await order.close()

@@ -96,7 +96,7 @@ def _target(context: click.Context, parameter: click.Parameter, text: str | None
     "--from-file",
     "file",
     type=click.File("rb"),
-    help="Read the offsets from a CSV file with topic,partition,offset, as --export prints it.",
+    help="Read the offsets from a CSV file with topic,partition,offset, in the format of --export.",
 )
 @click.option(
     "--create", is_flag=True, help="Create the group even if its name resembles an existing one."
@@ -312,9 +312,7 @@ def read_offsets(data: bytes, group: str) -> dict[Place, int]:
         if owner not in ([], [group]):
             continue
         if offsets.setdefault((topic, int(partition)), int(offset)) != int(offset):
-            raise click.ClickException(
-                f"Line {row.line} names partition {partition} of {topic} again."
-            )
+            raise click.ClickException(f"Line {row.line} repeats partition {partition} of {topic}.")
     if not offsets:
         raise click.ClickException(f"The file has no offsets for {group}.")
     return offsets

@@ -1,4 +1,4 @@
-"""One node's view of the journal: the folded state, and how new entries reach it.
+"""One node's view of the journal: the folded state, and the intake of new entries.
 
 Entries come from the node's own publisher, from gossip and from the order store, in any order and
 more than once. The node folds each once, in slot order. It reads the store when an entry is
@@ -11,7 +11,7 @@ missing, when none has arrived for a while (anti-entropy), and when a caller nee
     J3  an entry is folded only if it, or the store, confirms that it follows the last folded entry.
 
 A store may roll back to an earlier state, because a backup was restored or a lagging replica took
-over. Then this node has folded entries that the store has lost. So whenever the node reads the
+over. This node may then have folded entries that the store has lost. So whenever the node reads the
 store, and at intervals while idle, it compares its newest entry with the store's.
 """
 
@@ -62,7 +62,7 @@ def checkpoint_slot(cell: bytes | None) -> int:
 
 
 def _decoded(slot: Slot, data: bytes) -> Entry:
-    """Return a slot's entry. Log and leave out operations that cannot be decoded.
+    """Decode a slot's entry. Operations that cannot be decoded are logged and skipped.
 
     Raises:
         Corrupt: The bytes are damaged, or were written by a newer version.
@@ -80,9 +80,9 @@ class WentBack(Corrupt):
 
     def __init__(self, slot: Slot) -> None:
         super().__init__(
-            f"the order store has lost slot {slot}, which this node has read: the store went back"
-            " to an earlier state. Was a backup restored, or did a lagging replica take over?"
-            " Restart this node: it continues with what the store holds now"
+            f"the order store has lost slot {slot}, which this node has read: the store was "
+            "rolled back. Was a backup restored, or did a lagging replica take over? Restart this "
+            "node: it continues with what the store holds now"
         )
 
 
@@ -108,11 +108,12 @@ class Journal:
         self._settings = settings
         # Replaced only by `_jump`; always access it through the journal.
         self.state = State(page_format)
-        # J2. At least state.next_slot.
+        # Invariant J2. Never less than `state.next_slot`.
         self.filled = Slot(0)
         # Entries at or after state.next_slot that arrived out of order.
         self._ahead = Ahead(settings)
-        # `mark_of` the newest folded entry; None if this node has not seen it.
+        # The mark (`mark_of`) of the newest folded entry, or None if this node has not seen that
+        # entry.
         self._newest: bytes | None = None
         # Whether the store can be rolled back. Maelstrom's services cannot, nor can they trim.
         self._may_go_back = store.can_trim
@@ -124,7 +125,8 @@ class Journal:
         self.jump_observers: list[Callable[[], None]] = []
         # Set once the node has caught up for the first time.
         self.recovered = asyncio.Event()
-        # Set when `filled` or `state` moves or an entry is urgent; `_follow` clears it.
+        # Set when `filled` or `state` advances, or an entry is needed urgently. `_follow` clears
+        # it.
         self._moved = asyncio.Event()
         # Whether a caller waits for the missing entry.
         self._urgent = False
@@ -207,7 +209,7 @@ class Journal:
         if self._newest is None or not self._may_go_back:
             return True
         if not entry.before:
-            # Publishers below this level never name it.
+            # Publishers below this level do not record the previous entry's mark.
             return self.state.level < FENCED_LEVEL
         return entry.before == self._newest
 
@@ -297,7 +299,7 @@ class Journal:
         """
         count = 1
         while True:
-            # Read all slots that are known to be filled at once. Beyond them, double the count.
+            # Read all slots known to be filled in one call. Past those, double the count each time.
             count = max(count, self.filled - self.state.next_slot)
             count = min(count, self._settings.read_slots_max)
             if await self._read_on(count) < count:

@@ -17,30 +17,32 @@ class Settings:
     linger_s: float = 0.004
     """The minimum interval between the starts of two publishes. An idle node publishes at once."""
     gather_operations: int = 1
-    """Operations that a publish waits for, up to the longer of `gather_s` and `gather_appends`."""
+    """The number of operations that a publish waits for. The wait is limited to the longer of
+    `gather_s` and `gather_appends`."""
     gather_s: float = 0.0
     """A fixed time to wait for more operations."""
     gather_appends: float = 0.0
     """A time to wait for more operations, as a multiple of the order store's append latency."""
     lanes: int = 1
-    """Submissions that a node may have in progress. With more than one, concurrent operations may
-    be applied in any order."""
+    """The number of submissions that a node may have in flight. With more than one, concurrent
+    operations may be applied in any order."""
     courtesy: float = 0.25
-    """After filling a slot, a publisher pauses for a random fraction of this many round trips, so
-    that others get slots too.
+    """After filling a slot, a publisher pauses for a random time of up to this many round trips, so
+    that other nodes can win slots too.
     """
     submission_operations_max: int = 4096
     """The maximum number of operations in a submission."""
     submission_bytes_max: int = 256 * KIB
     """The maximum inline record bytes per submission; the last batch may exceed the limit."""
     submission_blob_bytes_max: int = 64 * MIB
-    """The record bytes of a submission that uses a blob; the last request may exceed this. Other
-    operations wait until the blob is stored.
+    """The maximum record bytes of a submission that uses a blob. The last request may exceed the
+    limit. Other operations wait until the blob is stored.
     """
     spill_bytes_max: int = 0
-    """For order stores that should hold little data: a submission with more than
-    `submission_bytes_max` of records moves them all to a blob of up to this size, which the last
-    request may exceed. With 0, a submission ends at `submission_bytes_max`.
+    """The blob size limit for spilling, which keeps record data out of small order stores. If a
+    submission has more than `submission_bytes_max` of records, they all move to one blob of up to
+    this size. The last request may exceed the limit. 0 disables spilling, so a submission ends at
+    `submission_bytes_max`.
     """
     queued_operations_max: int = 16_384
     """The maximum number of queued operations. Further requests fail as unavailable."""
@@ -61,8 +63,8 @@ class Settings:
     gossip_bytes_max: int = 256 * KIB
     """The maximum total size of the entries in one message."""
     gossip_blob_bytes_max: int = 0
-    """The largest blob that a node also sends to all others, which then need not read it from the
-    blob store. With 0, none is sent."""
+    """The size limit for blobs that a node also sends to its peers, which saves them a read from
+    the blob store. 0 disables this."""
     forward_patience_min_s: float = 0.1
     forward_patience_max_s: float = 1.0
     """Bounds on how long a node waits for the preferred publisher before publishing by itself."""
@@ -83,7 +85,8 @@ class Settings:
     read_slots_max: int = 64
     """Slots read from the order store in one call."""
     look_ahead_slots: int = 4
-    """Slots that a node reads beyond the known end if it keeps losing slots to others."""
+    """The number of slots that a node reads past the known end when it keeps losing slots to other
+    nodes."""
     retry_min_s: float = 0.05
     retry_max_s: float = 1.0
     """Bounds of the pause before retrying an unresponsive store. The pause doubles."""
@@ -118,7 +121,8 @@ class Settings:
     compaction_interval_s: float = 15.0
     """The interval between scans for partitions to compact."""
     compaction_keys_max: int = 250_000
-    """The maximum keys in memory per compaction, about 50 MB. The rest wait for the next run."""
+    """The maximum number of keys in memory per compaction (about 50 MB). Remaining keys wait for
+    the next run."""
     extent_bytes_max: int = 16 * MIB
     """The maximum record bytes of an extent. Memory holds two extents at a time."""
     extent_batches_max: int = 8192
@@ -148,9 +152,9 @@ class Settings:
     rewrite_copied_bytes_max: int = 64 * MIB
     """The maximum record bytes in memory per page rewrite. The rest is copied in the next round."""
     collect_orphans_after_s: float = 3600.0
-    """The time after which an unreferenced blob can no longer be referenced by an entry.
+    """The time after which an entry can no longer refer to a blob that is still unreferenced.
 
-    The blob is deleted after the same period again. This must be longer than any put takes.
+    The blob is deleted after a second period of this length. It must be longer than any put takes.
     """
 
     def __post_init__(self) -> None:

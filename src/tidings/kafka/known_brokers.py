@@ -1,4 +1,4 @@
-"""The brokers that clients are told about, and the preferred broker of each partition and group."""
+"""The brokers advertised to clients, and the preferred broker of each partition and group."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -50,7 +50,7 @@ class KnownBrokers(Protocol):
 
     @property
     def may_count_as_dead(self) -> bool:
-        """Whether other brokers may consider this one dead, and lead its partitions."""
+        """Whether other brokers may consider this one dead and take over its partitions."""
 
     @property
     def lowest_level(self) -> int:
@@ -109,7 +109,7 @@ class OneBroker:
 
     async def unregister(self, node_id: int) -> None:
         """See `KnownBrokers`."""
-        raise AssertionError(f"broker {node_id} is not absent: there never was another one")
+        raise AssertionError(f"a single broker cannot have an absent broker {node_id}")
 
 
 _one_broker: type[KnownBrokers] = OneBroker
@@ -119,7 +119,7 @@ class Replicas(NamedTuple):
     """The brokers that clients see as a partition's replicas."""
 
     alive: Sequence[int]
-    """The leader comes first."""
+    """The live replicas, leader first."""
     offline: Sequence[int]
 
 

@@ -182,7 +182,7 @@ async def _stop_when_wanted(folder: Path, stop: "StopSignal") -> None:
     while not is_requested:
         await asyncio.sleep(HANDOVER_POLL_S)
         is_requested = await loop.run_in_executor(None, is_wanted, folder)
-    logger.info("`tidings copy` moves the data to other stores: stopping")
+    logger.info("`tidings copy` is moving the data to other stores: stopping")
     stop.received.set()
 
 

@@ -173,8 +173,8 @@ def read_identity(path: Path) -> Identity:
             "a newer Tidings" if identity.format > FORMAT_VERSION else "the version that created it"
         )
         raise Corrupt(
-            f"the data folder {path} has layout {identity.format};"
-            f" this version knows {FORMAT_VERSION}: use {advice}"
+            f"the data folder {path} has layout {identity.format}, but this version supports "
+            f"{FORMAT_VERSION}: use {advice}"
         )
     return identity
 

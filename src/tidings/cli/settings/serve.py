@@ -108,7 +108,8 @@ def _read_topic_defaults(text: str) -> tuple[tuple[str, str], ...]:
         name, equals, value = (part.strip() for part in pair.partition("="))
         if not equals or name not in broker_configs:
             raise InvalidRequest(
-                f"{pair!r} is not NAME=VALUE for a topic config that has a broker-wide default."
+                "Expected NAME=VALUE, where NAME is a topic config with a broker-wide default, "
+                f"not {pair!r}."
             )
         if field := broker_configs[name].field:
             raise InvalidRequest(f"Use --{field.replace('_', '-')} for the default of {name}.")
@@ -120,9 +121,7 @@ def _read_topic_defaults(text: str) -> tuple[tuple[str, str], ...]:
 
 
 _FIELDS = [
-    _field(
-        "host", HOST, "The address to listen on; 0.0.0.0 for all IPv4 addresses of the machine."
-    ),
+    _field("host", HOST, "The address to listen on. Use 0.0.0.0 for all IPv4 interfaces."),
     _field(
         "port",
         _PORT,
@@ -140,7 +139,7 @@ _FIELDS = [
         "The address for --metrics-port. If a listener uses TLS or SASL, metrics on a "
         "non-loopback address require a user and password, and use HTTPS if the broker has a "
         "certificate.",
-        default="--host, or 127.0.0.1 if a listener has TLS or a login",
+        default="--host, or 127.0.0.1 if a listener uses TLS or SASL",
     ),
     _config("auto.create.topics.enable", option="--auto-create/--no-auto-create"),
     _config("num.partitions", option="--partitions"),
@@ -163,7 +162,7 @@ _FIELDS = [
     _field(
         "allow_everyone_if_no_acl_found",
         click.BOOL,
-        "Check ACLs, but allow everything on resources without an ACL.",
+        "Enforce ACLs, but allow all operations on resources that have no ACL.",
         option="--allow-everyone-if-no-acl-found/--no-allow-everyone-if-no-acl-found",
     ),
     _config("transaction.max.timeout.ms", default="15 minutes"),
@@ -188,12 +187,13 @@ _FIELDS = [
     _field(
         "stall_bytes_per_s",
         Size(1, 2**31 - 1),
-        "Extend --stall-timeout by one second for every this many bytes of a request or response.",
+        "The minimum transfer rate. --stall-timeout is extended by the time that a request or "
+        "response takes at this rate.",
     ),
     _field(
         "memory_bytes_max",
         Size(1024 * 1024),
-        "Maximum memory for requests and responses of all connections together.",
+        "Maximum total memory for requests and responses, across all connections.",
         default="256 MiB",
     ),
     _field(
@@ -207,7 +207,7 @@ _FIELDS = [
     _field(
         "other_request_bytes_max",
         _BYTES,
-        "Maximum size of any other request.",
+        "Maximum size of a request other than Produce.",
         default="4 MiB",
     ),
     _field(
@@ -219,7 +219,8 @@ _FIELDS = [
     _field(
         "pipelined_bytes_max",
         Size(1, 2**31 - 1),
-        "Maximum size of the in-flight requests of a connection; the last one may exceed it.",
+        "Maximum total size of the in-flight requests on one connection. The last request "
+        "accepted may exceed the limit.",
         default="16 MiB",
     ),
     _config("group.initial.rebalance.delay.ms"),
@@ -256,19 +257,19 @@ SERVE_SETTINGS = [
         metavar=LISTEN_METAVAR,
         default=None,
         callback=listeners_of,
-        help="Addresses to listen on. HOST:PORT replaces --host and --port. NAME=HOST:PORT adds "
-        "a named listener, for clients on another network: each client gets the brokers' "
-        "advertised addresses of the listener that it connected to. Prefix HOST:PORT with "
-        "SSL://, SASL_PLAINTEXT:// or SASL_SSL:// to require TLS or a login.",
+        help="Addresses to listen on. HOST:PORT replaces --host and --port. NAME=HOST:PORT adds a "
+        "named listener for clients on another network. Clients receive the advertised addresses "
+        "of the listener that they connected to. Prefix HOST:PORT with SSL://, SASL_PLAINTEXT:// "
+        "or SASL_SSL:// to require TLS or SASL.",
     ),
     Setting(
         ["--advertise"],
         metavar=ADVERTISE_METAVAR,
         default=None,
         callback=advertised_of,
-        help="The address that clients connect to, if it differs from the one the broker listens "
-        "on, as behind NAT or in a container. NAME=HOST:PORT for a named listener. Default: the "
-        "address that the client reached.",
+        help="The address that clients should connect to, if it differs from the listen address, "
+        "for example behind NAT or in a container. Use NAME=HOST:PORT for a named listener. "
+        "Default: the address that the client connected to.",
     ),
     *SECURITY_SETTINGS,
     *(setting for _, setting in _FIELDS),

@@ -1,8 +1,8 @@
-"""Stores the record bytes of submissions, without blocking others during a blob store outage.
+"""Stores the record bytes of submissions, and limits blocking during a blob store outage.
 
-A submission waits for its blob, and later submissions wait behind it. So once a put has failed,
-only one blob is attempted at a time, and its submission fails as soon as operations that need no
-blob are waiting. The attempt itself continues, to detect when the store has recovered. A blob that
+A submission waits for its blob, and later submissions wait behind it. Once a put has failed, only
+one put is therefore attempted at a time, and its submission fails as soon as it delays operations
+that need no blob. The attempt itself continues, to detect when the store has recovered. A blob that
 is stored too late is deleted.
 """
 
@@ -30,7 +30,7 @@ class _Try:
         self.deadline_s = deadline_s
         self.is_over = False
         self.is_stored = False
-        # Whether its submission still waits.
+        # Whether its submission is still waiting for it.
         self.is_wanted = True
 
 
@@ -43,11 +43,11 @@ class BlobWriter:
         # Whether the latest put failed, and why.
         self.is_away = False
         self._reason = ""
-        # Whether others wait behind a submission that waits for its blob.
+        # Whether other operations are queued behind a submission that is waiting for its blob.
         self._others_wait = False
         self._try: _Try | None = None
         self._begun = asyncio.Event()
-        # Set when an attempt ends, or when others start waiting.
+        # Set when an attempt ends, or when other operations start waiting.
         self._changed = asyncio.Event()
 
     def note_waiting(self, *, others_wait: bool) -> None:

@@ -1,9 +1,9 @@
 """Messages between nodes: new entries, new blobs, and submissions to publish.
 
-Gossip is only an optimization. A node reads what it missed from the order store. The node that
-filled a slot sends its entry: at once to the nodes whose submissions are in it, and to the others
-at intervals, together with later entries. A message has all entries that its receiver is not known
-to have.
+Gossip is only an optimization. A node reads any missed entries from the order store. The node that
+filled a slot sends its entry: immediately to the nodes whose submissions are in it, and to the
+others at intervals, together with later entries. A message has all entries that its receiver is not
+known to have.
 """
 
 import asyncio
@@ -66,12 +66,12 @@ _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
 
 def incarnation_of(node_id: str, nonce: str) -> str:
-    """Return the name of one run of a node."""
+    """Return a name that identifies one run of a node."""
     return f"{node_id}/{nonce}"
 
 
 def node_of(incarnation: str) -> str:
-    """Return the node of an incarnation."""
+    """Return the node id of an incarnation."""
     return incarnation.rpartition("/")[0]
 
 
@@ -96,7 +96,7 @@ class Gossip:
         self._settings = settings
         # The first slot that each peer is not known to have. It never decreases.
         self._known: dict[str, Slot] = {}
-        # The slot after the latest one that this node filled. The entries below it are sent.
+        # The slot after the latest one that this node filled. Only entries below it are sent.
         self._filled_here = Slot(0)
         self._filled = asyncio.Event()
 

@@ -4,14 +4,15 @@ Each submission goes to the preferred publisher, which may be this node. If the 
 times out, this node publishes the submission itself.
 
     B1  blobs are durable BEFORE the submission that names them is offered to a publisher;
-    B2  the result of an operation is the one that the fold of the journal gave it;
-    B3  numbers go up by one and last slots never go down, so that the fold can drop repeats;
-    B4  a submission that was offered fails only when it certainly never happened: when the journal
-        has passed its last slot, and its operations form a new submission; or when the order store
-        refused it (U4) and no other node was ever asked to publish it; or when an empty one of
-        the same number came first (U5);
-    B5  a blob's name is used once; where stores can delete, its number is one that the fold, as far
-        as this node knows it, holds as reserved (X1).
+    B2  an operation's result is the one that the fold of the journal computed;
+    B3  submission numbers increase by one and expiry slots never decrease, so that the fold can
+        drop duplicates;
+    B4  an offered submission fails only if it definitely had no effect: the journal has passed its
+        expiry slot, and its operations form a new submission; or the order store rejected it (U4)
+        and no other node was ever asked to publish it; or an empty submission with the same number
+        was published first (U5);
+    B5  a blob name is used only once. If the stores can delete, the blob's number is reserved in
+        this node's folded state (X1).
 """
 
 import asyncio
@@ -53,11 +54,11 @@ HandOver = Callable[[list[Result]], None]
 
 
 class GivenUp(Exception):
-    """A caller gave up; the operations had no effect and will have none."""
+    """A caller stopped waiting. The operations had no effect, and never will."""
 
 
 class Lane:
-    """An origin of submissions. Operations of different lanes may be applied in any order."""
+    """A source of submissions. Operations from different lanes may be applied in any order."""
 
     def __init__(
         self,
@@ -85,11 +86,12 @@ class Lane:
         # The first number that this lane has not tried to reserve.
         self._reserved_end = 1
         self._last_slot = Slot(0)
-        # The submission in progress, and its outcome: results, none if it was published without its
-        # operations, or None if it expired.
+        # The in-flight submission and its outcome: the results, an empty list if it was published
+        # without its operations, or None if it expired.
         self._outstanding: Submission | None = None
         self._outcome: asyncio.Future[list[Result] | None] | None = None
-        # Gets its results as soon as they are known, a turn of the event loop before the outcome.
+        # Receives the results as soon as they are known, one event loop iteration before the
+        # outcome is set.
         self._hand_over: HandOver | None = None
         journal.observers.append(self._observe)
         journal.jump_observers.append(self._observe_jump)
@@ -122,7 +124,7 @@ class Lane:
             moved, data = _move_to_blob(operations, name, inline_bytes_max)
             await self._writer.put(name, data)
             if any(isinstance(operation, Append) for operation in operations):
-                # Consumers may wait for these records.
+                # Consumers may be waiting for these records.
                 self._gossip.spread_blob(name, data)
             try:
                 results = await self._settle(moved, number if self._reserves else 0, is_wanted)
@@ -148,7 +150,7 @@ class Lane:
             self._blob_number += 1
             return self._blob_number
         while True:
-            # From the fold, because another node may have doomed the reservation.
+            # Read it from the folded state, because another node may have doomed the reservation.
             held = self._journal.state.blob_numbers.reserved.get(self._origin)
             number = max(self._blob_number + 1, held.next_number if held else 0)
             if held is not None and number < held.end_number:

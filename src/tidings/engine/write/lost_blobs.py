@@ -34,7 +34,7 @@ def needed_blobs(submissions: Sequence[Submission]) -> list[str]:
 
 
 def without_blobs(submission: Submission, lost: Container[str]) -> Submission:
-    """Return the replacement for a submission with lost blobs, or the submission if unaffected.
+    """Return a replacement for a submission with lost blobs, or the unaffected submission.
 
     The fold refuses a submission without its data blob, as if the blob's number were doomed. Its
     lane then stores the same bytes again. Pages that are not marked as durable are written again.

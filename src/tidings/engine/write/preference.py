@@ -59,7 +59,7 @@ class Preference:
 
     @property
     def is_own(self) -> bool:
-        """Whether this node should publish."""
+        """Whether this node is the preferred publisher."""
         return self.preferred() == self._node_id
 
     @property

@@ -1,17 +1,17 @@
 """The publish loop, which fills the journal's slots. This is the entire consensus protocol.
 
-While one append is in progress, submissions gather: the node's own, and those that other nodes
-forwarded. When the append returns, all of them form the next entry. A node that loses a slot puts
-the same submissions into the next one.
+While one append is in progress, submissions accumulate: the node's own, and those that other nodes
+forwarded. When the append returns, all of them form the next entry. A node that loses a slot
+retries the same submissions in the next slot.
 
-    U1  an append is repeated, unchanged, to the same slot until its outcome is known, or the store
-        says that it has lost a blob which the entry needs;
-    U2  a slot is tried only when the one before is known to be filled (`Journal.filled`);
-    U3  the journal, and with it other nodes, learns of an entry only when its slot is filled;
-    U4  a submission is handed back as refused only if no append that held it may have been carried
-        out, here or elsewhere;
-    U5  after a slow append nothing is published for callers that have given up: their submissions
-        are emptied, which settles them even if another node has a copy.
+    U1  an append is retried unchanged in the same slot until its outcome is known, or until the
+        store reports that it has lost a blob that the entry needs;
+    U2  a slot is tried only once the previous one is known to be filled (`Journal.filled`);
+    U3  an entry reaches the journal, and through it other nodes, only after its slot is filled;
+    U4  a submission is returned as refused only if no append that contained it can have taken
+        effect, on this node or any other;
+    U5  after a slow append, nothing is published for callers that have stopped waiting. Their
+        submissions are emptied, which settles them even if another node has a copy.
 
 The fold decides what an entry does. It drops a submission that reaches the journal twice or too
 late, so a node may publish before it has folded all earlier entries.
@@ -54,7 +54,7 @@ SMOOTHING = 0.2
 """The weight of the latest sample in the moving average of the append latency."""
 
 SLOW_APPEND_S = 1.0
-"""After an append that took this long, callers may have given up."""
+"""After an append that takes this long, callers may have timed out."""
 
 FRUITLESS_TRIES = 2
 """After this many consecutive lost slots, the journal searches for its end concurrently."""
@@ -91,7 +91,7 @@ class Publisher:
         *,
         known_level: Callable[[], int],
     ) -> None:
-        """`known_level` returns the highest format level that every node of the cluster knows."""
+        """`known_level` returns the highest format level that all nodes of the cluster support."""
         self._incarnation = incarnation
         self._journal = journal
         self._clock = clock
@@ -101,7 +101,7 @@ class Publisher:
         self._loop = asyncio.get_running_loop()
         # Whether the order store may lack blobs that an entry names.
         self._may_lack_blobs = hasattr(journal.store, "append_with_blobs")
-        # The newest submission of each origin that still has to reach the journal.
+        # The newest unpublished submission of each origin.
         self._offered: dict[str, _Offer] = {}
         self._stirred = asyncio.Event()
         # The pause between appends while the order store rejects them or does not respond.
@@ -119,7 +119,7 @@ class Publisher:
         *,
         encoded: msgspec.Raw | None = None,
     ) -> None:
-        """Publish a submission with the next entry, unless it is settled already.
+        """Queue a submission for the next entry, unless it is already settled.
 
         If the order store refuses the append, `refuse` is called, and the submission is not tried
         again. Pass `refuse` only if no other node has the submission.
@@ -168,17 +168,17 @@ class Publisher:
         return sum(len(offer.submission.operations) for offer in self._offered.values())
 
     def _courtesy_s(self) -> float:
-        """How long to leave the next slot to others, if other nodes may write.
+        """The pause that gives other nodes a chance at the next slot, if any may write.
 
-        The node that filled a slot learns first that the next one is empty. Without a pause, a node
-        with the same latency that does not hear from this one could lose every slot.
+        The node that filled a slot is the first to learn that the next one is empty. Without a
+        pause, an equally fast node that receives no gossip from it could lose every slot.
         """
         if self._journal.store.is_exclusive:
             return 0.0
         return self._rng.uniform(0, self._settings.courtesy * self._append_s)
 
     async def _publish(self) -> bool:
-        """Fill one slot with the submissions; try the next slot whenever another node was faster.
+        """Fill one slot with the submissions, moving to the next slot if another node wins.
 
         Return False if all submissions turned out to be settled.
         """
@@ -222,14 +222,14 @@ class Publisher:
         return chosen
 
     def _entry_of(self, slot: Slot, offers: Sequence[_Offer]) -> Entry:
-        # Z2. Every node that still reads the journal knows the level that it has.
+        # Z2. Every node that still reads the journal supports its current level.
         level = max(self._journal.state.level, self._known_level())
         before = self._journal.mark_before(slot)
         submissions = [offer.submission for offer in offers]
         return Entry(self._incarnation, self._clock.now_ms(), submissions, level, before)
 
     def _leave_out_the_unwanted(self) -> None:
-        """Drop or empty the submissions whose callers have given up (U5)."""
+        """Drop or empty the submissions whose callers have stopped waiting (U5)."""
         for origin, offer in list(self._offered.items()):
             if offer.is_wanted is None:
                 del self._offered[origin]
@@ -247,7 +247,7 @@ class Publisher:
         return offer if offer is not None and offer.submission is submission else None
 
     def _hand_back(self, entry: Entry, error: Unavailable) -> None:
-        """Return the submissions of a refused entry to the lanes that can take them back."""
+        """Return the submissions of a rejected entry to their lanes, where that is safe."""
         for submission in entry.submissions:
             offer = self._offer_of(submission)
             if offer is not None and offer.refuse is not None:
@@ -329,7 +329,7 @@ class Publisher:
             try:
                 held, _ = await self._journal.entries.fetch(slot)
             except Missing:
-                # Trimmed since: whether ours was applied is in the state by then.
+                # The slot was trimmed meanwhile. The state will show whether our entry was applied.
                 await self._find_the_end()
                 return False
             except Unavailable:
@@ -339,7 +339,7 @@ class Publisher:
                 return held == data
 
     async def _find_the_end(self) -> None:
-        """Read to the journal's end. Trying slot after slot might never catch up."""
+        """Read to the end of the journal. Trying one slot at a time might never catch up."""
         backoff = Backoff(self._settings)
         while True:
             try:

@@ -1,12 +1,12 @@
-"""Keeps the batches of an idempotent producer in order where the fold cannot.
+"""Preserves the order of an idempotent producer's batches in cases that the fold cannot.
 
 A partition rejects a batch that leaves a gap, but accepts any first sequence from a producer that
 it does not know (R4). Suppose a producer's first batch is refused while its second is in flight. If
 the second were stored, the first could never be stored, and librdkafka would report both as
 delivered.
 
-    R5  a node submits no batch after it refused an earlier batch of the same producer, epoch and
-        partition, until that batch is sent again or the partition knows the producer.
+    R5  after refusing a batch, a node submits no later batch of the same producer, epoch and
+        partition until the refused batch is resent or the partition knows the producer.
 
 The submitter checks this as it forms a submission. With one lane the previous submission has its
 outcome by then, so it does not matter where a batch was waiting, or for how long.
@@ -14,8 +14,8 @@ outcome by then, so it does not matter where a batch was waiting, or for how lon
 Clients resend batches in order. So a client that resends a held-back batch without its predecessor
 has given up on the predecessor. It then gets the usual out-of-order sequence error, after which
 clients bump their epoch. But a client may skip a batch that was invalid or whose topic was missing:
-clients report such a batch as failed and continue with the next sequence, as they must be able to
-in a recreated topic.
+clients report such a batch as failed and continue with the next sequence, which must also work in a
+recreated topic.
 """
 
 from collections.abc import Iterable, Sequence
@@ -34,7 +34,8 @@ REFUSALS_MAX: Final = 100_000
 """The maximum number of refusals that are remembered. The oldest are forgotten first."""
 
 KNOWN_MS_MAX: Final = PRODUCER_IDLE_MS_MAX // 2
-"""A producer idle for longer counts as unknown: it may be forgotten before its batch is folded."""
+"""A producer that has been idle for longer counts as unknown, because it may expire before its
+batch is folded."""
 
 _NO_GAP = (Reason.BLOB_DOOMED, Reason.OUT_OF_ORDER_SEQUENCE)
 """The lane itself retries after `BLOB_DOOMED`; after a sequence error, the fold enforces order."""
@@ -61,7 +62,7 @@ class _Refusal(NamedTuple):
 
 
 class RefusedBatches:
-    """Tracks the earliest refused, still unstored batch per producer and partition."""
+    """Tracks the earliest refused batch of each producer and partition until it is stored."""
 
     def __init__(self, journal: Journal, clock: Clock) -> None:
         self._journal = journal
@@ -115,7 +116,8 @@ class RefusedBatches:
             if keys[0] in passed:
                 continue
             if self._is_for_deleted_topic(append):
-                # The fold will refuse it, too late for a batch behind it that names the new topic.
+                # The fold will refuse this batch, but too late to stop a later batch that names the
+                # new topic.
                 self.note(*append.partition, stamp, may_skip=True)
             elif result := self._hold(keys[0], stamp) or self._hold(keys[1], stamp):
                 held_back[position] = result

@@ -1,8 +1,8 @@
 """Reserves disk space for deletions, because the journal must record them too.
 
 Without a reserve, a full disk would stay full. When less than the reserve is free, operations that
-take lasting space are refused. When less than half of it is free, only operations that free space
-are accepted. Each operation declares its kind (`core.space`).
+consume space permanently are refused. When less than half of it is free, only operations that free
+space are accepted. Each operation declares its kind (`core.space`).
 """
 
 import asyncio
@@ -21,7 +21,7 @@ RESERVE_BYTES = 64 * 1024 * 1024
 """Enough for a few index pages with their segments, and for the journal in the meantime."""
 
 RESERVE_SHARE = 0.25
-"""The reserve takes at most this share of a small disk."""
+"""The maximum fraction of a small disk that is reserved."""
 
 LOOK_INTERVAL_S = 1.0
 
@@ -29,8 +29,8 @@ LOOK_SHARE = 0.1
 """Free space is measured again after this share of the reserve has been written."""
 
 CALM_S = 60.0
-"""The end of a shortage is logged only after this much time without one. Otherwise a disk at its
-limit would flood the log.
+"""The end of a shortage is logged only after space has sufficed for this long. Otherwise a disk at
+its limit would flood the log.
 """
 
 _REFUSED = (
@@ -96,7 +96,7 @@ class Reserve:
         return room
 
     async def check(self, size_bytes: int) -> None:
-        """Check that the disk has space for lasting blobs that no operation accounts for.
+        """Check that the disk has space for permanent blobs that no operation accounts for.
 
         Raises:
             Unavailable: The blobs would use up reserved space, or the store did not respond.

@@ -43,7 +43,7 @@ def sizes_of(operations: Sequence[Operation], inline_bytes_max: int) -> Sizes:
         and topics.isascii()
         and not any(map(_TRANSACTION, appends))
     ):
-        # The same as below, without three calls for each batch.
+        # An inlined version of the code below, which saves three calls per batch.
         total = len(operations) * OPERATION_BYTES + len(topics) + batch_bytes
     else:
         total = sum(map(operation_size, operations))

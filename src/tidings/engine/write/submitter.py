@@ -1,8 +1,8 @@
-"""Gathers a node's own operations into submissions, and gives each to a free lane.
+"""Batches a node's own operations into submissions, and passes each to a free lane.
 
-While all lanes are busy, the next submission gathers. With one lane, appends to a partition are
+While all lanes are busy, the next submission accumulates. With one lane, appends to a partition are
 applied in the order of their calls. With more lanes that order is lost, but operations wait less if
-publishing takes long.
+publishing is slow.
 
 Requests that need a blob wait until it is stored. If requests that need no blob are queued behind
 them, every second submission is reserved for those requests.
@@ -107,8 +107,8 @@ class Submitter:
         Raises:
             InvalidRequest: They do not fit one entry even without their record bytes, are larger
                 than the queue, or have values of wrong types.
-            Unavailable: Too many operations wait, their blob could not be stored, or the disk is
-                nearly full; they certainly have no effect.
+            Unavailable: Too many operations are waiting, their blob could not be stored, or the
+                disk is nearly full. They definitely had no effect.
             Indeterminate: It is not known whether they took effect.
         """
         for operation in operations:
@@ -130,7 +130,8 @@ class Submitter:
         If the future is cancelled, the operations may or may not take effect.
 
         Raises:
-            InvalidRequest, Unavailable: See `submit`, if the reason is known at once.
+            InvalidRequest, Unavailable: See `submit`. Raised only if the failure is known
+                immediately.
         """
         request = self._request_of(operations, self._loop.create_future())
         try:
@@ -165,8 +166,8 @@ class Submitter:
             needed_level(operation) > level for operation in operations
         ):
             raise Unavailable(
-                "a node of the cluster may run an older version of Tidings that does not know "
-                "this: upgrade it, or try again"
+                "a node in the cluster may run an older version of Tidings that does not support "
+                "this operation: upgrade it, or try again"
             )
         if (
             sizes.inline > self._entry_bytes_max < sizes.bare
@@ -436,7 +437,7 @@ def _partitions_of(request: Request) -> list[TopicPartition]:
 
 
 def _all_wait(requests: list[Request]) -> bool:
-    """Whether no caller has given up."""
+    """Whether all callers are still waiting."""
     return not any(request.results.cancelled() for request in requests)
 
 

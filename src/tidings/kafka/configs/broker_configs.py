@@ -49,7 +49,7 @@ class Unit(Enum):
     MILLISECONDS = "milliseconds"
     MINUTES = "minutes"
     SECONDS = "seconds"
-    """The field of `BrokerSettings` has seconds, and the config milliseconds."""
+    """The `BrokerSettings` field is in seconds, and the config is in milliseconds."""
 
 
 class Start(NamedTuple):
@@ -182,7 +182,11 @@ def _mapping_rules(start: Start) -> str:
 
 _ROWS = (
     _computed(
-        "advertised.listeners", ConfigType.LIST, "", "The addresses that clients get.", _advertised
+        "advertised.listeners",
+        ConfigType.LIST,
+        "",
+        "The addresses that are advertised to clients.",
+        _advertised,
     ),
     _of_setting(
         AUTO_CREATE_TOPICS,
@@ -249,8 +253,8 @@ _ROWS = (
         "group.consumer.migration.policy",
         "group_consumer_migration_policy",
         ConfigType.STRING,
-        "How a group with members may change its protocol: upgrade to group.protocol=consumer, "
-        "downgrade from it, or both. Groups without members always may.",
+        "Which protocol migrations a non-empty group allows: upgrade to group.protocol=consumer, "
+        "downgrade from it, or both. Empty groups can always switch.",
         choices=("bidirectional", "upgrade", "downgrade", "disabled"),
     ),
     _of_setting(
@@ -281,7 +285,9 @@ _ROWS = (
         "The shortest session timeout that a consumer may request.",
         unit=Unit.MILLISECONDS,
     ),
-    _computed("listeners", ConfigType.LIST, "", "The addresses that the broker binds.", _listeners),
+    _computed(
+        "listeners", ConfigType.LIST, "", "The addresses that the broker listens on.", _listeners
+    ),
     _computed(
         "listener.security.protocol.map",
         ConfigType.STRING,
@@ -396,7 +402,7 @@ _THROTTLES = (
 """The configs that `kafka-reassign-partitions --throttle` sets."""
 
 _WITHOUT_EFFECT: dict[str, dict[str, tuple[ConfigType, str]]] = {
-    "Brokers do not replicate to each other, so no rate is exceeded.": dict.fromkeys(
+    "Brokers do not replicate to each other, so there is nothing to throttle.": dict.fromkeys(
         _THROTTLES, (_LONG, str(_LONG_MAX))
     ),
     "One thread serves all requests.": {
@@ -493,7 +499,7 @@ def _default_of_groups(config: Config) -> BrokerConfig:
     return replace(
         row,
         meaning=f"{config.meaning} Default: {fallback}." if fallback else config.meaning,
-        # For tests, an operator may choose shorter times than clients can.
+        # For testing, an operator may set shorter times than clients are allowed to.
         minimum=1 if minimum and unit is Unit.MILLISECONDS else minimum,
         maximum=config.maximum or _INT_MAX,
         field=field_of(config.broker_name),
@@ -539,7 +545,7 @@ GROUP_SETTINGS = sorted(row.name for row in _GROUP_ROWS if row.field)
 """The configs of consumer, share and streams groups that are options of `tidings serve`."""
 
 TOPIC_CONFIG_OF = {row.broker_name: name for name, row in TOPIC_CONFIGS.items() if row.broker_name}
-"""The topic config whose default a broker config sets, by the name of the broker config."""
+"""Maps each broker config to the topic config whose default it sets."""
 
 BROKER_CONFIGS: dict[str, BrokerConfig] = {
     row.name: row

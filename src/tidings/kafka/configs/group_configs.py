@@ -135,7 +135,8 @@ GROUP_CONFIGS: dict[str, Config] = {
         _config(
             _RESET,
             LATEST,
-            "Where a share group begins to read a partition; by_duration:PT1H begins an hour ago.",
+            "The initial position of a share group in a partition. For example, by_duration:PT1H "
+            "starts one hour ago.",
             kind=ConfigType.STRING,
             choices=(LATEST, EARLIEST),
         ),
@@ -323,7 +324,7 @@ def _looks_back_ms(reset: str) -> int | None:
         return 0 if reset == LATEST else None
     duration = _DURATION.fullmatch(reset.removeprefix(BY_DURATION))
     if duration is None or not any(duration.groups()):
-        raise InvalidConfig(f"{_RESET}={reset}: write a duration as in {BY_DURATION}P1DT2H30M")
+        raise InvalidConfig(f"{_RESET}={reset}: use a duration such as {BY_DURATION}P1DT2H30M")
     days, hours, minutes, seconds = (int(digits or 0) for digits in duration.groups())
     return 1000 * (seconds + 60 * (minutes + 60 * (hours + 24 * days)))
 

@@ -281,7 +281,7 @@ def _topic(broker: Broker, name: str) -> Topic:
         raise Refused(ErrorCode.invalid_topic_exception, reason)
     topic: Topic | None = broker.log.state.topics.get(name)
     if topic is None:
-        raise UnknownTopicOrPartition(f"there is no topic {name}")
+        raise UnknownTopicOrPartition(f"topic {name} does not exist")
     return topic
 
 
@@ -460,7 +460,8 @@ async def _alter_topic(
 ) -> None:
     if not resource.resource_name:
         raise Refused(
-            ErrorCode.invalid_request, "a topic name is required; defaults are broker configs"
+            ErrorCode.invalid_request,
+            "a topic name is required; to change defaults, alter the broker configs",
         )
     topic = _topic(broker, resource.resource_name)
     present = own_configs(topic.configs)
@@ -563,7 +564,8 @@ def _increment(table: _Table, present: Mapping[str, str], config: Entity) -> str
         case other:
             raise Refused(
                 ErrorCode.invalid_request,
-                f"operation {other} on {config.name}: 0 sets, 1 deletes, 2 appends, 3 subtracts",
+                f"unknown operation {other} on {config.name}; use SET (0), DELETE (1), APPEND (2) "
+                "or SUBTRACT (3)",
             )
     return table.parse({config.name: value})[config.name]
 

@@ -60,7 +60,7 @@ _READ_COMMITTED = 1
 
 
 class _Turn(NamedTuple):
-    """The partitions of one request, their order, and the limits."""
+    """The state of one Fetch request: its partitions, their read order, and the limits."""
 
     context: Context
     wanted: list[Wanted]
@@ -280,7 +280,7 @@ async def _fetch_again(
     async for chunk in slices(enumerate(turn.wanted)):
         places += [place for place, item in chunk if item.name in stirred_by]
         if any(fetched[place].batches for place, _ in chunk):
-            # Their share of the request's limit may change.
+            # Their share of the request's size limit may have changed.
             return await _fetch_all(log, turn)
     for place, partition in (await _fetch_from(log, turn, places)).items():
         fetched[place] = partition

@@ -45,7 +45,7 @@ _LEADER_EPOCHS = (LEADER_EPOCH, NO_LEADER_EPOCH)
 _READ_COMMITTED = 1
 
 _EVERY_RECORD = 1
-"""The `min_bytes` of clients that want the next record at once, as most do."""
+"""The `min_bytes` of clients that want each record as soon as it arrives, as most do."""
 
 _EMPTY = Partition()
 """A partition that has never been written to."""
@@ -229,7 +229,7 @@ class SharedFetch:
         )
 
     def add(self, results: asyncio.Future[None]) -> None:
-        """Complete a future when there is something to return."""
+        """Register a future to complete when there is something to return."""
         broker = self._broker
         if not self._waiting:
             broker.large_answers.memory.hold(len(self._wanted) * ITEM_BYTES)

@@ -34,7 +34,7 @@ def check_topic(state: State, context: Context, topic: NamedTopic) -> ErrorCode 
 def look_at(
     state: State, item: Wanted, refusal: ErrorCode | None, *, is_committed: bool
 ) -> FetchedPartition | None:
-    """Return the result for a partition if no records have to be read for it.
+    """Return a partition's result if it needs no records to be read, otherwise None.
 
     `refusal` is the error of its topic, if there is one.
     """

@@ -1,7 +1,7 @@
 """Metadata, v0 to v13: the brokers, the topics, and the leaders of their partitions.
 
-Any broker serves any partition. Clients are sent the preferred broker of each partition as its
-leader, which spreads them over the brokers.
+Any broker serves any partition. Each partition's preferred broker is reported as its leader, which
+spreads clients over the brokers.
 
     v0   an empty list of topics means all of them; from v1 on, null does
     v4   whether missing topics may be created
@@ -131,7 +131,7 @@ class _Topics:
         return data
 
     def _view(self) -> object:
-        """Return everything besides the topic that its row depends on."""
+        """Return the cluster state that a topic's row depends on."""
         broker, context = self._broker, self._context
         state, brokers = broker.log.state, broker.brokers
         return (

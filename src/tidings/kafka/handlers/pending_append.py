@@ -14,15 +14,17 @@ from tidings.types import Offset
 
 T = TypeVar("T")
 
-TAKEN_OVER = "others may have taken over, because this broker did not reach the order store in time"
-"""Why a broker rejects batches that clients may also have sent to another broker."""
+TAKEN_OVER = (
+    "another broker may have taken over, because this one could not reach the order store in time"
+)
+"""The error message for batches that a client may also have sent to another broker."""
 
 Outcome = Offset | TidingsError
 """The offset of a batch's first record, or why the batch was not appended."""
 
 
 class PendingAppend(Generic[T]):
-    """Batches being appended, with the function that builds a response from their outcomes."""
+    """An append in progress, with the function that builds a response from its outcomes."""
 
     __slots__ = (
         "_answer_of",
@@ -101,11 +103,13 @@ class PendingAppend(Generic[T]):
         kept, because their duplicates are detected.
         """
         if not self.results.done() and not any(batch.producer for batch in self._batches):
-            self._failure = Indeterminate(f"{TAKEN_OVER}; it may be appended still")
+            self._failure = Indeterminate(f"{TAKEN_OVER}; the batch may still be appended")
             self.results.cancel()
 
     def _late(self) -> Indeterminate:
-        return Indeterminate(f"no outcome within {self._timeout_s} s; it may be appended still")
+        return Indeterminate(
+            f"timed out after {self._timeout_s} s; the batch may still be appended"
+        )
 
     def answer(self) -> T:
         """Return the response. `results` must be done.

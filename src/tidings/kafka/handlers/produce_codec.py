@@ -174,4 +174,5 @@ def _fastest() -> tuple[Read, Respond]:
 
 
 read, respond = _fastest()
-"""The compiled functions if they exist. The compiled `read` also returns None for tagged fields."""
+"""The compiled functions, if available. The compiled `read` also returns None for requests with
+tagged fields."""

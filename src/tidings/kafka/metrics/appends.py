@@ -59,7 +59,7 @@ class AppendMetrics:
         yield Family(
             "tidings_publish_batches",
             "histogram",
-            "Record batches per non-empty journal entry: how well group commit works.",
+            "Record batches per non-empty journal entry. Measures the effect of group commit.",
             self._batches.samples({}),
         )
         yield Family(

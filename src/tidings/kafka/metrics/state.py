@@ -24,7 +24,7 @@ def families(broker: Broker, connections: Connections) -> Iterator[Family]:
     yield _gauge("tidings_connections", "Open connections.", connections.count)
     yield _gauge(
         "tidings_connection_bytes",
-        "Requests received and answers not sent, of all connections.",
+        "Memory held by pending requests and unsent responses, across all connections.",
         connections.held_bytes,
     )
     if connections.guests is not None:
@@ -48,11 +48,13 @@ def _gauge(name: str, meaning: str, value: float, **labels: str) -> Family:
 
 
 def _guests(guests: Guests) -> Iterator[Family]:
-    yield _gauge("tidings_guests", "Clients in a TLS handshake or a login.", guests.count)
+    yield _gauge(
+        "tidings_guests", "Clients that are in a TLS handshake or authenticating.", guests.count
+    )
     yield Family(
         "tidings_guests_turned_away_total",
         "counter",
-        "Clients whose handshake or login failed.",
+        "Clients whose TLS handshake or authentication failed.",
         [Sample(guests.turned_away)],
     )
     yield Family(
@@ -64,7 +66,7 @@ def _guests(guests: Guests) -> Iterator[Family]:
     if guests.certificate_expires_s is not None:
         yield _gauge(
             "tidings_certificate_expiry_timestamp_seconds",
-            "When the certificate of the broker expires.",
+            "Expiry time of the broker's certificate.",
             guests.certificate_expires_s,
         )
 
@@ -73,7 +75,7 @@ def _journal(broker: Broker) -> Iterator[Family]:
     journal = broker.log.journal
     state = journal.state
     yield _gauge(
-        "tidings_journal_next_slot", "The slot that is applied next.", float(state.next_slot)
+        "tidings_journal_next_slot", "The next journal slot to apply.", float(state.next_slot)
     )
     yield _gauge(
         "tidings_journal_durable_slot",
@@ -82,7 +84,7 @@ def _journal(broker: Broker) -> Iterator[Family]:
     )
     yield _gauge("tidings_index_entries", "Index entries in memory.", state.index_size)
     yield _gauge(
-        "tidings_entry_cache_bytes", "Cache of entries of the journal.", journal.entries.size
+        "tidings_entry_cache_bytes", "Size of the journal entry cache.", journal.entries.size
     )
 
 
@@ -95,19 +97,19 @@ def _partitions(broker: Broker) -> Iterator[Family]:
     yield Family(
         "tidings_partition_end_offset",
         "gauge",
-        "The next offset of a partition that has records.",
+        "The log end offset of each non-empty partition.",
         [Sample(partition.end_offset, _labels(name)) for name, partition in partitions],
     )
     yield Family(
         "tidings_partition_log_start_offset",
         "gauge",
-        "The first offset that can be read of a partition that has records.",
+        "The log start offset of each non-empty partition.",
         [Sample(partition.log_start_offset, _labels(name)) for name, partition in partitions],
     )
     yield Family(
         "tidings_partition_compacted_offset",
         "gauge",
-        "The first offset of a compacted topic's partition that is not compacted yet.",
+        "The first uncompacted offset of each partition of a compacted topic.",
         [
             Sample(end_of(compacted), _labels(name))
             for name, partition in partitions
@@ -127,13 +129,13 @@ def _groups(broker: Broker) -> Iterator[Family]:
         (group_id, name, commit.offset)
         for group_id, group in state.groups.items()
         for name, commit in group.committed.items()
-        if commit.offset >= 0  # negative ones stand for the beginning or the end
+        if commit.offset >= 0  # negative offsets mean the beginning or the end
     )
     committed = list(islice(everywhere, SERIES_MAX))
     yield Family(
         "tidings_group_lag_records",
         "gauge",
-        "Records of a partition that a group has still to read; deleted ones do not count.",
+        "A group's lag in a partition, excluding deleted records.",
         [
             Sample(_lag(state, name, offset), {"group": group_id, **_labels(name)})
             for group_id, name, offset in committed
@@ -142,7 +144,7 @@ def _groups(broker: Broker) -> Iterator[Family]:
     yield Family(
         "tidings_group_beyond_end_records",
         "gauge",
-        "How far a committed offset lies past the end of its partition; absent if it does not.",
+        "How far a committed offset is beyond the log end offset. Absent if it is within the log.",
         [
             Sample(offset - state.end_offset(name), {"group": group_id, **_labels(name)})
             for group_id, name, offset in committed

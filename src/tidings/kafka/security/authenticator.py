@@ -29,7 +29,8 @@ RETRY_PAUSE_S = 1.0
 """The pause before retrying to store the initial users."""
 
 LOGIN_OUTCOMES = SUCCEEDED, FAILED, EXPIRED = "succeeded", "failed", "expired"
-"""A login has expired if the client sent a request too late without reauthenticating."""
+"""The outcomes of a login. It counts as expired if the client sent a request after its session
+ended."""
 
 
 class Session(NamedTuple):
@@ -82,7 +83,7 @@ class Authenticator:
             self.mechanisms = (*settings.mechanisms, OAUTHBEARER)
 
     async def prepare(self) -> None:
-        """Create any initial users that were never stored. Logins wait unless storing fails."""
+        """Create any initial users that were never stored. Logins wait for this unless it fails."""
         await self._log.wait_until_recovered()
         for is_there in (False, True):
             # Missing users come first, because logins wait for them.

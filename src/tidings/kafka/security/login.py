@@ -83,7 +83,9 @@ class Login:
         former = self.session
         if former is not None and (self._mechanism, result.user) != former[:2]:
             self._authenticator.outcomes[FAILED] += 1
-            raise LoginRefused(f"it was {former.user[:100]!r} before, by {former.mechanism}")
+            raise LoginRefused(
+                f"it was previously authenticated as {former.user[:100]!r} with {former.mechanism}"
+            )
         self.session = self._authenticator.session(self._mechanism, result)
         self._authenticator.outcomes[SUCCEEDED] += 1
         return result.message

@@ -37,7 +37,7 @@ class TokenBucket:
     __slots__ = ("_spent_until_s",)
 
     def __init__(self) -> None:
-        # The time up to which the quota is spent. If that is in the past, some is left.
+        # The time until which the quota is used up. If it is in the past, some quota is left.
         self._spent_until_s = -math.inf
 
     def spend(self, now_s: float, amount: float, per_s: float) -> float:

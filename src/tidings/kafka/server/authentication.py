@@ -150,7 +150,7 @@ class Renewals:
         """Raise InvalidRequest if the session has expired, unless this is a SASL request."""
         if pending.api.key not in (SASL_HANDSHAKE_KEY, SASL_AUTHENTICATE_KEY) and self._has_ended():
             self._login.count_expiry()
-            raise InvalidRequest("its login has ended, and it has not renewed it")
+            raise InvalidRequest("its session expired without re-authentication")
 
     def _has_ended(self) -> bool:
         session = self._login.session

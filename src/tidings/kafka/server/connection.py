@@ -63,7 +63,7 @@ _API_KEY = slice(SIZE_BYTES, SIZE_BYTES + 2)
 
 
 class State(IntEnum):
-    """The state of a connection. From CLOSING on, it only increases."""
+    """The state of a connection. From CLOSING onward, it only moves to later states."""
 
     OPEN = 0
     """The connection reads requests and sends responses."""
@@ -123,17 +123,17 @@ class Connection(asyncio.Protocol):
         self._waiting: deque[bytes | memoryview] = deque()
         # Requests that have begun, in order; all of one API.
         self._slots: deque[PendingResponse] = deque()
-        # The last in-flight request holds this until its order is fixed.
+        # Held by the last in-flight request until its position in the order is fixed.
         self._turn = Turn()
         # The bytes of all requests without a response, in the three queues above.
         self._received_bytes = 0
-        # Bytes that wait for the client to read; 0 if the transport has room for more.
+        # The bytes that the client has yet to read; 0 if the transport can accept more.
         self._unsent_bytes = 0
         self._state = State.OPEN
         # The timer that ends a throttle time.
         self._silence: asyncio.TimerHandle | None = None
         self._silent_until_s = 0.0
-        # Loop time when the client last sent or read something, or could do so again.
+        # The loop time at which the client last sent or read data, or was last unblocked.
         self._last_s = self._loop.time()
         self._peer: Peer
         self._transport: asyncio.Transport
@@ -149,8 +149,8 @@ class Connection(asyncio.Protocol):
         self._transport = wire = EncryptedOutput(wire) if is_encrypted else wire
         self._send = wire.writelines
         reached = plain_address(wire.get_extra_info("sockname"))
-        # A health check may have reset the connection already, which then has no peer any more.
-        # The transport finds out by itself that it has ended.
+        # A health check may have reset the connection already, in which case it has no peer
+        # address. The transport detects the disconnect by itself.
         client = plain_address(wire.get_extra_info("peername") or (UNKNOWN_HOST, 0))
         self._peer = Peer(
             Client(client.host, self._principal), self._listener.reached_at(reached), self._turn
@@ -186,7 +186,7 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """See `asyncio.Protocol`."""
-        # The usual case, in half the time: an idle connection gets one small Produce request.
+        # Fast path for the common case: an idle connection receives one small Produce request.
         if (
             data[_API_KEY] == _PRODUCE_PREFIX
             and not (self._state or self._slots or self._waiting or self._unsent_bytes)
@@ -278,7 +278,7 @@ class Connection(asyncio.Protocol):
         if self._unsent_bytes:
             patience_s += self._unsent_bytes / settings.stall_bytes_per_s
         elif self._slots or self._waiting or self._state is State.FULL:
-            # The client waits for the broker.
+            # The client is waiting for the broker.
             return
         elif self.is_amid_request():
             patience_s += self._frames.wanted_bytes / settings.stall_bytes_per_s
@@ -435,7 +435,8 @@ class Connection(asyncio.Protocol):
         self._send_what_is_ready()
 
     async def _work(self, slot: PendingResponse, pending: Pending) -> None:
-        # Decided here, so that no wrapper of the handler can change its mind before it is called.
+        # Decide here, so that a wrapper around the handler cannot change the decision before the
+        # call.
         if (
             self._waiting
             and slot.api.burst_handler is not None

@@ -1,10 +1,10 @@
 """All connections of a broker, and the memory that they share.
 
 `BrokerSettings.memory_bytes_max` bounds the total size of in-flight requests and of responses that
-are being built or are unsent. Above the limit, the broker reads only from the *favoured*
-connection, which has a partially received request. Once that request is complete, the broker
-favours another connection, until usage is within the limit again. This avoids a deadlock in which
-every client has sent half a request. A favoured client that takes too long is disconnected.
+are being built or are unsent. Above the limit, the broker reads only from the *favored* connection,
+which has a partially received request. Once that request is complete, the broker favors another
+connection, until usage is within the limit again. This avoids a deadlock in which every client has
+sent half a request. A favored client that takes too long is disconnected.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ SWEEP_INTERVAL_S = 5.0
 
 
 class Held(Protocol):
-    """The part of a connection that `Connections` uses."""
+    """The connection interface that `Connections` uses."""
 
     @property
     def logged_in_as(self) -> str | None:
@@ -61,7 +61,7 @@ class Held(Protocol):
 
 
 class Guests(Protocol):
-    """Clients that have connected and not authenticated."""
+    """Statistics about clients that have connected but not yet authenticated."""
 
     @property
     def count(self) -> int:
@@ -99,7 +99,8 @@ class Connections:
         self.arrivals = 0
         """The number of clients that have connected since the start."""
         self.is_ending = False
-        """Whether the broker admits no more clients, although the kernel may have accepted some."""
+        """Whether the broker has stopped admitting clients, although the kernel may still have
+        accepted some."""
         self._open: dict[Held, None] = {}
         # Connections without a client that still have requests in progress.
         self._departed: dict[Held, None] = {}
@@ -107,10 +108,10 @@ class Connections:
         self._nobody.set()
         # The bytes of in-flight requests and unsent responses.
         self._held_bytes = 0
-        # The connection from which the broker reads although memory is full.
+        # The connection that may keep reading although memory is full.
         self._favoured: Held | None = None
         self._favoured_until: asyncio.TimerHandle | None = None
-        # Connections from which it does not read because memory is full, in order.
+        # The connections that are paused because memory is full, oldest first.
         self._stalled: dict[Held, None] = {}
 
     def add(self, connection: Held) -> bool:

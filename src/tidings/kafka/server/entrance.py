@@ -2,7 +2,7 @@
 
 Such a client is a *guest* until it has authenticated, and then a `Connection` takes over. Beyond
 `GUESTS_MAX` guests, the oldest is disconnected. A legitimate client is a guest only for
-milliseconds, so clients that connect without authenticating displace each other.
+milliseconds, so in practice only clients that never authenticate are displaced.
 """
 
 import asyncio

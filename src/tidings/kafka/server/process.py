@@ -12,9 +12,9 @@ OPEN_MAX = 10_240
 """The maximum number of open files on macOS, which reports no limit."""
 
 GARBAGE_THRESHOLDS = (10_000, 2, 250)
-"""Thresholds for rarer collections (Python's default: 700, 10, 10). Reference counting frees nearly
-all of a broker's objects, and cycle detection took 7 % of the instructions of small Produce
-requests. The second number keeps the intermediate pauses to a few milliseconds.
+"""Thresholds that make garbage collection less frequent (Python's default: 700, 10, 10). Reference
+counting frees nearly all of a broker's objects, and cycle detection took 7 % of the instructions of
+small Produce requests. The second number keeps the intermediate pauses to a few milliseconds.
 """
 
 _OLDEST = 2
@@ -25,7 +25,7 @@ UNFREEZE_EVERY = 20
 
 
 def tune_garbage_collection() -> None:
-    """Shorten garbage collection pauses, which stop all threads.
+    """Shorten garbage collection pauses, which block all threads.
 
     A full collection skips the objects that survived an earlier one, such as imported modules and
     the log's state.

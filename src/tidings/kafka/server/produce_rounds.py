@@ -147,7 +147,7 @@ class _Round:
 
     def __init__(self, first: UsualProduce, begun_s: float) -> None:
         self.timeout_ms = first.timeout_ms
-        # Batches of idempotent producers outlive a timeout, and others do not.
+        # Batches of idempotent producers are kept after a timeout; all others are dropped.
         self.has_producer = first.has_producer
         self.begun_s = begun_s
         self.members: list[_Member] = []
@@ -161,7 +161,7 @@ class ProduceRounds:
     def __init__(self) -> None:
         self.observe: ObserveRound | None = None
         """The metrics callback, which is called for each completed round."""
-        # All of this belongs to the current turn. Tests may replace the broker between two turns.
+        # Per-turn state. Tests may replace the broker between turns.
         self._broker: Broker | None = None
         self._plans: dict[Client, _Plans] = {}
         self._room = Room()
@@ -189,7 +189,8 @@ class ProduceRounds:
         plans = self._plans.get(peer.client)
         if plans is None:
             plans = self._plans[peer.client] = _Plans(broker, peer, self._room)
-        # A request that may need a blob stays alone, or the others would wait for that blob.
+        # A request that may need a blob is submitted alone, so that others do not wait for that
+        # blob.
         is_large = size_bytes > self._inline_bytes_max
         begun_s = broker.holds.now_s() if is_large or plans.has_quotas else 0.0
         try:
@@ -248,7 +249,7 @@ class ProduceRounds:
             broker.deadlines.loop.call_soon(_fail, current.members, error)
         else:
             if broker.brokers.may_count_as_dead:
-                # The process stood still during this turn, and the others may have replaced it.
+                # The process was suspended during this turn, so other brokers may have replaced it.
                 pending.recall()
             pending.results.add_done_callback(partial(self._complete, broker, current, pending))
 

@@ -132,7 +132,7 @@ class FolderSource:
                         next_request_s = loop.time() + REQUEST_INTERVAL_S
                     if not has_reported and loop.time() > started_s + REPORT_AFTER_S:
                         holder, _, _ = str(error).partition(":")
-                        self._report(f"Waiting, because {holder}. Stop that process.")
+                        self._report(f"Waiting because {holder}. Stop that process.")
                         has_reported = True
                     await asyncio.sleep(LOCK_INTERVAL_S)
             yield WritableStores(folder.order, self.stores.blobs)

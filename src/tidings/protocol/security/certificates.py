@@ -116,7 +116,7 @@ class Certificates:
                 try:
                     status = path.stat()
                 except OSError as error:
-                    raise InvalidRequest(f"{path} cannot be read: {error.strerror}.") from error
+                    raise InvalidRequest(f"Cannot read {path}: {error.strerror}.") from error
                 states.append((status.st_mtime_ns, status.st_size, status.st_ino))
         return tuple(states)
 
@@ -156,7 +156,7 @@ def load_certificate(
     chain = _certificates(certificate, password)
     keys = read_pem(key or certificate, password).keys
     if not keys:
-        hint = "" if password else ", or needs its password: --ssl-key-password-file"
+        hint = "" if password else ", or its password is missing (--ssl-key-password-file)"
         raise InvalidRequest(f"{key or certificate} has no private key{hint}.")
     with as_file("".join([keys[0], *chain])) as file:
         try:
@@ -190,7 +190,7 @@ def _certificates(source: PemSource, password: str | None) -> tuple[str, ...]:
 
 
 _WEAKNESSES = {
-    "CA_MD_TOO_WEAK": "it is signed with SHA-1 or MD5. Have it signed with SHA-256",
+    "CA_MD_TOO_WEAK": "it is signed with SHA-1 or MD5. Reissue it with SHA-256",
     "CA_KEY_TOO_SMALL": "the key of an issuer is too short. RSA needs 2048 bits",
     "EE_KEY_TOO_SMALL": "its key is too short. RSA needs 2048 bits",
 }

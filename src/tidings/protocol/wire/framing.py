@@ -39,10 +39,10 @@ def read_size(data: Buffer, position: int, frame_bytes_max: int) -> int:
     if 0 <= size <= frame_bytes_max:
         return size
     if size >> 16 == _TLS:
-        raise InvalidRequest("it speaks TLS, and this listener does not")
+        raise InvalidRequest("it sent TLS data to a plaintext listener")
     if _SIZE.pack(size) in _HTTP:
-        raise InvalidRequest("it speaks HTTP on a Kafka listener")
-    raise InvalidRequest(f"a frame of {size} bytes; the limit is {frame_bytes_max}")
+        raise InvalidRequest("it sent an HTTP request to a Kafka listener")
+    raise InvalidRequest(f"a frame has {size} bytes (limit: {frame_bytes_max})")
 
 
 class FrameReader:

@@ -163,7 +163,7 @@ class BlobFiles:
         try:
             header = read_header(file, position, f"blob {name}")
             if header.name != name:
-                raise Corrupt(f"blob {name} is damaged: blob {header.name} is in its place")
+                raise Corrupt(f"blob {name} is damaged: found blob {header.name} instead")
             if header.is_deleted:
                 return None
             return read(file, position, header)

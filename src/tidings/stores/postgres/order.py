@@ -187,7 +187,7 @@ class PostgresOrderStore:
     async def append_after(self, slot: Slot, entry: bytes, before: bytes) -> AppendOutcome:
         """See `ChainedOrderStore`."""
         outcome = await self.append_with_blobs(slot, entry, before, ())
-        assert not isinstance(outcome, BlobsLost), "no blobs were asked for"
+        assert not isinstance(outcome, BlobsLost), "no blobs were requested"
         return outcome
 
     async def append_with_blobs(
@@ -212,9 +212,9 @@ class PostgresOrderStore:
             return Trimmed()
         if not row["follows"]:
             raise Corrupt(
-                f"slot {slot - 1} holds another entry than the one that was read there: was the"
-                " database restored from a backup while nodes ran, or did a replica take over that"
-                " lagged? Start this node again; what the database lacks is lost"
+                f"slot {slot - 1} has changed since it was read: was the database restored from a "
+                "backup while nodes were running, or did a lagging replica take over? Restart "
+                "this node; data that is missing from the database is lost"
             )
         if row["held"] is not None:
             return Occupied(row["held"])
@@ -248,7 +248,9 @@ class PostgresOrderStore:
         found = [(row["slot"], row["entry"]) for row in rows if row["slot"] is not None]
         filled_count = max(0, min(rows[0]["end_slot"] - start, count))
         if [slot for slot, _ in found] != list(range(start, start + filled_count)):
-            raise Corrupt(f"a slot from {start} on is missing, or one beyond the end is filled")
+            raise Corrupt(
+                f"a slot at or after {start} is missing, or a slot beyond the end is filled"
+            )
         return [entry for _, entry in found]
 
     async def trim(self, below: Slot) -> None:
@@ -298,7 +300,9 @@ class PostgresOrderStore:
         notifications, this returns immediately.
         """
         if not self._can_follow:
-            logger.warning("behind a pooler, this broker learns of new slots later")
+            logger.warning(
+                "a connection pooler is in use, so this broker will see new slots with a delay"
+            )
             return
         while True:
             try:
@@ -321,7 +325,7 @@ class PostgresOrderStore:
                     async with asyncio.timeout(CHECK_S):
                         await ended.wait()
         except TimeoutError as error:
-            raise Unavailable("PostgreSQL did not answer in time") from error
+            raise Unavailable("PostgreSQL did not respond in time") from error
         except FAILURES as error:
             raise Unavailable(error_text(error)) from error
         finally:

@@ -94,8 +94,8 @@ def find_danger(settings: Mapping[str, str], *, trusts_storage: bool) -> str | N
     isolation = settings["default_transaction_isolation"]
     if isolation != "read committed":
         return (
-            f"this role or database begins transactions as {isolation}; an append needs"
-            " ALTER ROLE … SET default_transaction_isolation = 'read committed'"
+            f"this role or database defaults to the isolation level {isolation}; appends require "
+            "ALTER ROLE … SET default_transaction_isolation = 'read committed'"
         )
     return None
 
@@ -145,8 +145,8 @@ async def _version(connection: Connection) -> int:
     version: int = await connection.fetchval("SELECT coalesce(max(version), 0) FROM tidings.layout")
     if version > len(MIGRATIONS):
         raise Corrupt(
-            f"the database has layout {version}; this version knows {len(MIGRATIONS)}:"
-            " use a newer Tidings"
+            f"the database has layout {version}, but this version supports {len(MIGRATIONS)}: use "
+            "a newer Tidings"
         )
     return version
 

@@ -129,7 +129,7 @@ class SqliteOrderStore:
         try:
             self._writer_connection = _looking_again(lambda: connect_writer(path, vfs))
         except SyncFailed as error:
-            raise Unavailable(f"{error}; nothing is written to such a disk") from error
+            raise Unavailable(f"{error}; refusing to write to this disk") from error
         self._reader_connection = _looking_again(lambda: connect_reader(path, vfs))
         with translated():
             self._page_bytes = page_bytes_of(self._writer_connection)
@@ -142,7 +142,7 @@ class SqliteOrderStore:
     async def close(self) -> None:
         """Finish pending calls, and close the file; later calls are refused."""
         if not (await self._writer.close() and await self._reader.close()):
-            logger.error("the disk does not answer: the journal's file is left as it is")
+            logger.error("the disk is not responding: leaving the journal file as it is")
             return
         self._reader_connection.close()
         if self._broken:
@@ -178,7 +178,7 @@ class SqliteOrderStore:
             # The caller is about to write, so it must not wait for a long read.
             usage = await self._writer.call(lambda: shutil.disk_usage(self._path.parent))
         except (OSError, Indeterminate) as error:
-            raise Unavailable(f"the disk does not say how full it is: {error}") from error
+            raise Unavailable(f"cannot read the free disk space: {error}") from error
         return Room(usage.free, usage.total)
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
@@ -258,8 +258,8 @@ class SqliteOrderStore:
 
     def _break(self, error: SyncFailed) -> None:
         self._broken = (
-            f"{error}. Nobody knows what it holds: nothing is written until the journal is opened"
-            " again"
+            f"{error}. The state of the disk is unknown, so writes are refused until the journal "
+            "is reopened"
         )
         logger.error("%s", self._broken)
 
@@ -359,7 +359,7 @@ class SqliteOrderStore:
             self._break(error)
         except (Unavailable, Corrupt) as error:
             # The WAL still holds everything, and grows until a checkpoint succeeds.
-            logger.warning("the journal's log cannot be written into its file yet: %s", error)
+            logger.warning("cannot checkpoint the journal's write-ahead log yet: %s", error)
 
 
 def _in_transaction(connection: apsw.Connection, function: Callable[[], T]) -> T:
