@@ -30,7 +30,7 @@ from tidings.clock import SystemClock
 from tidings.core.state import State
 from tidings.engine.log import Log, NewBatch
 from tidings.errors import TidingsError
-from tidings.storage.standalone import ENGINE, Alone
+from tidings.storage.standalone import ENGINE, NoPeers
 from tidings.stores.folder import open_folder
 from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import TopicPartition
@@ -57,7 +57,7 @@ async def opened(folder: Path) -> AsyncIterator[Log]:
         log = Log(
             stores.order,
             stores.blobs,
-            peers=Alone("n0"),
+            peers=NoPeers("n0"),
             clock=SystemClock(),
             rng=random.Random(),
             settings=settings,

@@ -18,7 +18,7 @@ from tidings.clock import SystemClock
 from tidings.engine.log import Log, NewBatch
 from tidings.errors import TidingsError
 from tidings.storage.shared import open_shared
-from tidings.storage.standalone import Alone
+from tidings.storage.standalone import NoPeers
 from tidings.types import TopicPartition
 
 TOPIC = "old"
@@ -57,7 +57,7 @@ async def _log(urls: tuple[str, str]) -> AsyncIterator[Log]:
         log = Log(
             storage.order,
             storage.blobs,
-            peers=Alone("n0"),
+            peers=NoPeers("n0"),
             clock=SystemClock(),
             rng=SystemRandom(),
             settings=storage.engine,

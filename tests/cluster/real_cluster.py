@@ -132,7 +132,7 @@ A broker that stood still, or had no processor for a while, is removed from the 
 """
 
 
-def patiently(call: Callable[[], T]) -> T:
+def with_retries(call: Callable[[], T]) -> T:
     """Return what a client's call returns; repeat it while brokers come and go."""
     deadline = time.monotonic() + PATIENCE_S  # noqa: TID251 -- real processes
     while True:
@@ -147,7 +147,7 @@ def patiently(call: Callable[[], T]) -> T:
 def metadata_from(address: str, topic: str | None = None) -> ClusterMetadata:
     """Return what the brokers at an address tell of the cluster, and of one topic or all."""
     wanted = {"timeout": PATIENCE_S} | ({} if topic is None else {"topic": topic})
-    return patiently(lambda: admin_of(address).list_topics(**wanted))
+    return with_retries(lambda: admin_of(address).list_topics(**wanted))
 
 
 def admin_of(address: str) -> AdminClient:
@@ -180,7 +180,7 @@ def create_topic(cluster: RealCluster, topic: str) -> None:
             if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
                 raise
 
-    patiently(create)
+    with_retries(create)
 
 
 def leaders_of(cluster: RealCluster, topic: str) -> dict[int, str]:
@@ -254,7 +254,7 @@ class Load:
 
 def end_of(consumer: Consumer, place: TopicPartition) -> int:
     """Return where a partition ends."""
-    _, end = patiently(lambda: consumer.get_watermark_offsets(place, timeout=PATIENCE_S))
+    _, end = with_retries(lambda: consumer.get_watermark_offsets(place, timeout=PATIENCE_S))
     return end
 
 
@@ -359,7 +359,9 @@ class Member:
 def coordinator_of(cluster: RealCluster, group: str) -> str:
     """Return the address of a group's coordinator."""
     admin = admin_of(cluster.bootstrap)
-    described = patiently(lambda: admin.describe_consumer_groups([group])[group].result(PATIENCE_S))
+    described = with_retries(
+        lambda: admin.describe_consumer_groups([group])[group].result(PATIENCE_S)
+    )
     return f"{described.coordinator.host}:{described.coordinator.port}"
 
 
@@ -368,7 +370,7 @@ def committed(cluster: RealCluster, group: str, topic: str) -> dict[int, int]:
     consumer = Consumer(quiet({"bootstrap.servers": cluster.bootstrap, "group.id": group}))
     try:
         wanted = [TopicPartition(topic, partition) for partition in range(PARTITIONS)]
-        found = patiently(lambda: consumer.committed(wanted, timeout=PATIENCE_S))
+        found = with_retries(lambda: consumer.committed(wanted, timeout=PATIENCE_S))
         return {each.partition: each.offset for each in found if each.offset >= 0}
     finally:
         consumer.close()

@@ -559,7 +559,7 @@ async def test_broker_that_is_alone_is_introduced_with_its_first_beat() -> None:
     async with cluster(Store(), 1) as (broker,):
         began = asyncio.get_running_loop().time()
         await broker.presence.introduce()
-        assert asyncio.get_running_loop().time() - began <= SETTINGS.introduction_look_s
+        assert asyncio.get_running_loop().time() - began <= SETTINGS.introduction_poll_s
 
 
 @pytest.mark.parametrize("is_away", [False, True])

@@ -15,7 +15,7 @@ from confluent_kafka.cimpl import NewTopic
 from members import member
 from obtaining import obtained
 from ports import free_port
-from real_cluster import PARTITIONS, PATIENCE_S, metadata_from, patiently, quiet, until
+from real_cluster import PARTITIONS, PATIENCE_S, metadata_from, quiet, until, with_retries
 
 from tidings.client.cluster import join
 
@@ -90,7 +90,7 @@ def test_clients_get_the_addresses_of_their_listener(
 
 def described_brokers(way: Way) -> list[str]:
     admin = AdminClient(quiet({"bootstrap.servers": way.bootstrap}))
-    described = patiently(lambda: admin.describe_cluster().result(PATIENCE_S))
+    described = with_retries(lambda: admin.describe_cluster().result(PATIENCE_S))
     return sorted(f"{each.host}:{each.port}" for each in described.nodes)
 
 
@@ -135,7 +135,7 @@ def test_records_written_on_one_listener_are_read_on_the_other(
     until(has_all)
     consumer.commit(asynchronous=False)
     places = [TopicPartition(topic, partition) for partition in range(PARTITIONS)]
-    committed = patiently(lambda: consumer.committed(places, timeout=PATIENCE_S))
+    committed = with_retries(lambda: consumer.committed(places, timeout=PATIENCE_S))
     consumer.close()
     assert sorted(found, key=int) == values
     assert [each.offset for each in committed] == [10] * PARTITIONS

@@ -15,7 +15,7 @@ from databases import Server
 from members import member
 from obtaining import obtained
 from ports import free_port
-from real_cluster import PATIENCE_S, patiently, printed, quiet, until
+from real_cluster import PATIENCE_S, printed, quiet, until, with_retries
 
 from tidings.cli import main
 from tidings.client.metrics_client import read_page
@@ -89,7 +89,7 @@ def test_clients_get_the_addresses_of_secure_listeners(
 ) -> None:
     def known(place: int) -> list[str]:
         admin = AdminClient(told(cluster, place, "admin", "secret"))
-        metadata = patiently(lambda: admin.list_topics(timeout=PATIENCE_S))
+        metadata = with_retries(lambda: admin.list_topics(timeout=PATIENCE_S))
         return sorted(f"{each.host}:{each.port}" for each in metadata.brokers.values())
 
     for place in range(2):

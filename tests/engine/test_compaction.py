@@ -169,7 +169,7 @@ async def test_compaction_that_stops_half_way_leaves_a_partition_that_is_right(
     extent_count: int,
 ) -> None:
     stores = Stores()
-    log = stores.log(extent_batches_max=1, blob_patience_s=1.0, compaction_interval_s=10**9)
+    log = stores.log(extent_batches_max=1, blob_timeout_s=1.0, compaction_interval_s=10**9)
     async with running(log):
         await log.create_topic("a", configs=EAGER)
         latest = await write_rounds(log, 3)

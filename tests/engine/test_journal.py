@@ -118,7 +118,7 @@ async def test_gap_that_gossip_closes_in_time_costs_no_read() -> None:
         order.calls.clear()
         data = encoded(records(2))
         log.journal.learn(Slot(1), data[1:])
-        await asyncio.sleep(DEAF.gap_patience_s / 2)
+        await asyncio.sleep(DEAF.gap_timeout_s / 2)
         log.journal.learn(Slot(0), data[:1])
         await asyncio.sleep(100)
         assert log.journal.state.next_slot == 2
@@ -144,7 +144,7 @@ async def test_look_ahead_reads_on_with_or_without_a_gap() -> None:
 @on_virtual_time
 async def test_wide_gap_is_read_at_once_after_one_patience() -> None:
     order = WatchedOrder()
-    settings = Settings(gap_patience_s=1.0, read_slots_max=1, anti_entropy_s=NEVER_S)
+    settings = Settings(gap_timeout_s=1.0, read_slots_max=1, anti_entropy_s=NEVER_S)
     log = make_log(order, WatchedBlobs(order), settings=settings)
     async with running(log):
         order.fill(*records(9))

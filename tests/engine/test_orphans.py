@@ -19,7 +19,7 @@ FORMAT = PageFormat(1000, 1000, 10**6, has_segments=True)
 COLLECTING = Settings(
     linger_s=0,
     checkpoint_pages=1,
-    blob_patience_s=1.0,
+    blob_timeout_s=1.0,
     blobs_reserved=3,
     collect_interval_s=10.0,
     collect_orphans_after_s=100.0,

@@ -10,8 +10,8 @@ from tidings.engine.write.preference import PUBLISH_TIMEOUT_FACTOR, Preference
 NODES = ["n0", "n1", "n2", "n3", "n4"]
 SETTINGS = Settings(
     ping_interval_s=1.0,
-    forward_patience_min_s=0.1,
-    forward_patience_max_s=2.0,
+    forward_timeout_min_s=0.1,
+    forward_timeout_max_s=2.0,
 )
 
 

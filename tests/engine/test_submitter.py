@@ -84,9 +84,9 @@ async def test_small_records_do_not_wait_for_large_ones_that_cannot_be_stored() 
         with pytest.raises(Unavailable, match="could not be stored: no answer"):
             await results[1]
         assert await log.append(A, b"3") == 2
-        assert loop.time() - began < Settings().blob_patience_s
+        assert loop.time() - began < Settings().blob_timeout_s
         blobs.lost_puts = 0
-        await asyncio.sleep(Settings().blob_patience_s)
+        await asyncio.sleep(Settings().blob_timeout_s)
         # The try that went on has found the store again.
         assert await log.append_all([NewBatch(A, b"large"), NewBatch(A, b"4")]) == [3, 4]
         assert await read_all(log) == [b"1", b"2", b"3", b"large", b"4"]
@@ -103,7 +103,7 @@ async def test_small_record_does_not_wait_for_the_first_try_to_store_a_large_one
         await asyncio.sleep(SlowlyLost.pause_s / 2)
         began = loop.time()
         assert await log.append(A, b"1") == 0
-        assert loop.time() - began < Settings().blob_patience_s
+        assert loop.time() - began < Settings().blob_timeout_s
         with pytest.raises(Unavailable, match="could not be stored: no answer"):
             await large
 

@@ -7,7 +7,7 @@ import pytest
 from lone_node import A, WatchedBlobs, WatchedOrder, make_log, read_all, running
 
 from tidings.core.pages import IN_PLACE, PageFormat
-from tidings.engine.journal import CHECKPOINT_CELL, WentBack
+from tidings.engine.journal import CHECKPOINT_CELL, RolledBack
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.trimming import DROPPED_AT_ONCE
@@ -117,7 +117,7 @@ async def test_j3_checkpoint_is_not_named_if_the_store_goes_back_while_its_blob_
 
     with pytest.raises(ExceptionGroup) as raised:
         await run_node()
-    assert raised.group_contains(WentBack)
+    assert raised.group_contains(RolledBack)
     assert await order.inner.read_cell(CHECKPOINT_CELL) is None
     assert await trimmed_slots(order) == 0
 

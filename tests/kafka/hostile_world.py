@@ -12,7 +12,7 @@ from tidings.engine.log import Log
 from tidings.kafka.apis import APIS
 from tidings.kafka.server.connection import DISCONNECTED_TIMEOUT_S, Connection
 from tidings.kafka.server.connections import SWEEP_INTERVAL_S, Connections
-from tidings.storage.standalone import Alone
+from tidings.storage.standalone import NoPeers
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import new_loop
@@ -58,7 +58,7 @@ class HostileWorld:
         log = Log(
             MemoryOrderStore(is_exclusive=True),
             MemoryBlobStore(),
-            peers=Alone("n1"),
+            peers=NoPeers("n1"),
             clock=clock,
             rng=Random("1/n1"),
         )
@@ -100,7 +100,7 @@ class HostileWorld:
         await asyncio.sleep(PATIENCE_S)
         transport.abort()
         await asyncio.sleep(0)
-        if self._connections.requests_at_work():
+        if self._connections.active_requests():
             await asyncio.sleep(DISCONNECTED_TIMEOUT_S + 2 * SWEEP_INTERVAL_S)
         room = self._connections.answer_bytes_max * 4
         assert room == self._broker.settings.memory_bytes_max, "it holds something of nobody"

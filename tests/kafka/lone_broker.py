@@ -17,7 +17,7 @@ from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
 
 
-class Alone:
+class NoPeers:
     """The peers of a single node: nobody."""
 
     def __init__(self) -> None:
@@ -46,7 +46,7 @@ async def lone_broker(
     log = Log(
         order or MemoryOrderStore(),
         blobs or MemoryBlobStore(),
-        peers=Alone(),
+        peers=NoPeers(),
         clock=clock,
         rng=random.Random(seed),
         known_level=known_level,

@@ -277,7 +277,7 @@ def test_requests_of_a_client_that_leaves_are_carried_out_in_order(gate: Gate) -
         gate.open("a")
         await settle()
         assert gate.begun == ["a", "b"]
-        assert scene.connections.requests_at_work() == ["metadata"]
+        assert scene.connections.active_requests() == ["metadata"]
         gate.open("b")
         await settle()
         assert gate.cancelled == []
@@ -336,7 +336,7 @@ def test_client_that_leaves_has_dropped_what_only_reads(monkeypatch: pytest.Monk
         scene.connection.connection_lost(None)
         await settle()
         assert (gate.begun, gate.cancelled) == (["a"], ["a"])
-        assert scene.connections.requests_at_work() == []
+        assert scene.connections.active_requests() == []
         assert scene.connections.held_bytes == 0
         assert await scene.connections.drain(1.0) == []
 
@@ -400,7 +400,7 @@ def test_drain_carries_out_every_request_that_was_received(gate: Gate) -> None:
 def test_drain_cuts_off_what_takes_too_long(gate: Gate) -> None:
     async def act(scene: Scene) -> None:
         await scene.receive(asking("a"))
-        assert scene.connections.requests_at_work() == ["metadata"]
+        assert scene.connections.active_requests() == ["metadata"]
         assert await scene.connections.drain(1.0) == ["metadata"]
         assert scene.transport.state == "aborted"
         await settle()

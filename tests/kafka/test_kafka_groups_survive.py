@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from broker_in_memory import broker_on, call
 from group_requests import become_stable, commit, fetch, join, once, sync, topic_of
 from kio.schema.errors import ErrorCode
-from lone_broker import Alone
+from lone_broker import NoPeers
 
 from tidings.engine.log import Log
 from tidings.kafka.broker import Broker
@@ -30,7 +30,7 @@ class Stores:
         self._lives += 1
         rng = random.Random(f"life/{self._lives}")
         clock = SimClock(asyncio.get_running_loop().time)
-        log = Log(self._order, self._blobs, peers=Alone(), clock=clock, rng=rng)
+        log = Log(self._order, self._blobs, peers=NoPeers(), clock=clock, rng=rng)
         async with asyncio.TaskGroup() as tasks:
             broker = broker_on(log)
             running = [tasks.create_task(log.run()), tasks.create_task(broker.run())]

@@ -23,7 +23,7 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.server.connection import Connection
 from tidings.kafka.server.connections import Connections
 from tidings.protocol.wire.codec import API_VERSIONS_KEY
-from tidings.storage.standalone import Alone
+from tidings.storage.standalone import NoPeers
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import SimLoop, new_loop
@@ -114,7 +114,7 @@ class World:
         log = Log(
             MemoryOrderStore(is_exclusive=True),
             MemoryBlobStore(),
-            peers=Alone("n1"),
+            peers=NoPeers("n1"),
             clock=SimClock(self.loop.time),
             rng=Random("1/n1"),
         )

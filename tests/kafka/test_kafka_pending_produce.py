@@ -120,7 +120,7 @@ def test_batch_of_a_client_that_leaves_is_appended() -> None:
         assert not log.waiting[0].done()
         scene.finish(0)
         await settle()
-        assert scene.connections.requests_at_work() == []
+        assert scene.connections.active_requests() == []
         assert scene.transport.sent == b""
 
     play(act, log)

@@ -363,7 +363,7 @@ CASES: dict[str, dict[str, Any]] = {
 }
 
 
-def answer_of(log: RecordsLog, frame: bytes, *, with_a_task: bool) -> bytes:
+def build_response(log: RecordsLog, frame: bytes, *, with_a_task: bool) -> bytes:
     broker = broker_on(log)
     if not with_a_task:
         return run(answer_bytes(broker, frame))
@@ -382,7 +382,7 @@ def test_produce_without_a_task_is_answered_as_with_one(case: str, version: int)
     for with_a_task in (False, True):
         log = RecordsLog(a=2)
         log.add(A0, GOOD)
-        answers.append(answer_of(log, frame, with_a_task=with_a_task))
+        answers.append(build_response(log, frame, with_a_task=with_a_task))
         appended.append(log.appended)
     assert answers[0] == answers[1]
     assert appended[0] == appended[1]
@@ -401,7 +401,7 @@ def test_produce_that_fails_without_a_task_has_the_same_response(
         log.error = Unavailable("full") if failure in {"unavailable", "at once"} else None
         log.refuses_at_once = failure == "at once"
         log.is_stuck = failure == "late"
-        answers.append(answer_of(log, frame, with_a_task=with_a_task))
+        answers.append(build_response(log, frame, with_a_task=with_a_task))
     assert answers[0] == answers[1]
     response = read_response("produce", version, answers[0])
     (partition,) = response.responses[0].partition_responses

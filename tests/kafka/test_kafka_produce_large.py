@@ -100,10 +100,10 @@ async def test_much_that_is_compressed_is_decompressed_once_and_on_a_thread(
 
     def decompress(code: int, data: memoryview, size_bytes_max: int) -> memoryview:
         decompressed.append(threads.calls)
-        return decompress_for_all(code, data, size_bytes_max)
+        return decompress_strictly(code, data, size_bytes_max)
 
-    decompress_for_all = append_rules.decompress_for_all
-    monkeypatch.setattr(append_rules, "decompress_for_all", decompress)
+    decompress_strictly = append_rules.decompress_strictly
+    monkeypatch.setattr(append_rules, "decompress_strictly", decompress)
     async with lone_broker() as broker:
         await broker.log.create_topic("news", len(MUCH_TOGETHER))
         threads = broker.workers = BusyThreads()

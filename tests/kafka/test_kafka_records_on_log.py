@@ -12,7 +12,7 @@ from kio.schema.errors import ErrorCode
 from tidings.engine.log import Log
 from tidings.kafka.broker import Broker
 from tidings.ports import AppendOutcome, Unsettled
-from tidings.storage.standalone import Alone
+from tidings.storage.standalone import NoPeers
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import run
@@ -30,7 +30,7 @@ def on_a_log(
         log = Log(
             order or MemoryOrderStore(),
             MemoryBlobStore(),
-            peers=Alone("n0"),
+            peers=NoPeers("n0"),
             clock=SimClock(lambda: 0.0),
             rng=random.Random("records"),
         )

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from broker_in_memory import call
 from kio.schema.errors import ErrorCode
-from lone_broker import Alone, lone_broker
+from lone_broker import NoPeers, lone_broker
 
 from tidings.core.entry import EndTransaction, InTransaction, ProducerStamp
 from tidings.core.results import TransactionEnded
@@ -97,7 +97,7 @@ async def coordinators() -> AsyncIterator[list[tuple[Log, TransactionCoordinator
     clock = SimClock(asyncio.get_running_loop().time)
     order, blobs = MemoryOrderStore(), MemoryBlobStore()
     logs = [
-        Log(order, blobs, peers=Alone(), clock=clock, rng=Random(number)) for number in range(2)
+        Log(order, blobs, peers=NoPeers(), clock=clock, rng=Random(number)) for number in range(2)
     ]
     async with asyncio.TaskGroup() as tasks:
         running = [tasks.create_task(log.run()) for log in logs]

@@ -16,7 +16,7 @@ from tidings.kafka.metrics.http import Page
 from tidings.kafka.metrics.service import readiness
 from tidings.kafka.metrics.stores import CountedBlobStore, StoreMetrics
 from tidings.kafka.settings import BrokerSettings
-from tidings.storage.standalone import Alone, new_memory
+from tidings.storage.standalone import NoPeers, new_memory
 from tidings.stores.memory import MemoryBlobStore
 from tidings.testing.loop import run
 from virtual_time import on_virtual_time
@@ -148,7 +148,7 @@ def test_broker_is_not_ready_while_its_blob_store_is_in_trouble_and_says_why() -
     async def main() -> list[Page]:
         memory, clock = new_memory("cluster"), SystemClock()
         rng = random.Random("probe")
-        log = Log(memory.order, memory.blobs, peers=Alone("n1"), clock=clock, rng=rng)
+        log = Log(memory.order, memory.blobs, peers=NoPeers("n1"), clock=clock, rng=rng)
         broker = Broker(log, clock, BrokerSettings(), "cluster")
         found = Scene()
         async with asyncio.TaskGroup() as tasks:

@@ -11,7 +11,7 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.metrics.state import families
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.settings import BrokerSettings
-from tidings.storage.standalone import Alone, new_memory
+from tidings.storage.standalone import NoPeers, new_memory
 from tidings.testing.loop import run
 from tidings.types import Offset, TopicPartition
 
@@ -23,7 +23,7 @@ def extent(origin: str, last_offset: int) -> Extent:
 async def compacted_offsets() -> dict[str, float]:
     """Return the metric of a partition that is compacted up to 5, and of one that is not."""
     memory, clock = new_memory("cluster"), SystemClock()
-    log = Log(memory.order, memory.blobs, peers=Alone("n1"), clock=clock, rng=random.Random(1))
+    log = Log(memory.order, memory.blobs, peers=NoPeers("n1"), clock=clock, rng=random.Random(1))
     gathered = extent(f"n1/1{GATHERED}", 9)
     for topic, extents in {"a": (extent("n1/1", 4), gathered), "b": (gathered,)}.items():
         partition = Partition()

@@ -10,7 +10,7 @@ from tidings.kafka.metrics.http import Page
 from tidings.kafka.metrics.service import readiness
 from tidings.kafka.settings import BrokerSettings
 from tidings.ports import Trimmed
-from tidings.storage.standalone import Alone, new_memory
+from tidings.storage.standalone import NoPeers, new_memory
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.loop import run
 from tidings.types import Slot
@@ -21,7 +21,7 @@ def test_broker_is_ready_once_it_has_read_its_journal() -> None:
         memory = new_memory("cluster")
         clock = SystemClock()
         rng = random.Random("readiness")
-        log = Log(memory.order, memory.blobs, peers=Alone("n1"), clock=clock, rng=rng)
+        log = Log(memory.order, memory.blobs, peers=NoPeers("n1"), clock=clock, rng=rng)
         broker = Broker(log, clock, BrokerSettings(), "cluster")
         before = await readiness(broker)
         async with asyncio.TaskGroup() as tasks:
@@ -49,7 +49,7 @@ def test_broker_whose_order_store_hangs_is_not_ready_and_says_so() -> None:
         order = Hanging()
         clock = SystemClock()
         rng = random.Random("readiness")
-        log = Log(order, MemoryBlobStore(), peers=Alone("n1"), clock=clock, rng=rng)
+        log = Log(order, MemoryBlobStore(), peers=NoPeers("n1"), clock=clock, rng=rng)
         broker = Broker(log, clock, BrokerSettings(), "cluster")
         async with asyncio.TaskGroup() as tasks:
             node = tasks.create_task(log.run())

@@ -39,19 +39,19 @@ class Ear:
     def __init__(self) -> None:
         self.slots: list[int] = []
         self.entries: list[bytes | None] = []
-        self._stirred = asyncio.Event()
+        self._wakeup = asyncio.Event()
 
     def __call__(self, slot: Slot, entry: bytes | None) -> None:
         """Take a slot that was filled."""
         self.slots.append(slot)
         self.entries.append(entry)
-        self._stirred.set()
+        self._wakeup.set()
 
     async def of(self, slot: int) -> None:
         """Return once it was told of that slot."""
         while slot not in self.slots:
-            self._stirred.clear()
-            await self._stirred.wait()
+            self._wakeup.clear()
+            await self._wakeup.wait()
 
 
 def new_journal() -> str:
@@ -157,7 +157,7 @@ async def settled(store: OrderStore, slot: Slot, entry: bytes) -> AppendOutcome:
     return outcome
 
 
-async def patiently(call: Callable[[], Awaitable[T]]) -> T:
+async def with_retries(call: Callable[[], Awaitable[T]]) -> T:
     """Repeat a call until the store answers, however short its deadline is."""
     while True:
         try:
@@ -169,7 +169,7 @@ async def patiently(call: Callable[[], Awaitable[T]]) -> T:
 
 async def answered(store: OrderStore, slot: int) -> AppendOutcome:
     """Repeat an append until its outcome is known, whatever is away meanwhile."""
-    return await patiently(lambda: settled(store, Slot(slot), b"%d" % slot))
+    return await with_retries(lambda: settled(store, Slot(slot), b"%d" % slot))
 
 
 async def fill_first(store: OrderStore) -> None:
@@ -179,4 +179,4 @@ async def fill_first(store: OrderStore) -> None:
 
 async def read(store: OrderStore) -> list[bytes] | Trimmed:
     """Read all slots, as soon as the store answers."""
-    return await patiently(lambda: store.read(Slot(0), 100))
+    return await with_retries(lambda: store.read(Slot(0), 100))

@@ -36,7 +36,7 @@ class Trouble:
         self._failures = 0
         # At so many failures it is over.
         self._enough = 0
-        self._stirred = asyncio.Condition()
+        self._wakeup = asyncio.Condition()
         self._calm = asyncio.Event()
         self._calm.set()
         self._is_stopped = False
@@ -71,8 +71,8 @@ class Trouble:
         return self._server.resume
 
     async def _until(self, condition: Callable[[], bool]) -> None:
-        async with self._stirred:
-            await self._stirred.wait_for(lambda: self._is_stopped or condition())
+        async with self._wakeup:
+            await self._wakeup.wait_for(lambda: self._is_stopped or condition())
 
     async def call(self, call: Callable[[], Awaitable[T]]) -> T:
         """Make a call of a client; one that failed comes back when the trouble is over."""
@@ -92,10 +92,10 @@ class Trouble:
             await self._calm.wait()
 
     async def _note(self, calls: int = 0, failures: int = 0) -> None:
-        async with self._stirred:
+        async with self._wakeup:
             self._calls += calls
             self._failures += failures
-            self._stirred.notify_all()
+            self._wakeup.notify_all()
 
 
 class TroubledOrderStore:

@@ -58,7 +58,7 @@ PATIENCE_S = 120
 """What the test may take at most; nothing is measured with it."""
 
 
-class Alone:
+class NoPeers:
     """The peers of a node that talks to nobody."""
 
     def __init__(self, node_id: str) -> None:
@@ -121,7 +121,7 @@ async def node(
         log = Log(
             order,
             blobs,
-            peers=Alone(name),
+            peers=NoPeers(name),
             clock=SystemClock(),
             rng=Random(),
             settings=settings,

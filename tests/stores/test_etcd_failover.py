@@ -10,7 +10,7 @@ import databases
 import pytest
 from obtaining import obtained
 from real_loop import run_real
-from remote_stores import PATIENT_S, etcd_url, new_journal, patiently, settled
+from remote_stores import PATIENT_S, etcd_url, new_journal, settled, with_retries
 
 from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import Appended, Occupied, Unsettled
@@ -53,12 +53,12 @@ async def opened(
     client = WatchedClient(EtcdAddress.parse(etcd_url(cluster)), timeout_s=timeout_s)
     store = EtcdOrderStore(client, new_journal())
     try:
-        await patiently(store.prepare)
+        await with_retries(store.prepare)
         assert await settled(store, Slot(0), b"a") in (Appended(), Occupied(b"a"))
         # A member that is slow for a moment is left.
         while client.taken()[-1:] != [first]:
             client._members.move_to(first)
-            await patiently(lambda: store.read_cell("any"))
+            await with_retries(lambda: store.read_cell("any"))
         yield store, client
     finally:
         await client.close()

@@ -18,12 +18,12 @@ from remote_stores import (
     answered,
     fill_first,
     new_journal,
-    patiently,
     postgres_blobs,
     postgres_order,
     postgres_stores,
     read,
     settled,
+    with_retries,
 )
 from store_trouble import TIMEOUT_S, TroubledBlobStore, TroubledOrderStore, in_trouble
 
@@ -121,7 +121,7 @@ def test_postgres_that_hangs_leaves_calls_unsettled_and_carries_them_out_later(
             finally:
                 troubled_server.resume()
             # On a busy machine, a new connection can take longer than the short timeout.
-            outcome = await patiently(lambda: settled(stores.order, Slot(1), b"b"))
+            outcome = await with_retries(lambda: settled(stores.order, Slot(1), b"b"))
             assert outcome in (Appended(), Occupied(b"b"))
 
     run_real(main())

@@ -10,7 +10,7 @@ import databases
 import pytest
 from obtaining import obtained
 from real_loop import run_real
-from remote_stores import answered, fill_first, patiently, postgres_stores, read, settled
+from remote_stores import answered, fill_first, postgres_stores, read, settled, with_retries
 
 from tidings.errors import Unavailable
 from tidings.ports import Appended, Occupied, Unsettled
@@ -76,7 +76,7 @@ def test_postgres_primary_that_hangs_is_left_for_the_replica_that_was_promoted(p
                         Appended(),
                         Occupied(b"%d" % slot),
                     )
-                    await patiently(partial(stores.blobs.put, f"{slot}", b"data"))
+                    await with_retries(partial(stores.blobs.put, f"{slot}", b"data"))
                 # A new client finds it as well.
                 async with postgres_stores(both(pair), 1):
                     pass
@@ -142,7 +142,7 @@ def test_postgres_without_its_synchronous_replica_is_not_flooded_and_shows_nothi
             )
             assert processes <= len(clients) * (ORDER_CONNECTIONS_MAX + BLOB_CONNECTIONS_MAX)
             assert await read(clients[1].order) == [b"0"]
-            assert await patiently(lambda: clients[1].blobs.get("0 0")) is None
+            assert await with_retries(lambda: clients[1].blobs.get("0 0")) is None
 
             replica.start()
             assert await answered(clients[0].order, 1) in (Appended(), Occupied(b"1"))

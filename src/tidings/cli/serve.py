@@ -96,7 +96,7 @@ def serve(context: click.Context, /, *, config: Path | None, **values: object) -
         ) from group
 
 
-def _trouble(values: dict[str, object], location: object) -> broker.Between | None:
+def _trouble(values: dict[str, object], location: object) -> broker.Interceptor | None:
     """Return the fault injector for --trouble, or None.
 
     Raises:

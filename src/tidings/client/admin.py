@@ -6,7 +6,7 @@ from uuid import UUID
 
 from kio.schema.errors import ErrorCode
 
-from tidings.client.cluster import Cluster, patiently
+from tidings.client.cluster import Cluster, with_retries
 from tidings.client.errors import check
 from tidings.protocol.wire.schema import Entity
 
@@ -97,11 +97,13 @@ async def topic_configs(cluster: Cluster, topic: str) -> dict[str, str] | None:
         return None
     check(f"topic {topic}", result.error_code, result.error_message)
     return {
-        config.name: config.value for config in result.configs if config.config_source == _SET_HERE
+        config.name: config.value
+        for config in result.configs
+        if config.config_source == _TOPIC_OVERRIDE
     }
 
 
-_SET_HERE = 1
+_TOPIC_OVERRIDE = 1
 """The config source code for a topic-level override."""
 
 
@@ -196,7 +198,7 @@ async def groups(cluster: Cluster) -> dict[str, str]:
                 types[group.group_id] = getattr(group, "group_type", CLASSIC).lower()
         return types
 
-    return dict(sorted((await patiently(find, _RETRIABLE)).items()))
+    return dict(sorted((await with_retries(find, _RETRIABLE)).items()))
 
 
 _DESCRIBED_BY = {
@@ -222,7 +224,7 @@ async def describe_group(cluster: Cluster, group: str, kind: str = "") -> GroupI
         check(f"group {group}", description.error_code)
         return _group_info(group, description, CLASSIC)
 
-    return await patiently(find, _RETRIABLE)
+    return await with_retries(find, _RETRIABLE)
 
 
 def _group_info(group: str, description: Entity, kind: str) -> GroupInfo:
@@ -269,7 +271,7 @@ async def commits(
                 )
         return by_partition
 
-    committed_by_partition = await patiently(find, _RETRIABLE)
+    committed_by_partition = await with_retries(find, _RETRIABLE)
     return {
         topic_partition: commit
         for topic_partition, commit in sorted(committed_by_partition.items())
@@ -300,7 +302,7 @@ async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int,
         for partition in response.topics[0].partitions:
             check(f"group {group}", partition.error_code)
 
-    await patiently(tell, _RETRIABLE)
+    await with_retries(tell, _RETRIABLE)
 
 
 async def share_lags(cluster: Cluster, group: str) -> list[Lag]:
@@ -326,7 +328,7 @@ async def share_lags(cluster: Cluster, group: str) -> list[Lag]:
                 )
         return lags
 
-    return await patiently(find, _RETRIABLE)
+    return await with_retries(find, _RETRIABLE)
 
 
 async def delete_group(cluster: Cluster, group: str) -> None:
@@ -341,4 +343,4 @@ async def delete_group(cluster: Cluster, group: str) -> None:
         (result,) = (await coordinator.ask("delete_groups", groups_names=[group])).results
         check(f"group {group}", result.error_code)
 
-    await patiently(tell, _RETRIABLE)
+    await with_retries(tell, _RETRIABLE)

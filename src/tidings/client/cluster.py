@@ -87,7 +87,7 @@ class Cluster:
         waits_for = [ErrorCode.leader_not_available]
         if creates:
             waits_for.append(ErrorCode.unknown_topic_or_partition)
-        leaders = dict(sorted((await patiently(find, waits_for)).items()))
+        leaders = dict(sorted((await with_retries(find, waits_for)).items()))
         if partition is None:
             return leaders
         if partition not in leaders:
@@ -135,7 +135,7 @@ class Cluster:
                 return await connect_to()
             return CheckedCoordinator(self.first, connect_to, called)
 
-        return await patiently(find, [ErrorCode.coordinator_not_available])
+        return await with_retries(find, [ErrorCode.coordinator_not_available])
 
     async def _connection(self, broker: Broker) -> Connection:
         if broker not in self._connections:
@@ -153,7 +153,7 @@ class Cluster:
             connection.close()
 
 
-async def patiently(ask: Callable[[], Awaitable[T]], retriable: Iterable[ErrorCode]) -> T:
+async def with_retries(ask: Callable[[], Awaitable[T]], retriable: Iterable[ErrorCode]) -> T:
     """Retry while the broker returns one of the transient errors in `retriable`."""
     codes = list(retriable)
     loop = asyncio.get_running_loop()

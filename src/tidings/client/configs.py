@@ -22,7 +22,7 @@ class Owner(IntEnum):
     BROKER = 4
 
 
-_SET_HERE = {Owner.TOPIC: (1,), Owner.BROKER: (2, 3)}
+_DYNAMIC_SOURCES = {Owner.TOPIC: (1,), Owner.BROKER: (2, 3)}
 """The config source codes for dynamic values: per topic, per broker or cluster-wide."""
 
 
@@ -55,7 +55,7 @@ async def describe_configs(
     )
     (result,) = response.results
     check(_called(owner, name), result.error_code, result.error_message)
-    sources = _SET_HERE[owner]
+    sources = _DYNAMIC_SOURCES[owner]
     return sorted(
         Config(
             config.name,

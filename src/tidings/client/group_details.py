@@ -8,7 +8,7 @@ from kio.schema.errors import ErrorCode
 
 from tidings.client import admin
 from tidings.client.checked_coordinator import Coordinator
-from tidings.client.cluster import Cluster, patiently
+from tidings.client.cluster import Cluster, with_retries
 from tidings.client.errors import BrokerRefused, check
 from tidings.client.topics import Place, offsets_of, summaries
 from tidings.errors import InvalidRequest
@@ -91,7 +91,7 @@ async def listed_groups(cluster: Cluster) -> list[ListedGroup]:
                 by_name[group.group_id] = ListedGroup(group.group_id, state, kind)
         return sorted(by_name.values())
 
-    return await patiently(find, _RETRIABLE)
+    return await with_retries(find, _RETRIABLE)
 
 
 async def group_details(cluster: Cluster, group: str) -> GroupDetails:
@@ -111,7 +111,7 @@ async def group_details(cluster: Cluster, group: str) -> GroupDetails:
         ):
             # It may also use the new protocol, which this API does not describe.
             if coordinator.serves("consumer_group_describe"):
-                return await _details_of_new_protocol(coordinator, group)
+                return await _consumer_protocol_details(coordinator, group)
             raise _missing(group)
         check(f"group {group}", description.error_code)
         members = [
@@ -125,10 +125,10 @@ async def group_details(cluster: Cluster, group: str) -> GroupDetails:
         ]
         return GroupDetails(group, description.group_state, members)
 
-    return await patiently(find, _RETRIABLE)
+    return await with_retries(find, _RETRIABLE)
 
 
-async def _details_of_new_protocol(coordinator: Coordinator, group: str) -> GroupDetails:
+async def _consumer_protocol_details(coordinator: Coordinator, group: str) -> GroupDetails:
     response = await coordinator.ask("consumer_group_describe", group_ids=[group])
     (description,) = response.groups
     if description.error_code == ErrorCode.group_id_not_found:
@@ -256,4 +256,4 @@ async def forget_topic(cluster: Cluster, group: str, topic: str, numbers: Iterab
         for partition in response.topics[0].partitions:
             check(f"topic {topic}", partition.error_code)
 
-    await patiently(tell, _RETRIABLE)
+    await with_retries(tell, _RETRIABLE)

@@ -85,7 +85,7 @@ class Producer:
             if number not in of_leader:
                 of_leader[number] = _Queue()
             of_leader[number].add(index, record_bytes(records[index]))
-            await _yield_now_and_then(index)
+            await _yield_periodically(index)
         async with asyncio.TaskGroup() as tasks:
             for leader, of_leader in queues.items():
                 tasks.create_task(self._drain(leader, of_leader, delivery))
@@ -107,7 +107,7 @@ class Producer:
                 chosen.append(keyless)
             else:
                 chosen.append(numbers[partition_of(record.key, len(numbers))])
-            await _yield_now_and_then(len(chosen))
+            await _yield_periodically(len(chosen))
         return chosen
 
     async def _drain(self, leader: int, queues: dict[int, "_Queue"], delivery: "_Delivery") -> None:
@@ -212,7 +212,7 @@ def first_failure(outcomes: Sequence[Outcome]) -> tuple[int, ProduceError] | Non
     return None
 
 
-async def _yield_now_and_then(count: int) -> None:
+async def _yield_periodically(count: int) -> None:
     """Let other tasks run: the REST proxy and the console share the broker's event loop."""
     if count % 500 == 499:
         await asyncio.sleep(0)

@@ -68,7 +68,7 @@ def client_context(
     return context
 
 
-def neighbour_context() -> ssl.SSLContext:
+def in_process_context() -> ssl.SSLContext:
     """Return a TLS context for a broker in this process, without certificate verification."""
     context = _without_authorities()
     context.check_hostname = False

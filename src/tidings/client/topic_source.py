@@ -77,7 +77,7 @@ class ClusterSource:
             try:
                 return await self._read(topic, positions, size)
             except* BrokerRefused as group:
-                if not all(_is_passing(error) for error in group.exceptions):
+                if not all(_is_retriable(error) for error in group.exceptions):
                     raise
             # The first of them were deleted meanwhile, or other brokers have them now.
             self._leaders[topic] = await self._cluster.leaders(topic)
@@ -101,5 +101,5 @@ _RETRIABLE = (
 )
 
 
-def _is_passing(error: BaseException) -> bool:
+def _is_retriable(error: BaseException) -> bool:
     return isinstance(error, BrokerRefused) and error.code in _RETRIABLE

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
 
-from tidings.client.cluster import Cluster, patiently
+from tidings.client.cluster import Cluster, with_retries
 from tidings.client.errors import check
 
 ABORT_TIMEOUT_MS = 60_000
@@ -73,7 +73,7 @@ async def describe(cluster: Cluster, transactional_id: str) -> TransactionInfo:
             [(topic.topic, number) for topic in state.topics for number in topic.partitions],
         )
 
-    return await patiently(find, _RETRIABLE)
+    return await with_retries(find, _RETRIABLE)
 
 
 async def abort(cluster: Cluster, transactional_id: str) -> bool:
@@ -98,5 +98,5 @@ async def abort(cluster: Cluster, transactional_id: str) -> bool:
         )
         check(f"transactional id {transactional_id}", response.error_code)
 
-    await patiently(take_over, _RETRIABLE)
+    await with_retries(take_over, _RETRIABLE)
     return True

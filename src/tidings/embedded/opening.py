@@ -15,7 +15,7 @@ from tidings.errors import TidingsError
 from tidings.inputs.file_permissions import make_private
 from tidings.inputs.paths import read_place
 from tidings.ports import Clock
-from tidings.storage.standalone import ENGINE, Alone, Storage, in_memory
+from tidings.storage.standalone import ENGINE, NoPeers, Storage, in_memory
 from tidings.stores.folder import open_folder
 from tidings.topics.compaction_keys import KeyedBatches
 from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
@@ -72,7 +72,7 @@ async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIt
     log = Log(
         storage.order,
         storage.blobs,
-        peers=Alone(_NODE),
+        peers=NoPeers(_NODE),
         clock=clock,
         rng=rng,
         settings=ENGINE,

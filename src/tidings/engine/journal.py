@@ -29,7 +29,7 @@ from tidings.engine.read.cache import LoadingCache
 from tidings.engine.read.footprint import entry_footprint
 from tidings.engine.settings import Settings
 from tidings.engine.write.backoff import Backoff
-from tidings.engine.write.early_entries import Ahead, HeldEntry
+from tidings.engine.write.early_entries import EarlyEntries, HeldEntry
 from tidings.engine.write.reach import Reach
 from tidings.errors import Corrupt, Unavailable
 from tidings.ports import BlobStore, OrderStore, Trimmed
@@ -75,7 +75,7 @@ def _decoded(slot: Slot, data: bytes) -> Entry:
         return entry
 
 
-class WentBack(Corrupt):
+class RolledBack(Corrupt):
     """The order store was rolled back, and has lost entries that this node has folded."""
 
     def __init__(self, slot: Slot) -> None:
@@ -111,7 +111,7 @@ class Journal:
         # Invariant J2. Never less than `state.next_slot`.
         self.filled = Slot(0)
         # Entries at or after state.next_slot that arrived out of order.
-        self._ahead = Ahead(settings)
+        self._ahead = EarlyEntries(settings)
         # The mark (`mark_of`) of the newest folded entry, or None if this node has not seen that
         # entry.
         self._newest: bytes | None = None
@@ -119,7 +119,7 @@ class Journal:
         self._may_go_back = store.can_trim
         # Recent and reloaded entries, for readers and for peers that lack them.
         self.entries = LoadingCache(self._load_entry, settings.entry_cache_bytes)
-        self.reach = Reach(settings.forward_patience_max_s)
+        self.reach = Reach(settings.forward_timeout_max_s)
         self.observers: list[Observer] = []
         # Called when the state was replaced by a checkpoint instead of being folded forward.
         self.jump_observers: list[Callable[[], None]] = []
@@ -264,7 +264,7 @@ class Journal:
     async def _close_gap(self, start: Slot) -> None:
         """Wait a moment for the entry of `start`, then read the missing entries."""
         try:
-            async with asyncio.timeout(self._settings.gap_patience_s):
+            async with asyncio.timeout(self._settings.gap_timeout_s):
                 while self.state.next_slot == start and not self._urgent:
                     self._moved.clear()
                     await self._moved.wait()
@@ -319,7 +319,7 @@ class Journal:
             found = await self.store.read(Slot(start - 1), count + 1)
             if not isinstance(found, Trimmed):
                 if not found or mark_of(found[0]) != newest:
-                    raise WentBack(Slot(start - 1))
+                    raise RolledBack(Slot(start - 1))
                 del found[0]
         if isinstance(found, Trimmed):
             found = await self.store.read(start, count)

@@ -80,7 +80,7 @@ class Parts:
         # Peers are notified of a folded entry first, then waiting readers.
         self.watchers = Watchers()
         journal.observers += [self.gossip.observe, self.watchers.observe]
-        journal.jump_observers.append(self.watchers.stir_all)
+        journal.jump_observers.append(self.watchers.wake_all)
         lanes = [lane(f".{number}") for number in range(settings.lanes)]
         rewriting_lane, compaction_lane = lane(f".{len(lanes)}"), lane(f".{len(lanes) + 1}")
         reserve = self.reserve = Reserve(store)

@@ -50,7 +50,7 @@ class Settings:
     """The maximum record bytes of queued operations."""
     submission_window_slots: int = 256
     """A submission expires this many slots past the journal's end at the time it is numbered."""
-    blob_patience_s: float = 3.0
+    blob_timeout_s: float = 3.0
     """How long a submission waits for its blob to be stored before its operations fail."""
     blobs_reserved: int = 64
     """How many blob numbers a lane reserves at once, if the stores can delete."""
@@ -65,8 +65,8 @@ class Settings:
     gossip_blob_bytes_max: int = 0
     """The size limit for blobs that a node also sends to its peers, which saves them a read from
     the blob store. 0 disables this."""
-    forward_patience_min_s: float = 0.1
-    forward_patience_max_s: float = 1.0
+    forward_timeout_min_s: float = 0.1
+    forward_timeout_max_s: float = 1.0
     """Bounds on how long a node waits for the preferred publisher before publishing by itself."""
     ping_interval_s: float = 0.5
     """The interval between pings to a node that failed to publish in time."""
@@ -76,7 +76,7 @@ class Settings:
     """The time without new entries after which a node polls the order store. Doubles while idle."""
     anti_entropy_idle_s: float = 2.0
     """The upper bound for `anti_entropy_s` as it doubles."""
-    gap_patience_s: float = 0.05
+    gap_timeout_s: float = 0.05
     """How long a node waits for an entry missing from gossip before reading it from the store."""
     ahead_slots_max: int = 4096
     """The maximum number of buffered entries that arrived out of order."""

@@ -64,7 +64,7 @@ value must therefore be shorter than most iterations.
 """
 
 
-class Between(Protocol):
+class Interceptor(Protocol):
     """Intercepts the traffic between clients and a broker."""
 
     def surround(self, handler: RequestHandler) -> RequestHandler:
@@ -96,7 +96,7 @@ def run(
     *,
     say_ready: Callable[[Ready], None],
     parts: Sequence[WebPart] = (),
-    between: Between | None = None,
+    between: Interceptor | None = None,
 ) -> None:
     """Run a broker until SIGTERM or SIGINT, on uvloop if it is installed.
 
@@ -130,7 +130,7 @@ async def _open_and_serve(
     place: "Path | ClusterPlace | None",
     parts: Sequence[WebPart],
     say_ready: SayReady,
-    between: Between | None,
+    between: Interceptor | None,
 ) -> None:
     stop = StopSignal()
     serve_storage = partial(serve, say_ready=say_ready, stop=stop, parts=parts, between=between)
@@ -203,7 +203,7 @@ async def serve(
     stop: "StopSignal",
     surround: Surround = alone,
     parts: Sequence[WebPart] = (),
-    between: Between | None = None,
+    between: Interceptor | None = None,
 ) -> None:
     """Serve until the stop signal, then give in-flight requests a short time to finish.
 
@@ -228,7 +228,7 @@ async def _serving_counted(
     settings: BrokerSettings,
     listening: Sequence[Listening],
     surround: Surround,
-    between: Between | None,
+    between: Interceptor | None,
 ) -> AsyncIterator["Serving"]:
     """Like `serving`, but with metrics."""
     assert settings.metrics_port is not None, "metrics require a port"
@@ -276,7 +276,7 @@ async def serving(
     surround: Surround = alone,
     *,
     runtime: Runtime | None = None,
-    between: Between | None = None,
+    between: Interceptor | None = None,
 ) -> AsyncIterator[Serving]:
     """Serve until the block ends, then close the listeners.
 
@@ -350,7 +350,7 @@ async def working(
         running = [
             tasks.create_task(log.run(), name="log"),
             tasks.create_task(broker.run(), name="broker"),
-            tasks.create_task(_tell_when_recovered(log), name="recovery"),
+            tasks.create_task(_log_recovery(log), name="recovery"),
         ]
         running += [tasks.create_task(coroutine) for coroutine in around.running(log, broker)]
         await broker.configs.load()
@@ -362,7 +362,7 @@ async def working(
             task.cancel()
 
 
-async def _tell_when_recovered(log: Log) -> None:
+async def _log_recovery(log: Log) -> None:
     await log.wait_until_recovered()
     state = log.state
     counts = {"slots": int(state.next_slot), "topics": len(state.topics)}

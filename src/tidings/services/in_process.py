@@ -9,7 +9,7 @@ from ipaddress import ip_address
 
 from tidings.client.cluster import Cluster
 from tidings.client.connection import Connection
-from tidings.client.security import ClientLogin, ClientSecurity, neighbour_context
+from tidings.client.security import ClientLogin, ClientSecurity, in_process_context
 from tidings.errors import Unavailable
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.listeners import Listening
@@ -36,7 +36,7 @@ async def reach_inside(broker: Broker, listeners: Sequence[Listening], who: Visi
     connection = Connection(str(listener.told.host), _InProcessConnection(broker, listener, who))
     await connection.learn_versions()
     security = ClientSecurity(
-        neighbour_context() if listener.settings.protocol.is_encrypted else None,
+        in_process_context() if listener.settings.protocol.is_encrypted else None,
         None if who.user is None else ClientLogin(*who.user),
     )
     return Cluster(connection, security, broker.settings.node_id)

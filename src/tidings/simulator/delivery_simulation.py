@@ -100,7 +100,7 @@ def draw_delivery(seed: int) -> ClusterPlan:
     plan.trouble_s = rng.choice((0.1, 0.5, 2.0))
     plan.client_timeout_s = rng.choice((1.5, 5.0, 30.0))
     plan.inline_bytes_max = rng.choice((-1, 200, 200, 4096))
-    plan.settings = replace(plan.settings, blob_patience_s=rng.choice((0.0, 0.2, 2.0)))
+    plan.settings = replace(plan.settings, blob_timeout_s=rng.choice((0.0, 0.2, 2.0)))
     plan.intervals_s["store-full"] = rng.choice((0.3, 1.0, 3.0))
     plan.chances |= {name: rng.choice((0.02, 0.1, 0.3)) for name in REJECTIONS}
     # A clock that jumps by an hour would make transactions time out.

@@ -26,7 +26,7 @@ def draw_upkeep(seed: int) -> Plan:
         retention_interval_s=0.1,
         collect_orphans_after_s=rng.choice((0.1, 0.5)),
         blobs_reserved=rng.choice((1, 3, 8)),
-        blob_patience_s=rng.choice((0.0, 0.5)),
+        blob_timeout_s=rng.choice((0.0, 0.5)),
         rewrite_live_share=1.0,
         rewrite_dead_bytes_min=1,
         blob_cache_bytes=1,
@@ -42,7 +42,7 @@ def draw_upkeep(seed: int) -> Plan:
             retention_interval_s=default.retention_interval_s,
         )
     if hardship == "small-beside-large":
-        settings = replace(settings, blob_patience_s=20.0)
+        settings = replace(settings, blob_timeout_s=20.0)
     return Plan(
         design="journal",
         focus=UPKEEP,
@@ -103,8 +103,8 @@ def draw_publishing(seed: int) -> Plan:
         settings=Settings(
             linger_s=0.0,
             retry_min_s=0.001,
-            blob_patience_s=0.0,
-            forward_patience_min_s=rng.choice((0.0, 0.1)),
+            blob_timeout_s=0.0,
+            forward_timeout_min_s=rng.choice((0.0, 0.1)),
             submission_window_slots=rng.choice((4, 64)),
         ),
         inline_bytes_max=rng.choice((-1, 4096)),

@@ -18,7 +18,7 @@ from tidings.simulator.clients.node_clients import NodeClients
 from tidings.simulator.clients.recording import within
 from tidings.simulator.clients.steady_producers import produce_steadily
 from tidings.simulator.clients.transaction_churn import check_transactions, churn_transactions
-from tidings.simulator.faults.damage import PAGE_SLOTS_MAX, collect_beside_damage
+from tidings.simulator.faults.damage import PAGE_SLOTS_MAX, collect_despite_damage
 from tidings.simulator.faults.hardship import endure, short_lives
 from tidings.simulator.nodes.node_world import NodeWorld
 from tidings.simulator.plan import Plan
@@ -90,7 +90,7 @@ async def _collect_under_hardship(world: NodeWorld) -> None:
         return
     if world.plan.page_slots <= PAGE_SLOTS_MAX:
         await endure(world)
-        await collect_beside_damage(world)
+        await collect_despite_damage(world)
     async with short_lives(world):
         await _collect(world)
 

@@ -234,7 +234,7 @@ def _draw_journal(plan: Plan, rng: Random) -> None:
         # always miss that deadline if it lingers, or learns of its reservation late (no gossip).
         orphans_after_s_min = 5 * plan.settings.linger_s
         if not plan.settings.gossip:
-            orphans_after_s_min = max(orphans_after_s_min, 2 * plan.settings.gap_patience_s)
+            orphans_after_s_min = max(orphans_after_s_min, 2 * plan.settings.gap_timeout_s)
         plan.settings = replace(
             plan.settings,
             checkpoint_pages=1,
@@ -244,7 +244,7 @@ def _draw_journal(plan: Plan, rng: Random) -> None:
                 rng.choice((0.02, 0.1, 0.5, ORPHANS_SOON_S, 3600.0)), orphans_after_s_min
             ),
             # An abandoned blob may still be stored.
-            blob_patience_s=rng.choice((0.0, 0.0, plan.settings.blob_patience_s)),
+            blob_timeout_s=rng.choice((0.0, 0.0, plan.settings.blob_timeout_s)),
             # Small reservations are collected quickly, so that a writer can be too late.
             blobs_reserved=rng.choice((1, 2, plan.settings.blobs_reserved)),
         )
@@ -309,15 +309,15 @@ def draw_settings(rng: Random) -> Settings:
         "submission_bytes_max": (1, 100),
         "queued_operations_max": (4, 1_000_000),
         "submission_window_slots": (1, 2, 1024),
-        "blob_patience_s": (0.0, 20.0),
+        "blob_timeout_s": (0.0, 20.0),
         "blobs_reserved": (1, 2),
         "gossip": (False,),
         "gossip_interval_s": (0.0, 2.0),
         "gossip_bytes_max": (1, 10_000_000),
-        "forward_patience_min_s": (0.0, 1.0),
+        "forward_timeout_min_s": (0.0, 1.0),
         "ping_interval_s": (0.05, 5.0),
         "anti_entropy_s": (0.1, 2.0),
-        "gap_patience_s": (0.0, 1.0),
+        "gap_timeout_s": (0.0, 1.0),
         "ahead_slots_max": (1, 2),
         "read_slots_max": (1, 3, 1000),
         "look_ahead_slots": (0, 1, 100),

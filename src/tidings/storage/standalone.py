@@ -42,7 +42,7 @@ class Stores:
     cluster_id: str
 
 
-class Alone:
+class NoPeers:
     """The peers of a single node: none."""
 
     def __init__(self, node_id: str) -> None:
@@ -53,7 +53,7 @@ class Alone:
         """See `Peers`; the message is lost."""
 
 
-_alone: type[Peers] = Alone
+_alone: type[Peers] = NoPeers
 
 
 def new_memory(cluster_id: str | None = None) -> Stores:

@@ -124,7 +124,7 @@ def _check_fillable(path: Path) -> None:
             "complete. Otherwise choose an empty folder"
         )
     if path.exists() and not (path / JOURNAL_FILE).exists():
-        _refuse_strangers(path)
+        _reject_foreign_files(path)
 
 
 def finish_folder(folder: Folder) -> None:
@@ -146,7 +146,7 @@ def _open(
     try:
         stack.enter_context(locked(path))
         cluster_id = identify()
-        _check_journal_is_there(path)
+        _check_journal_exists(path)
         order = SqliteOrderStore(path / JOURNAL_FILE, direct_writes=direct_writes)
         stack.push_async_callback(order.close)
         blobs = FileBlobStore(path / BLOBS_FOLDER, DATA_BLOBS)
@@ -187,12 +187,12 @@ def _read_or_make_identity(path: Path, rng: Random) -> Identity:
             f"the data folder {path} has lost {IDENTITY_FILE}; restore it from a backup. If "
             "`tidings copy` was filling the folder, let that finish, or start it again"
         )
-    _refuse_strangers(path)
+    _reject_foreign_files(path)
     cluster_id = base64.urlsafe_b64encode(rng.randbytes(CLUSTER_ID_BYTES)).decode().rstrip("=")
     return _write_identity(path, cluster_id)
 
 
-def _refuse_strangers(path: Path) -> None:
+def _reject_foreign_files(path: Path) -> None:
     strangers = sorted(item.name for item in path.iterdir() if item.name not in _OWN_NAMES)
     if strangers:
         raise InvalidRequest(
@@ -206,7 +206,7 @@ def _write_identity(path: Path, cluster_id: str) -> Identity:
     return identity
 
 
-def _check_journal_is_there(path: Path) -> None:
+def _check_journal_exists(path: Path) -> None:
     """Refuse to create an empty journal next to the blobs of a lost journal.
 
     The journal is created before the blob folder, so a crash cannot cause this state.

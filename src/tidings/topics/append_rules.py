@@ -17,7 +17,7 @@ from tidings.protocol.batches.compression import (
     DECOMPRESSED_BYTES_MAX,
     TooManyBytes,
     compress,
-    decompress_for_all,
+    decompress_strictly,
 )
 from tidings.protocol.batches.record_batch import (
     COMPRESSION_MASK,
@@ -126,7 +126,7 @@ class Room:
         if self.is_on_loop and code and len(data) > COMPRESSED_ON_LOOP_BYTES_MAX:
             raise TooSlowForLoop
         try:
-            records = decompress_for_all(code, memoryview(data)[HEADER_BYTES:], self.bytes_left)
+            records = decompress_strictly(code, memoryview(data)[HEADER_BYTES:], self.bytes_left)
         except TooManyBytes as error:
             if self.is_on_loop:
                 raise TooSlowForLoop from error
@@ -271,7 +271,7 @@ def find_malformed(data: bytes) -> str:
     """
     header = read_header(data)
     try:
-        records = decompress_for_all(header.compression_code, memoryview(data)[HEADER_BYTES:])
+        records = decompress_strictly(header.compression_code, memoryview(data)[HEADER_BYTES:])
     except TooManyBytes:
         return ""
     except InvalidRequest as error:

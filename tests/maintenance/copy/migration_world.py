@@ -22,7 +22,7 @@ from tidings.errors import Corrupt, Indeterminate, Unavailable
 from tidings.maintenance.copy.copier import Copier
 from tidings.simulator.faults.copy_faults import CopyEndpoint, CopyFaults, MemoryStores
 from tidings.storage.identity import read_or_make_identity
-from tidings.storage.standalone import Alone
+from tidings.storage.standalone import NoPeers
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.types import Offset, TopicPartition
@@ -87,7 +87,7 @@ class World:
         log = Log(
             stores.order,
             stores.blobs,
-            peers=Alone(name),
+            peers=NoPeers(name),
             clock=SimClock(asyncio.get_running_loop().time),
             rng=Random(f"{name} {self.rng.random()}"),
             settings=SETTINGS,

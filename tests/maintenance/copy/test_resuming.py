@@ -14,7 +14,7 @@ from tidings.errors import Conflict, InvalidRequest
 from tidings.maintenance.copy.copier import Copier
 from tidings.simulator.faults.copy_faults import CopyFaults, Killed, MemoryStores
 from tidings.simulator.judges.backup_judge import verify_stores
-from tidings.storage.standalone import Alone
+from tidings.storage.standalone import NoPeers
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import run
 from tidings.types import Slot, TopicPartition
@@ -27,7 +27,7 @@ async def running(stores: MemoryStores):
     clock = SimClock(asyncio.get_running_loop().time)
     log = Log(
         *stores,
-        peers=Alone("a"),
+        peers=NoPeers("a"),
         clock=clock,
         rng=Random(clock.now_ms()),
         settings=SETTINGS,

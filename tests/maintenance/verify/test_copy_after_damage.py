@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from test_verify import Alone, Remembering, flip, store
+from test_verify import NoPeers, Remembering, flip, store
 
 import tidings
 from tidings.cli.copy import copy
@@ -33,7 +33,7 @@ async def fill(order: Remembering, blobs: MemoryBlobStore, layout: str) -> None:
     log = Log(
         order,
         blobs,
-        peers=Alone(),
+        peers=NoPeers(),
         clock=SimClock(asyncio.get_running_loop().time),
         rng=random.Random("log"),
         settings=Settings(checkpoint_pages=1, linger_s=0, courtesy=0, compaction_interval_s=10),

@@ -47,7 +47,7 @@ PAGES = replace(IN_SEGMENTS, slots_max=256)
 """Those of a data folder, but smaller."""
 
 
-class Alone:
+class NoPeers:
     def __init__(self) -> None:
         self.node_id = "n0"
         self.node_ids = ["n0"]
@@ -85,7 +85,7 @@ async def fill(order: MemoryOrderStore, blobs: MemoryBlobStore, pages=PAGES) -> 
     log = Log(
         order,
         blobs,
-        peers=Alone(),
+        peers=NoPeers(),
         clock=Midnight(),
         rng=rng,
         settings=settings,
@@ -327,7 +327,7 @@ def test_files_of_tables_are_no_orphans_and_one_that_is_missing_is_damage(path: 
             log = Log(
                 folder.order,
                 folder.blobs,
-                peers=Alone(),
+                peers=NoPeers(),
                 clock=Midnight(),
                 rng=random.Random(2),
                 page_format=PAGES,
@@ -451,7 +451,7 @@ def test_command_names_batches_that_were_stored_malformed(tmp_path: Path) -> Non
     async def main() -> None:
         async with open_folder(tmp_path / "data", random.Random(1)) as folder:
             log = Log(
-                folder.order, folder.blobs, peers=Alone(), clock=Midnight(), rng=random.Random(1)
+                folder.order, folder.blobs, peers=NoPeers(), clock=Midnight(), rng=random.Random(1)
             )
             async with asyncio.TaskGroup() as tasks:
                 node = tasks.create_task(log.run())

@@ -5,7 +5,7 @@ import random
 from pathlib import Path
 
 import pytest
-from test_verify import PAGES, Alone, Remembering, store
+from test_verify import PAGES, NoPeers, Remembering, store
 
 from tidings.core.entry import InTransaction, ProducerStamp
 from tidings.engine.log import Log, NewBatch
@@ -38,7 +38,7 @@ async def fill(order: Remembering, blobs: MemoryBlobStore) -> str:
     log = Log(
         order,
         blobs,
-        peers=Alone(),
+        peers=NoPeers(),
         clock=clock,
         rng=random.Random("log"),
         settings=Settings(linger_s=0, courtesy=0, compaction_interval_s=10),

@@ -35,7 +35,7 @@ from tidings.services.iceberg.addresses import BROKER_ONLY, name_in, origin_tag
 from tidings.services.iceberg.catalog.application import catalog_application
 from tidings.services.iceberg.catalog.objects import READS_MAX
 from tidings.services.iceberg.status import table_status
-from tidings.storage.standalone import Alone
+from tidings.storage.standalone import NoPeers
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.stores.s3 import S3BlobStore
 from tidings.testing.clock import SimClock
@@ -167,7 +167,7 @@ async def serving(store: tuple[str, str] = ("s3://tidings/", "")) -> AsyncIterat
     """Serve the table `orders`, which alice may read, and another one."""
     order, blobs = MemoryOrderStore(is_exclusive=True), MemoryBlobStore()
     clock = SimClock(asyncio.get_running_loop().time)
-    log = Log(order, blobs, peers=Alone("0"), clock=clock, rng=Random(1))
+    log = Log(order, blobs, peers=NoPeers("0"), clock=clock, rng=Random(1))
     settings = BrokerSettings(super_users=("User:admin",))
     broker = Broker(log, clock, settings, "c" * 22, rng=Random(2), order=order, blobs=blobs)
     async with asyncio.TaskGroup() as tasks:

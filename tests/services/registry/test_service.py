@@ -16,7 +16,7 @@ from tidings.errors import Unavailable
 from tidings.services.registry.requests import Refused, Request
 from tidings.services.registry.routes import handle
 from tidings.services.registry.service import RegistryService
-from tidings.storage.standalone import ENGINE, Alone
+from tidings.storage.standalone import ENGINE, NoPeers
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 
 pytestmark = pytest.mark.real  # the registry has a thread, which virtual time does not know
@@ -32,7 +32,7 @@ async def services(count):
             log = Log(
                 order,
                 blobs,
-                peers=Alone(f"n{number}"),
+                peers=NoPeers(f"n{number}"),
                 clock=SystemClock(),
                 rng=random.Random(number),
                 settings=ENGINE,

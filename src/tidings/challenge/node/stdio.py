@@ -198,14 +198,14 @@ class Input:
 
     async def run(self) -> None:
         """Read until the end."""
-        self._look_again()
+        self._recheck()
         try:
             while not self._ended:
                 await self._output_has_room()
                 await self._readable()
                 self._read()
         finally:
-            self._next_look.cancel()
+            self._next_check.cancel()
 
     def look(self) -> None:
         """Record the current time if the input is empty."""
@@ -213,9 +213,9 @@ class Input:
         if not select.select([self._descriptor], [], [], 0)[0]:
             self._empty_at_s = now_s
 
-    def _look_again(self) -> None:
+    def _recheck(self) -> None:
         self.look()
-        self._next_look = self._loop.call_later(CHECK_INTERVAL_S, self._look_again)
+        self._next_check = self._loop.call_later(CHECK_INTERVAL_S, self._recheck)
 
     async def _output_has_room(self) -> None:
         if self._output.is_full:

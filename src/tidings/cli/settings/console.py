@@ -51,7 +51,7 @@ def names_of(
     return names
 
 
-def names_told(values: Mapping[str, object]) -> tuple[str, ...]:
+def extra_host_names(values: Mapping[str, object]) -> tuple[str, ...]:
     """Return the additional host names under which browsers may open the broker's pages."""
     return cast("tuple[str, ...]", values["console_name"])
 
@@ -145,7 +145,7 @@ def console_part(
             "--console-port",
             application,
             takes_any_port=not is_given(context, "console_port"),
-            names=names_told(values),
+            names=extra_host_names(values),
             body_bytes_max=UPLOAD_BYTES_MAX,
         )
     ]

@@ -29,7 +29,7 @@ from tidings.inputs.paths import without_quotes
 
 _OPTION = re.compile(r"--(listener[-._]name[-._][^=]*)(?:=(.*))?", re.DOTALL | re.IGNORECASE)
 
-_TOLD = f"{__name__}.told"
+_CONTEXT_KEY = f"{__name__}.told"
 """The key under which click's context holds the per-listener options."""
 
 Values = dict[str, Any]
@@ -54,7 +54,7 @@ class Serving(click.Command):
             if value is None:
                 raise click.UsageError(f"--{name} needs a value.", ctx)
             overrides[key_of(name)] = ResolvedValue(f"--{name}", value)
-        ctx.meta[_TOLD] = overrides
+        ctx.meta[_CONTEXT_KEY] = overrides
         return super().parse_args(ctx, others)
 
 
@@ -98,5 +98,5 @@ def _told(context: click.Context) -> dict[str, ResolvedValue]:
         if variable.startswith(start) and (value := without_quotes(text)):
             key = LISTENER_PREFIX + variable.removeprefix(start).lower()
             values[key] = ResolvedValue(f"{variable} in the environment", value)
-    options: dict[str, ResolvedValue] = context.meta[_TOLD]
+    options: dict[str, ResolvedValue] = context.meta[_CONTEXT_KEY]
     return values | options

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 import click
 
 from tidings import extras
-from tidings.cli.settings.console import names_told
+from tidings.cli.settings.console import extra_host_names
 from tidings.cli.settings.resolution import Setting, is_given
 from tidings.cli.settings.values import HOST, Integer
 from tidings.errors import InvalidRequest
@@ -66,4 +66,4 @@ def registry_parts(
         option="--schema-registry-port",
         takes_any_port=not is_given(context, "schema_registry_port"),
     )
-    return [part._replace(names=names_told(values))]
+    return [part._replace(names=extra_host_names(values))]

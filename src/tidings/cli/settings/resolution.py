@@ -136,13 +136,13 @@ def check_variables(keys: list[str]) -> None:
     variables = {key.upper(): variable_of(key) for key in keys}
     for variable in sorted(os.environ):
         name = variable.removeprefix(f"{PREFIX}_")
-        if name.startswith(LISTENER_PREFIX.upper()) or _is_of_kubernetes(variable):
+        if name.startswith(LISTENER_PREFIX.upper()) or _is_kubernetes_variable(variable):
             continue
         if name not in (variable, *variables):
             raise click.UsageError(unknown(f"{variable} in the environment", name, variables))
 
 
-def _is_of_kubernetes(variable: str) -> bool:
+def _is_kubernetes_variable(variable: str) -> bool:
     if _KUBERNETES_VARIABLE.fullmatch(variable):
         return True
     return variable.endswith("_PORT") and bool(_SERVICE_URL.fullmatch(os.environ[variable]))

@@ -5,7 +5,7 @@ from functools import partial
 from random import SystemRandom
 from typing import TYPE_CHECKING
 
-from tidings.cli.settings.console import names_told
+from tidings.cli.settings.console import extra_host_names
 from tidings.cli.settings.resolution import Setting
 from tidings.cli.settings.values import HOST, Integer
 from tidings.kafka.broker import Broker
@@ -68,4 +68,4 @@ def rest_proxy_parts(
 
     host, port = str(values["rest_proxy_host"]), int(str(values["rest_proxy_port"]))
     part = WebPart("REST proxy", host, port, "--rest-proxy-port", application)
-    return [part._replace(names=names_told(values), body_bytes_max=BODY_BYTES_MAX)]
+    return [part._replace(names=extra_host_names(values), body_bytes_max=BODY_BYTES_MAX)]

@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl, urlsplit
 import click
 
 from tidings import extras
-from tidings.cli.settings.console import names_told
+from tidings.cli.settings.console import extra_host_names
 from tidings.cli.settings.resolution import Setting, is_given
 from tidings.cli.settings.values import HOST, Integer
 from tidings.core.table_documents import EXTENSION
@@ -110,4 +110,4 @@ def tables_parts(context: click.Context, values: Mapping[str, object]) -> list[W
         around=url_affixes,
         direct=access_of(str(values["blobs"]), os.environ) if is_direct else None,
     )
-    return [part._replace(names=names_told(values))]
+    return [part._replace(names=extra_host_names(values))]

@@ -178,12 +178,12 @@ class Containment:
                 yield f"{path}/oneOf: no member accepts all old values"
             else:
                 for index, member in enumerate(members):
-                    if index != containing[0] and not self._is_apart(member, old):
+                    if index != containing[0] and not self._is_disjoint(member, old):
                         yield (
                             f"{path}/oneOf: a value may now match both member {containing[0]} and "
                             f"member {index}"
                         )
-        if rule.get("not") is not None and not self._is_apart(rule.part(rule.get("not")), old):
+        if rule.get("not") is not None and not self._is_disjoint(rule.part(rule.get("not")), old):
             yield f"{path}/not: this may reject old values"
         if rule.get("if") is not None:
             branches = [
@@ -201,7 +201,7 @@ class Containment:
     def _is_within(self, new: Node, old: _Old) -> bool:
         return not self._compare(new, old, "")
 
-    def _is_apart(self, other: Node, old: _Old) -> bool:
+    def _is_disjoint(self, other: Node, old: _Old) -> bool:
         """Return whether `old` and `other` are provably disjoint."""
         self._step()
         parts = conjuncts(other)
@@ -225,7 +225,7 @@ class Containment:
         for part in parts:
             for choice in ("anyOf", "oneOf"):
                 members = part.get(choice)
-                if members and all(self._is_apart(part.part(member), old) for member in members):
+                if members and all(self._is_disjoint(part.part(member), old) for member in members):
                     return True
         if types != TYPES["object"]:
             return False
@@ -236,7 +236,7 @@ class Containment:
             other_parts = others.property(name)
             ours_types = EVERY_TYPE.intersection(*(types_of(part) for part in old_parts))
             value = _Old(tuple(old_parts), ours_types)
-            if not ours_types or any(self._is_apart(schema, value) for schema in other_parts):
+            if not ours_types or any(self._is_disjoint(schema, value) for schema in other_parts):
                 return True
         return False
 

@@ -135,7 +135,7 @@ class _Rules:
     # Combinations -------------------------------------------------------------------------------
 
     def _combined(self, new: Part, old: Part, where: str) -> Iterator[str]:
-        if not _goes_with(new, old):
+        if not _is_compatible_criterion(new, old):
             yield f"{where}: {old.criterion} became {new.criterion}"
             return
         new_members, old_members = _distinct(new.parts), _distinct(old.parts)
@@ -321,7 +321,7 @@ def _numbers(new: Mapping[str, Json], old: Mapping[str, Json], where: str) -> It
         yield f"{where}/multipleOf: the constraint is stricter now"
 
 
-def _goes_with(new: Part, old: Part) -> bool:
+def _is_compatible_criterion(new: Part, old: Part) -> bool:
     """Return whether the new combination's criterion may replace the old one's."""
     is_one, was_one = len(new.parts) == 1, len(old.parts) == 1
     return (

@@ -111,7 +111,7 @@ class Reader:
             now = self._partition(name).compacted_offset
             if now != compacted and offset < now:
                 raise Missing(f"{name} was compacted up to {now} while it was read")
-            if not self._is_still_there(name, topic, offset):
+            if not self._still_contains(name, topic, offset):
                 topic_id = topic.topic_id.hex() if topic else None
                 raise Missing(f"offset {offset} of topic {topic_id} was deleted while it was read")
             return batches
@@ -242,12 +242,12 @@ class Reader:
         count_max = self._settings.fetch_batches_max
         topic = self._journal.state.topics.get(name.topic)
         while len(chosen) < count_max:
-            if chosen and not self._is_still_there(name, topic, offset):
+            if chosen and not self._still_contains(name, topic, offset):
                 break
             if offset == self._readable(name, offset).end_offset:
                 break
             entries = await self.find(name, covers(offset), count_max - len(chosen))
-            if chosen and not self._is_still_there(name, topic, offset):
+            if chosen and not self._still_contains(name, topic, offset):
                 break
             if not entries:
                 raise Missing(f"no index entry covers offset {offset} of {name}")
@@ -259,7 +259,7 @@ class Reader:
             offset = Offset(chosen[-1].last_offset + 1)
         return chosen
 
-    def _is_still_there(self, name: TopicPartition, topic: Topic | None, offset: Offset) -> bool:
+    def _still_contains(self, name: TopicPartition, topic: Topic | None, offset: Offset) -> bool:
         """Whether `topic` is still the current topic of this name and still contains `offset`."""
         now = self._journal.state.topics.get(name.topic)
         return (

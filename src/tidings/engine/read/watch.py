@@ -29,8 +29,8 @@ class Watch:
         self._partitions = dict.fromkeys(partitions)
         # The partitions that changed since `wait` last returned, and a flag for whether there are
         # any.
-        self._stirred_by: dict[TopicPartition, None] = {}
-        self._stirred = asyncio.Event()
+        self._woken_by: dict[TopicPartition, None] = {}
+        self._wakeup = asyncio.Event()
 
     def __enter__(self) -> "Watch":
         self._watchers.add(self, self._partitions)
@@ -50,14 +50,14 @@ class Watch:
         Returns immediately if records have arrived since the watch was opened or since the previous
         call returned. If a fetch then finds no records, wait again.
         """
-        await self._stirred.wait()
+        await self._wakeup.wait()
         return self.take()
 
     def take(self) -> Mapping[TopicPartition, None]:
         """Return the changed partitions without waiting. The result may be empty."""
-        self._stirred.clear()
-        stirred_by, self._stirred_by = self._stirred_by, {}
-        return stirred_by
+        self._wakeup.clear()
+        woken_by, self._woken_by = self._woken_by, {}
+        return woken_by
 
     def add(self, name: TopicPartition) -> None:
         """Watch one more partition. The watch must be open."""
@@ -74,8 +74,8 @@ class Watch:
     def stir(self, *names: TopicPartition) -> None:
         """Wake the waiter and report these partitions as changed."""
         for name in names:
-            self._stirred_by[name] = None
-        self._stirred.set()
+            self._woken_by[name] = None
+        self._wakeup.set()
 
 
 class Watchers:
@@ -112,7 +112,7 @@ class Watchers:
                 elif isinstance(result, TransactionEnded):
                     appended.update(dict.fromkeys(result.partitions))
                 elif isinstance(operation, DeleteTopic):
-                    self.stir_all()
+                    self.wake_all()
         for name in appended:
             self.stir(name)
 
@@ -121,7 +121,7 @@ class Watchers:
         for watch in self._open.get(name, ()):
             watch.stir(name)
 
-    def stir_all(self) -> None:
+    def wake_all(self) -> None:
         """Wake all watches, for use when the affected partitions are unknown."""
         for name, watches in self._open.items():
             for watch in watches:

@@ -19,7 +19,7 @@ R = TypeVar("R")
 FAILURES_MAX = 3
 """After this many consecutive timeouts, the store counts as unreachable."""
 
-DONE_IN_A_ROW = 20
+ITEMS_PER_TURN = 20
 """The number of items to process before yielding to other tasks."""
 
 
@@ -77,7 +77,7 @@ class Chore(Generic[T]):
             if loop.time() >= until_s:
                 self.is_cut_short = bool(done) and count < len(chosen)
                 break
-            if count % DONE_IN_A_ROW == 0:
+            if count % ITEMS_PER_TURN == 0:
                 await asyncio.sleep(0)
         self._log(troubles)
         return done

@@ -24,7 +24,7 @@ from tidings.engine.upkeep.deletion import delete_all
 from tidings.engine.upkeep.orphans import Orphans
 from tidings.engine.upkeep.rewriter import Rewriter
 from tidings.engine.upkeep.rounds import Rounds
-from tidings.engine.upkeep.schedule import Shifts
+from tidings.engine.upkeep.schedule import Schedule
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.reserve import Reserve
 from tidings.engine.write.submitter import Submitter
@@ -50,7 +50,7 @@ short-lived program would repeat the same work on every run.
 
 
 class Collector:
-    """Collects garbage on one node, as scheduled by `shifts`."""
+    """Collects garbage on one node, in the rounds of a `Schedule`."""
 
     def __init__(
         self,
@@ -88,7 +88,7 @@ class Collector:
     async def run(self) -> None:
         """Collect periodically until cancelled, and continuously while garbage remains."""
         await self._journal.recovered.wait()
-        shifts = Shifts(
+        schedule = Schedule(
             self._preference,
             self._settings.collect_interval_s,
             is_alone=self._journal.store.is_exclusive,
@@ -96,7 +96,7 @@ class Collector:
         is_behind = False
         while self._journal.state.page_format.has_segments:
             if not is_behind:
-                await shifts.next()
+                await schedule.next()
             is_behind = False
             try:
                 is_behind = await self._tick()

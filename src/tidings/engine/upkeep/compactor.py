@@ -24,7 +24,7 @@ from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.chore import Chore
 from tidings.engine.upkeep.compaction import BatchFormat, Compaction, Expiry, Plan
-from tidings.engine.upkeep.schedule import Shifts
+from tidings.engine.upkeep.schedule import Schedule
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.preference import Preference
 from tidings.ports import Clock
@@ -65,7 +65,7 @@ class _Cleaned(NamedTuple):
 
 
 class Compactor:
-    """Compacts partitions on one node, as scheduled by `shifts`."""
+    """Compacts partitions on one node, in the rounds of a `Schedule`."""
 
     def __init__(
         self,
@@ -100,13 +100,13 @@ class Compactor:
         if self._format is None or not self._journal.state.page_format.has_segments:
             self.has_looked.set()
             return
-        shifts = Shifts(
+        schedule = Schedule(
             self._preference,
             self._settings.compaction_interval_s,
             is_alone=self._journal.store.is_exclusive,
         )
         while True:
-            await shifts.next()
+            await schedule.next()
             if self._journal.state.level >= SHARED_LEVEL:
                 await self._chore.do(self._dirtiest(), self._compact)
             self.has_looked.set()

@@ -21,14 +21,14 @@ from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.chore import Chore
 from tidings.engine.upkeep.compaction import BatchFormat, Compaction, Plan
-from tidings.engine.upkeep.schedule import Shifts
+from tidings.engine.upkeep.schedule import Schedule
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.preference import Preference
 from tidings.types import Offset, TopicPartition
 
 
 class Gatherer:
-    """Gathers records on one node, as scheduled by `shifts`."""
+    """Gathers records on one node, in the rounds of a `Schedule`."""
 
     def __init__(
         self,
@@ -54,9 +54,9 @@ class Gatherer:
         await self._journal.recovered.wait()
         if self._format is None or not self._journal.state.page_format.has_segments:
             return
-        shifts = Shifts(self._preference, self._settings.compaction_interval_s, is_alone=False)
+        schedule = Schedule(self._preference, self._settings.compaction_interval_s, is_alone=False)
         while True:
-            await shifts.next()
+            await schedule.next()
             # Older nodes would treat gathered records as compacted.
             if self._journal.state.level >= EXACT_LEVEL:
                 await self._chore.do(self._scattered(), self._gather)

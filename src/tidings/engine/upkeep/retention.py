@@ -23,7 +23,7 @@ from tidings.engine.journal import Journal
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.chore import Chore
-from tidings.engine.upkeep.schedule import Shifts
+from tidings.engine.upkeep.schedule import Schedule
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.submitter import Submitter
 from tidings.errors import TidingsError
@@ -36,7 +36,7 @@ UNLIMITED = -1
 
 
 class Retention:
-    """Deletes expired records on one node, as scheduled by `shifts`."""
+    """Deletes expired records on one node, in the rounds of a `Schedule`."""
 
     def __init__(
         self,
@@ -65,13 +65,13 @@ class Retention:
     async def run(self) -> None:
         """Delete expired records at intervals, until cancelled."""
         await self._journal.recovered.wait()
-        shifts = Shifts(
+        schedule = Schedule(
             self._preference,
             self._settings.retention_interval_s,
             is_alone=self._journal.store.is_exclusive,
         )
         while True:
-            await shifts.next()
+            await schedule.next()
             await self._look()
             self.has_looked.set()
 

@@ -8,7 +8,7 @@ import asyncio
 
 from tidings.engine.write.preference import Preference
 
-STAND_IN_ROUNDS = 6
+FALLBACK_ROUNDS = 6
 """The second-ranked node runs about one round in this many, and the third-ranked node half as
 many."""
 
@@ -16,7 +16,7 @@ FIRST_ROUND_SHARE = 0.1
 """The first round starts after this fraction of an interval, because a program may exit soon."""
 
 
-class Shifts:
+class Schedule:
     """The schedule of one kind of upkeep."""
 
     def __init__(self, preference: Preference, interval_s: float, *, is_alone: bool) -> None:
@@ -35,6 +35,6 @@ class Shifts:
             self._pause_s, self._early_s = self._interval_s - self._early_s, 0.0
             self._left_out += 1
             is_own = self._preference.is_own
-            if is_own or self._left_out > STAND_IN_ROUNDS * self._preference.rank:
+            if is_own or self._left_out > FALLBACK_ROUNDS * self._preference.rank:
                 self._left_out = 0
                 return

@@ -62,7 +62,7 @@ class BlobWriter:
         Raises:
             NotStored: The blob is not stored yet; a put may still be in progress.
         """
-        deadline_s = asyncio.get_running_loop().time() + self._settings.blob_patience_s
+        deadline_s = asyncio.get_running_loop().time() + self._settings.blob_timeout_s
         if not self.is_away:
             try:
                 await self._blobs.put(name, data)

@@ -16,7 +16,7 @@ class HeldEntry(NamedTuple):
     """Whether the order store itself confirmed that it follows the entries folded so far."""
 
 
-class Ahead:
+class EarlyEntries:
     """Buffers early entries. Any beyond the limits are dropped, since the order store has them."""
 
     def __init__(self, settings: Settings) -> None:

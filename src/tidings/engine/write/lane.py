@@ -53,7 +53,7 @@ HandOver = Callable[[list[Result]], None]
 """Receives the results of all operations. It is called inside the fold, so it must be fast."""
 
 
-class GivenUp(Exception):
+class Abandoned(Exception):
     """A caller stopped waiting. The operations had no effect, and never will."""
 
 
@@ -114,7 +114,7 @@ class Lane:
             NotStored: Their blob could not be stored. They definitely had no effect.
             Unavailable: Their entry was rejected. They definitely had no effect.
             Indeterminate: It is unknown whether they took effect.
-            GivenUp: `is_wanted` returned False before they took effect.
+            Abandoned: `is_wanted` returned False before they took effect.
         """
         if inline_bytes_max is None:
             return await self._settle(operations, 0, is_wanted, hand_over)
@@ -128,7 +128,7 @@ class Lane:
                 self._gossip.spread_blob(name, data)
             try:
                 results = await self._settle(moved, number if self._reserves else 0, is_wanted)
-            except (Unavailable, GivenUp):
+            except (Unavailable, Abandoned):
                 # No other node has the submission, so no entry will refer to the blob.
                 await self._writer.delete(name)
                 raise
@@ -200,7 +200,7 @@ class Lane:
             if results:
                 return results
             if not is_wanted():
-                raise GivenUp
+                raise Abandoned
 
     async def _forward(self, submission: Submission, is_wanted: IsWanted) -> bool:
         """Forward a submission to the preferred publisher; publish it locally on timeout.

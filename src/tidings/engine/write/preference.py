@@ -34,7 +34,7 @@ class Preference:
         # The suspected nodes, and the loop time at which each may be pinged next.
         self._suspected: dict[str, float] = {}
         # Smoothed seconds from forwarding to the outcome.
-        self._usual_s = settings.forward_patience_max_s / PUBLISH_TIMEOUT_FACTOR
+        self._usual_s = settings.forward_timeout_max_s / PUBLISH_TIMEOUT_FACTOR
 
     def preferred(self) -> str:
         """Return the node that should publish; it may be this one."""
@@ -71,14 +71,14 @@ class Preference:
     def patience_s(self) -> float:
         """How long this node waits for the preferred publisher before it publishes itself."""
         wanted = PUBLISH_TIMEOUT_FACTOR * self._usual_s
-        low, high = self._settings.forward_patience_min_s, self._settings.forward_patience_max_s
+        low, high = self._settings.forward_timeout_min_s, self._settings.forward_timeout_max_s
         return min(max(wanted, low), high)
 
     def suspect(self, name: str, now: float) -> None:
         """Suspect a node that did not publish a forwarded submission in time."""
         self._suspected[name] = now
         # The whole cluster may have become slower.
-        self._usual_s = min(2 * self._usual_s, self._settings.forward_patience_max_s)
+        self._usual_s = min(2 * self._usual_s, self._settings.forward_timeout_max_s)
 
     def due_pings(self, now: float) -> list[str]:
         """Return the suspected nodes that rank above this one and are due for a ping."""

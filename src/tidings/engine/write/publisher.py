@@ -56,7 +56,7 @@ SMOOTHING = 0.2
 SLOW_APPEND_S = 1.0
 """After an append that takes this long, callers may have timed out."""
 
-FRUITLESS_TRIES = 2
+LOST_SLOTS_MAX = 2
 """After this many consecutive lost slots, the journal searches for its end concurrently."""
 
 
@@ -103,7 +103,7 @@ class Publisher:
         self._may_lack_blobs = hasattr(journal.store, "append_with_blobs")
         # The newest unpublished submission of each origin.
         self._offered: dict[str, _Offer] = {}
-        self._stirred = asyncio.Event()
+        self._wakeup = asyncio.Event()
         # The pause between appends while the order store rejects them or does not respond.
         self._pause = Backoff(settings)
         # Whether an append has been slow since the last entry was built.
@@ -137,31 +137,31 @@ class Publisher:
         if waiting is None or waiting.submission.number < submission.number:
             encoded = encoded or encode_submission(submission)
             self._offered[submission.origin] = _Offer(submission, encoded, refuse, is_wanted)
-            self._stirred.set()
+            self._wakeup.set()
 
     async def run(self) -> None:
         """Publish until cancelled."""
         await self._journal.recovered.wait()
         while True:
-            await self._stirred.wait()
-            self._stirred.clear()
+            await self._wakeup.wait()
+            self._wakeup.clear()
             if self._settings.gather_operations > 1:
-                await self._let_gather()
+                await self._linger()
             started = self._loop.time()
             if await self._publish():
                 linger_s = started + self._settings.linger_s - self._loop.time()
                 if (pause_s := max(linger_s, self._courtesy_s())) > 0:
                     await asyncio.sleep(pause_s)
 
-    async def _let_gather(self) -> None:
+    async def _linger(self) -> None:
         """Wait until there are enough operations, or the first has waited long enough."""
         settings = self._settings
         patience_s = max(settings.gather_s, settings.gather_appends * self._append_s)
         with suppress(TimeoutError):
             async with asyncio.timeout(patience_s):
                 while self._operation_count < settings.gather_operations:
-                    await self._stirred.wait()
-                    self._stirred.clear()
+                    await self._wakeup.wait()
+                    self._wakeup.clear()
 
     @property
     def _operation_count(self) -> int:
@@ -198,14 +198,14 @@ class Publisher:
                     self._withdraw(submission)
                 return True
             losses += 1
-            if losses >= FRUITLESS_TRIES:
+            if losses >= LOST_SLOTS_MAX:
                 self._journal.look_ahead()
 
     def _gather(self, slot: Slot) -> list[_Offer]:
         """Return the offers that can be applied at `slot` and fit one entry."""
         if self._was_slow:
             self._was_slow = False
-            self._leave_out_the_unwanted()
+            self._drop_abandoned()
         chosen: list[_Offer] = []
         size_left = self._journal.store.entry_bytes_max - ENVELOPE_BYTES
         for offer in list(self._offered.values()):
@@ -216,7 +216,7 @@ class Publisher:
                 continue
             size_left -= len(offer.encoded)
             if chosen and size_left < 0:
-                self._stirred.set()
+                self._wakeup.set()
                 break
             chosen.append(offer)
         return chosen
@@ -228,7 +228,7 @@ class Publisher:
         submissions = [offer.submission for offer in offers]
         return Entry(self._incarnation, self._clock.now_ms(), submissions, level, before)
 
-    def _leave_out_the_unwanted(self) -> None:
+    def _drop_abandoned(self) -> None:
         """Drop or empty the submissions whose callers have stopped waiting (U5)."""
         for origin, offer in list(self._offered.items()):
             if offer.is_wanted is None:
@@ -284,16 +284,16 @@ class Publisher:
                         return held == data
                     return ambiguous and await self._holds(slot, data)
                 case Trimmed():
-                    await self._find_the_end()
+                    await self._find_end()
                     return False
                 case BlobsLost(names):
                     logger.warning(
                         "stored blobs again that the blob store had lost: %s", ", ".join(names)
                     )
-                    self._leave_out_blobs(entry, names, is_refusable=not ambiguous)
+                    self._drop_lost_blobs(entry, names, is_refusable=not ambiguous)
                     return False
 
-    def _leave_out_blobs(self, entry: Entry, lost: Sequence[str], *, is_refusable: bool) -> None:
+    def _drop_lost_blobs(self, entry: Entry, lost: Sequence[str], *, is_refusable: bool) -> None:
         """Offer an entry's submissions again, without their references to lost blobs.
 
         If the entry may still reach the store, the submissions can no longer be refused (U4).
@@ -330,7 +330,7 @@ class Publisher:
                 held, _ = await self._journal.entries.fetch(slot)
             except Missing:
                 # The slot was trimmed meanwhile. The state will show whether our entry was applied.
-                await self._find_the_end()
+                await self._find_end()
                 return False
             except Unavailable:
                 await backoff.pause()
@@ -338,7 +338,7 @@ class Publisher:
                 self._journal.learn(slot, [held])
                 return held == data
 
-    async def _find_the_end(self) -> None:
+    async def _find_end(self) -> None:
         """Read to the end of the journal. Trying one slot at a time might never catch up."""
         backoff = Backoff(self._settings)
         while True:

@@ -23,12 +23,12 @@ RESERVE_BYTES = 64 * 1024 * 1024
 RESERVE_SHARE = 0.25
 """The maximum fraction of a small disk that is reserved."""
 
-LOOK_INTERVAL_S = 1.0
+CHECK_INTERVAL_S = 1.0
 
-LOOK_SHARE = 0.1
+CHECK_SHARE = 0.1
 """Free space is measured again after this share of the reserve has been written."""
 
-CALM_S = 60.0
+RECOVERY_LOG_DELAY_S = 60.0
 """The end of a shortage is logged only after space has sufficed for this long. Otherwise a disk at
 its limit would flood the log.
 """
@@ -53,7 +53,7 @@ class Reserve:
         self._logged_shortage = 0
         self._short_s = 0.0
         # When free space was measured (loop time), and how much was written since.
-        self._looked_s = -LOOK_INTERVAL_S
+        self._looked_s = -CHECK_INTERVAL_S
         self._taken_bytes = 0
 
     @property
@@ -67,8 +67,8 @@ class Reserve:
         In that case, call `look` and then `refusal_of`.
         """
         self._taken_bytes += size_bytes
-        is_soon = self._loop.time() - self._looked_s < LOOK_INTERVAL_S
-        is_little = self._taken_bytes < LOOK_SHARE * self._reserve_bytes
+        is_soon = self._loop.time() - self._looked_s < CHECK_INTERVAL_S
+        is_little = self._taken_bytes < CHECK_SHARE * self._reserve_bytes
         return is_soon and is_little and not self._shortage
 
     async def look(self) -> None:
@@ -119,7 +119,7 @@ class Reserve:
                 room.free_bytes,
                 self._reserve_bytes,
             )
-        elif self._logged_shortage and now - self._short_s >= CALM_S:
+        elif self._logged_shortage and now - self._short_s >= RECOVERY_LOG_DELAY_S:
             self._logged_shortage = 0
             logger.info("the disk has space again, and all writes are accepted")
 

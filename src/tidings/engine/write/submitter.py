@@ -34,7 +34,7 @@ from tidings.core.results import Refused, Result
 from tidings.engine.journal import Journal
 from tidings.engine.settings import Settings
 from tidings.engine.write.blob_writer import BlobWriter, NotStored
-from tidings.engine.write.lane import GivenUp, Lane
+from tidings.engine.write.lane import Abandoned, Lane
 from tidings.engine.write.refused_batches import RefusedBatches
 from tidings.engine.write.reserve import Reserve
 from tidings.engine.write.sizes import ALL_IN_BLOB, ENVELOPE_BYTES, Sizes, sizes_of
@@ -95,7 +95,7 @@ class Submitter:
         self._queued_large = 0
         # Whether the last submission had requests that overtook others.
         self._has_passed = False
-        self._stirred = asyncio.Event()
+        self._wakeup = asyncio.Event()
         # The in-flight submissions that need a blob.
         self._wanting_blobs = 0
 
@@ -143,7 +143,7 @@ class Submitter:
         self._queued_bytes += request.sizes.total
         self._queue.append(request)
         self._queued_large += request.needs_blob
-        self._stirred.set()
+        self._wakeup.set()
         if self._wanting_blobs and not request.needs_blob:
             self._writer.note_waiting(others_wait=True)
         return request.results
@@ -217,8 +217,8 @@ class Submitter:
     async def _serve(self, lane: Lane) -> None:
         while True:
             while not self._queue:
-                self._stirred.clear()
-                await self._stirred.wait()
+                self._wakeup.clear()
+                await self._wakeup.wait()
             if requests := self._gather():
                 await self._submit(lane, requests)
 
@@ -226,7 +226,7 @@ class Submitter:
         """Dequeue the requests for the next submission, skipping cancelled ones."""
         settings = self._settings
         if self._queued_large and not self._has_passed and not self._writer.is_away:
-            passing = self._gather_passing()
+            passing = self._gather_overtaking()
             if passing:
                 self._has_passed = True
                 return passing
@@ -253,7 +253,7 @@ class Submitter:
                     break
         return gathered
 
-    def _gather_passing(self) -> list[Request]:
+    def _gather_overtaking(self) -> list[Request]:
         """Take the requests that need no blob, letting them overtake those that do.
 
         Otherwise they would wait until the records of others are stored. Requests for partitions
@@ -308,7 +308,7 @@ class Submitter:
             self._queued_operations += len(request.operations)
             self._queued_bytes += request.sizes.total
             self._queued_large += request.needs_blob
-        self._stirred.set()
+        self._wakeup.set()
 
     def _fit(self, inline_bytes: int, bare_bytes: int) -> bool:
         """Whether requests with these total sizes fit in one submission."""
@@ -359,10 +359,10 @@ class Submitter:
                 await lane.submit(
                     operations,
                     inline_bytes_max,
-                    partial(_all_wait, requests),
+                    partial(_are_all_waiting, requests),
                     partial(_hand_over, requests),
                 )
-            except GivenUp:
+            except Abandoned:
                 requests = [request for request in requests if self._is_wanted(request)]
             except (Unavailable, Indeterminate) as error:
                 self._refuse(requests, error)
@@ -436,7 +436,7 @@ def _partitions_of(request: Request) -> list[TopicPartition]:
     ]
 
 
-def _all_wait(requests: list[Request]) -> bool:
+def _are_all_waiting(requests: list[Request]) -> bool:
     """Whether all callers are still waiting."""
     return not any(request.results.cancelled() for request in requests)
 

@@ -170,9 +170,9 @@ class Member:
         self.known = presence
         self._order: FollowedOrderStore = storage.order
         self._gossip = gossip
-        presence.observers.append(self._tell_peers)
+        presence.observers.append(self._update_peers)
         peers.end_observers.append(lambda name: presence.note_ended(_node_id(name)))
-        self._tell_peers()
+        self._update_peers()
 
     def known_level(self) -> int:
         """See `ClusterMembership`."""
@@ -213,7 +213,7 @@ class Member:
             if self.known.may_count_as_dead:
                 broker.deadlines.recall()
 
-    def _tell_peers(self) -> None:
+    def _update_peers(self) -> None:
         self.peers.tell(
             {
                 _name(broker.node_id): PeerAddress(broker.gossip_host, broker.gossip_port)

@@ -10,7 +10,7 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.known_brokers import KnownBrokers, Listener
 from tidings.kafka.settings import BrokerSettings
 from tidings.ports import Peers
-from tidings.storage.standalone import ENGINE, Alone
+from tidings.storage.standalone import ENGINE, NoPeers
 from tidings.web.prometheus import Family
 
 
@@ -61,7 +61,7 @@ class Nobody:
 
     def __init__(self, settings: BrokerSettings) -> None:
         self.settings = settings
-        self.peers = Alone(f"n{settings.node_id}")
+        self.peers = NoPeers(f"n{settings.node_id}")
 
     def known_level(self) -> int:
         """See `ClusterMembership`."""

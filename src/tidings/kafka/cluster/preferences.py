@@ -26,7 +26,7 @@ class Preferences:
         """`node_ids_on` returns the live brokers on a listener (all for None); never empty."""
         self._node_ids_on = node_ids_on
         # Node ids, keyed by listener name and by group, transactional id or partition.
-        self._of_things: dict[tuple[str | None, str | TopicPartition], int] = {}
+        self._by_subject: dict[tuple[str | None, str | TopicPartition], int] = {}
         # Node ids for all partitions of a topic, keyed by listener, topic and partition count.
         self._of_topics: dict[tuple[str | None, str, int], Sequence[int]] = {}
         self._partition_count = 0
@@ -38,7 +38,7 @@ class Preferences:
 
     def clear(self) -> None:
         """Discard the cached choices, because the live brokers have changed."""
-        self._of_things.clear()
+        self._by_subject.clear()
         self._of_topics.clear()
         self._partition_count = 0
 
@@ -47,12 +47,12 @@ class Preferences:
         if isinstance(thing, TopicPartition) and (topic := self._topic(thing.topic)) is not None:
             return self._leader(thing, topic, listener)
         key = None if listener is None else listener.name, thing
-        node_id = self._of_things.get(key)
+        node_id = self._by_subject.get(key)
         if node_id is None:
-            if len(self._of_things) >= PREFERENCES_MAX:
-                self._of_things.clear()
+            if len(self._by_subject) >= PREFERENCES_MAX:
+                self._by_subject.clear()
             node_id = preferred(thing, self._node_ids_on(listener))
-            self._of_things[key] = node_id
+            self._by_subject[key] = node_id
         return node_id
 
     def _topic(self, name: str) -> Topic | None:

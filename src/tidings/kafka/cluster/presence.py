@@ -243,9 +243,9 @@ class Presence:
             try:
                 await self._beat()
             except (Unavailable, Indeterminate) as error:
-                self._note_answers(error)
+                self._log_heartbeat_health(error)
             else:
-                self._note_answers(None)
+                self._log_heartbeat_health(None)
             await asyncio.sleep(self._settings.beat_interval_s)
 
     async def look(self) -> None:
@@ -269,7 +269,7 @@ class Presence:
         try:
             async with asyncio.timeout(self._settings.introduction_s):
                 while self._unaware is None or self._unaware:
-                    await asyncio.sleep(self._settings.introduction_look_s)
+                    await asyncio.sleep(self._settings.introduction_poll_s)
                     await self.look()
         except (TimeoutError, Unavailable) as error:
             reason = str(error) or f"after {self._settings.introduction_s} s"
@@ -332,7 +332,7 @@ class Presence:
         live = [broker for broker in self._live if self._is_alive(broker)]
         self._replace(live or [self.own])
 
-    def _note_answers(self, error: Exception | None) -> None:
+    def _log_heartbeat_health(self, error: Exception | None) -> None:
         """Log when heartbeats start failing and when they recover."""
         if error is not None and not self._is_away:
             logger.warning(
@@ -418,7 +418,7 @@ class Presence:
         """Remove this broker's registration. If that fails, it expires with the heartbeats."""
         self._is_leaving = True
         try:
-            async with asyncio.timeout(self._settings.leave_patience_s):
+            async with asyncio.timeout(self._settings.leave_timeout_s):
                 await self._leave()
         except (TimeoutError, Unavailable, Indeterminate) as error:
             logger.warning("cannot remove the registration of this broker: %s", error)

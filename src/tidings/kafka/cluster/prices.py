@@ -47,7 +47,7 @@ def etcd_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: flo
     rates = calls(traffic, limits)
     entries_gb = rates.order_bytes * MONTH_S / _GB
     blobs_gb = rates.sent_blob_bytes * MONTH_S / _GB
-    moved_gb = entries_gb * _etcd_ways(limits.brokers) + blobs_gb * (limits.brokers - 1)
+    moved_gb = entries_gb * _etcd_crossings(limits.brokers) + blobs_gb * (limits.brokers - 1)
     return {
         "requests": _requests(rates, prices),
         "stored records": traffic.bytes_per_s * retention_s / _GB * prices.object_gb_month,
@@ -56,16 +56,16 @@ def etcd_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: flo
     }
 
 
-def _etcd_ways(brokers: int) -> float:
+def _etcd_crossings(brokers: int) -> float:
     """Return how many times each byte of an entry crosses a zone boundary."""
-    gossip = _gossip_ways(brokers)
+    gossip = _gossip_crossings(brokers)
     to_member = to_leader = _ELSEWHERE
     to_followers = 2
     notifications = brokers * _ELSEWHERE
     return gossip + to_member + to_leader + to_followers + notifications
 
 
-def _gossip_ways(brokers: int) -> float:
+def _gossip_crossings(brokers: int) -> float:
     """Return the zone crossings per gossiped byte: to the publisher, then to all brokers."""
     return (brokers - 1) / brokers + (brokers - 1)
 
@@ -77,7 +77,7 @@ def postgres_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s:
     entries_gb = rates.order_bytes * MONTH_S / _GB
     to_both = _ELSEWHERE + 1
     # Inline record bytes are stored a second time, in segments.
-    moved_gb = (month_gb + entries_gb) * to_both + entries_gb * _gossip_ways(limits.brokers)
+    moved_gb = (month_gb + entries_gb) * to_both + entries_gb * _gossip_crossings(limits.brokers)
     moved_gb += rates.sent_blob_bytes * MONTH_S / _GB * (limits.brokers - 1)
     stored_gb = 2 * traffic.bytes_per_s * retention_s / _GB / DISK_IN_USE
     return {

@@ -41,8 +41,8 @@ class PresenceSettings:
     introduction_s: float = 3.0
     """The maximum time that a starting broker waits for the others to list it."""
 
-    introduction_look_s: float = 0.05
+    introduction_poll_s: float = 0.05
     """How often a starting broker checks whether the others list it."""
 
-    leave_patience_s: float = 2.0
+    leave_timeout_s: float = 2.0
     """How long a stopping broker tries to remove its registration."""

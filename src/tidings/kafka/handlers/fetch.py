@@ -92,10 +92,10 @@ async def _fetch(broker: Broker, context: Context, request: Entity, held: Held) 
         session = sessions.resume(session_id, epoch, has_ids=has_ids)
         if isinstance(session, ErrorCode):
             return Encoded(encode(context.api_version, (), error_code=session))
-        return await _fetch_news(broker, context, request, session, held)
+        return await _fetch_changes(broker, context, request, session, held)
     sessions.close(session_id)
     turn = _turn(broker, context, request, await _wanted(broker.log, request), held)
-    fetched = await _fetch_patiently(broker.log, request, turn)
+    fetched = await _fetch_with_wait(broker.log, request, turn)
     opened = None
     if epoch == OPENS_SESSION:
         opened = await sessions.open(
@@ -104,7 +104,7 @@ async def _fetch(broker: Broker, context: Context, request: Entity, held: Held) 
     return await _response(context, turn, turn.wanted, fetched, opened)
 
 
-async def _fetch_news(
+async def _fetch_changes(
     broker: Broker, context: Context, request: Entity, session: Session, held: Held
 ) -> Encoded:
     """Apply the request's changes to its session, and fetch from the changed partitions."""
@@ -184,7 +184,7 @@ async def _wanted(log: Log, request: Entity) -> list[Wanted]:
     return wanted
 
 
-async def _fetch_patiently(log: Log, request: Entity, turn: _Turn) -> list[FetchedPartition]:
+async def _fetch_with_wait(log: Log, request: Entity, turn: _Turn) -> list[FetchedPartition]:
     """Fetch until there are `min_bytes`, a partition has an error, or the time is up."""
     next_slot = log.state.next_slot
     fetched = await _fetch_all(log, turn)
@@ -222,7 +222,7 @@ async def _watching(log: Log, items: Sequence[Wanted]) -> AsyncIterator[Watch]:
 async def _fetch_in_session(
     log: Log, request: Entity, turn: _Turn, session: Session
 ) -> list[FetchedPartition]:
-    """Like `_fetch_patiently`, for a session's changed partitions and later arrivals."""
+    """Like `_fetch_with_wait`, for a session's changed partitions and later arrivals."""
     fetched = await _fetch_all(log, turn)
     try:
         async with asyncio.timeout(request.max_wait.total_seconds()):
@@ -237,17 +237,17 @@ async def _fetch_arrivals(
     log: Log, turn: _Turn, fetched: list[FetchedPartition], session: Session
 ) -> list[FetchedPartition]:
     """Wait for records in a session, and return the results of all partitions read so far."""
-    stirred_by = await session.wait()
+    woken_by = await session.wait()
     known = {item.name for item in turn.wanted}
-    others = session.woken(name for name in stirred_by if name not in known)
+    others = session.woken(name for name in woken_by if name not in known)
     turn.wanted.extend(others)
     placeholders = [FetchedPartition(item.name.partition, ErrorCode.none) for item in others]
     try:
-        return await _fetch_again(log, turn, fetched + placeholders, stirred_by)
+        return await _fetch_again(log, turn, fetched + placeholders, woken_by)
     except asyncio.CancelledError:
         # The time ran out during the read. These arrivals are left for the next request.
         del turn.wanted[len(fetched) :]
-        session.watch.stir(*stirred_by)
+        session.watch.stir(*woken_by)
         raise
 
 
@@ -273,12 +273,12 @@ async def _fetch_again(
     log: Log,
     turn: _Turn,
     fetched: list[FetchedPartition],
-    stirred_by: Container[TopicPartition],
+    woken_by: Container[TopicPartition],
 ) -> list[FetchedPartition]:
     """Fetch again from partitions that have new records; return the results of all partitions."""
     places: list[int] = []
     async for chunk in slices(enumerate(turn.wanted)):
-        places += [place for place, item in chunk if item.name in stirred_by]
+        places += [place for place, item in chunk if item.name in woken_by]
         if any(fetched[place].batches for place, _ in chunk):
             # Their share of the request's size limit may have changed.
             return await _fetch_all(log, turn)

@@ -27,9 +27,9 @@ class PendingAppend(Generic[T]):
     """An append in progress, with the function that builds a response from its outcomes."""
 
     __slots__ = (
-        "_answer_of",
         "_batches",
         "_bucket",
+        "_build_response",
         "_failure",
         "_timeout_s",
         "results",
@@ -40,10 +40,10 @@ class PendingAppend(Generic[T]):
         broker: Broker,
         batches: Sequence[NewBatch | Append],
         timeout_s: float,
-        answer_of: Callable[[Sequence[Outcome]], T],
+        build_response: Callable[[Sequence[Outcome]], T],
     ) -> None:
         """Start the append immediately, so that batches get their offsets in call order."""
-        self._answer_of = answer_of
+        self._build_response = build_response
         self._batches = batches
         self._timeout_s = timeout_s
         # The requests that time out together with this one.
@@ -115,10 +115,10 @@ class PendingAppend(Generic[T]):
         """Return the response. `results` must be done.
 
         Raises:
-            InvalidRequest: Raised by `answer_of` if there is no response to send.
+            InvalidRequest: Raised by `build_response` if there is no response to send.
         """
         self._bucket.pop(self, None)
-        return self._answer_of(self._outcomes())
+        return self._build_response(self._outcomes())
 
     def _outcomes(self) -> Sequence[Outcome]:
         failure = self._failure

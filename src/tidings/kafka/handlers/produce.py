@@ -134,7 +134,7 @@ def begin(
     """
     items = _check(broker, context, request)
 
-    def answer_of(outcomes: Sequence[Outcome]) -> T:
+    def build_response(outcomes: Sequence[Outcome]) -> T:
         results = list(produced(broker, context, request, items, outcomes))
         if request.acks == 0:
             raise_unless_all_appended(results)
@@ -142,7 +142,7 @@ def begin(
         return respond(Encoded([encode(context.api_version, _by_topic(items, results))]))
 
     batches = new_batches(context, request, items)
-    return PendingAppend(broker, batches, timeout_s_of(request), answer_of)
+    return PendingAppend(broker, batches, timeout_s_of(request), build_response)
 
 
 def timeout_s_of(request: Entity) -> float:

@@ -55,7 +55,7 @@ def _guests(guests: Guests) -> Iterator[Family]:
         "tidings_guests_turned_away_total",
         "counter",
         "Clients whose TLS handshake or authentication failed.",
-        [Sample(guests.turned_away)],
+        [Sample(guests.rejected_count)],
     )
     yield Family(
         "tidings_logins_total",

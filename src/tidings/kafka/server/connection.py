@@ -161,7 +161,7 @@ class Connection(asyncio.Protocol):
             self.abort()
             return
         if Limit.CONNECTIONS in self._broker.quotas.limits.known:
-            self._be_silent(self._broker.quotas.connect(client.host))
+            self._mute(self._broker.quotas.connect(client.host))
 
     def connection_lost(self, exc: Exception | None) -> None:
         """See `asyncio.Protocol`."""
@@ -217,7 +217,7 @@ class Connection(asyncio.Protocol):
         if frames or not was_amid:
             self._last_s = self._loop.time()
         self._waiting.extend(frames)
-        self.go_on()
+        self.resume()
 
     def eof_received(self) -> bool:
         """See `asyncio.Protocol`. A client that has half-closed still gets its responses.
@@ -245,7 +245,7 @@ class Connection(asyncio.Protocol):
         self._last_s = self._loop.time()
         sent, self._unsent_bytes = self._unsent_bytes, 0
         self._connections.release(sent)
-        self.go_on()
+        self.resume()
 
     # Called by `Connections` -------------------------------------------------------------------
 
@@ -259,17 +259,17 @@ class Connection(asyncio.Protocol):
         """See `Held`."""
         return self._peer.listener.port
 
-    def is_amid_request(self) -> bool:
+    def has_partial_request(self) -> bool:
         """See `Held`."""
         return self._frames.buffered_bytes > 0
 
-    def check_patience(self, now_s: float) -> None:
+    def check_timeouts(self, now_s: float) -> None:
         """See `Held`."""
         settings = self._settings
         patience_s = settings.stall_patience_s
         if self._state is State.LOST:
             if now_s - self._last_s > DISCONNECTED_TIMEOUT_S:
-                at_work = ", ".join(self.requests_at_work())
+                at_work = ", ".join(self.active_requests())
                 logger.warning(
                     "cancelled requests of disconnected client %s: %s", self._host, at_work
                 )
@@ -280,7 +280,7 @@ class Connection(asyncio.Protocol):
         elif self._slots or self._waiting or self._state is State.FULL:
             # The client is waiting for the broker.
             return
-        elif self.is_amid_request():
+        elif self.has_partial_request():
             patience_s += self._frames.wanted_bytes / settings.stall_bytes_per_s
         else:
             patience_s = settings.idle_patience_s
@@ -288,14 +288,14 @@ class Connection(asyncio.Protocol):
             logger.info("closed the connection of %s, which was idle", self._host)
             self.abort()
 
-    def requests_at_work(self) -> list[str]:
+    def active_requests(self) -> list[str]:
         """See `Held`."""
         return [slot.api.module for slot in self._slots]
 
     def stop(self) -> None:
         """See `Held`."""
         self._state = max(self._state, State.CLOSING)
-        self.go_on()
+        self.resume()
 
     def abort(self) -> None:
         """See `Held`."""
@@ -313,7 +313,7 @@ class Connection(asyncio.Protocol):
         self.abort()
         self._finish_if_done()
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """See `Held`: start all eligible requests, and resume reading if memory allows."""
         while (
             self._waiting
@@ -411,7 +411,7 @@ class Connection(asyncio.Protocol):
 
     def _begin_task(self, slot: PendingResponse, pending: Pending) -> None:
         if slot.api.is_pipelined:
-            self._turn.take(partial(self._loop.call_soon, self.go_on))
+            self._turn.take(partial(self._loop.call_soon, self.resume))
         slot.work = self._tasks.create_task(self._work(slot, pending))
 
     def _end(self, slot: PendingResponse, pending: Pending, work: Begun, _results: object) -> None:
@@ -473,7 +473,7 @@ class Connection(asyncio.Protocol):
         else:
             # The broker survives a bug, and the client sees only a closed connection.
             logger.error("a %s request failed", module, exc_info=error)
-        self._cut_off()
+        self._disconnect()
 
     def _refuse(self, error: InvalidRequest) -> None:
         level = logging.INFO
@@ -482,9 +482,9 @@ class Connection(asyncio.Protocol):
             is_new = self._connections.is_new(self._host, str(error))
             level = logging.WARNING if is_new else logging.DEBUG
         logger.log(level, "closed the connection of %s: %s", self._host, error)
-        self._cut_off()
+        self._disconnect()
 
-    def _cut_off(self) -> None:
+    def _disconnect(self) -> None:
         """End the connection at once, and drop the requests that have not begun."""
         self._waiting.clear()
         self.abort()
@@ -498,11 +498,11 @@ class Connection(asyncio.Protocol):
                 self._send(buffers)
             self._release(size_bytes)
             if type(buffers) is Throttled:
-                self._be_silent(buffers.silence_s)
+                self._mute(buffers.silence_s)
         if self._waiting or self._state:
-            self.go_on()
+            self.resume()
 
-    def _be_silent(self, duration_s: float) -> None:
+    def _mute(self, duration_s: float) -> None:
         """Mute the connection: start no request for a while, and read at most once more."""
         until_s = self._loop.time() + duration_s
         if not duration_s or self._state >= State.CLOSING:
@@ -516,7 +516,7 @@ class Connection(asyncio.Protocol):
 
     def _speak_again(self) -> None:
         self._silence = None
-        self.go_on()
+        self.resume()
 
     def _release(self, size_bytes: int) -> None:
         """Release a request's bytes from the memory accounting."""

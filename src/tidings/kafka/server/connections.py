@@ -38,16 +38,16 @@ class Held(Protocol):
     def port(self) -> int:
         """The port at which the client reached the broker."""
 
-    def is_amid_request(self) -> bool:
+    def has_partial_request(self) -> bool:
         """Whether a request has been partially received."""
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Retry starting requests and reading, because memory may be available now."""
 
-    def check_patience(self, now_s: float) -> None:
+    def check_timeouts(self, now_s: float) -> None:
         """Enforce the idle and stall timeouts, and the timeout of a departed client's requests."""
 
-    def requests_at_work(self) -> list[str]:
+    def active_requests(self) -> list[str]:
         """Return the APIs of the requests in progress."""
 
     def stop(self) -> None:
@@ -68,7 +68,7 @@ class Guests(Protocol):
         """The number of unauthenticated connections."""
 
     @property
-    def turned_away(self) -> int:
+    def rejected_count(self) -> int:
         """The number of rejected clients since startup."""
 
     @property
@@ -109,8 +109,8 @@ class Connections:
         # The bytes of in-flight requests and unsent responses.
         self._held_bytes = 0
         # The connection that may keep reading although memory is full.
-        self._favoured: Held | None = None
-        self._favoured_until: asyncio.TimerHandle | None = None
+        self._favored: Held | None = None
+        self._favored_until: asyncio.TimerHandle | None = None
         # The connections that are paused because memory is full, oldest first.
         self._stalled: dict[Held, None] = {}
 
@@ -137,7 +137,7 @@ class Connections:
         """Start the requests that were waiting for journal recovery."""
         self.is_ready = True
         for connection in self._all():
-            connection.go_on()
+            connection.resume()
 
     def leave(self, connection: Held, held_bytes: int) -> None:
         """Record a disconnect, and release the bytes that the remaining requests do not need.
@@ -148,8 +148,8 @@ class Connections:
             del self._open[connection]
             self._departed[connection] = None
         self._stalled.pop(connection, None)
-        if connection is self._favoured:
-            self._end_favour()
+        if connection is self._favored:
+            self._end_favor()
         self.release(held_bytes)
 
     def remove(self, connection: Held, held_bytes: int) -> None:
@@ -171,14 +171,14 @@ class Connections:
             self._wake()
 
     def may_read(self, connection: Held) -> bool:
-        """Whether this connection may read more. If not, its `go_on` is called later."""
-        if connection is self._favoured and not connection.is_amid_request():
-            self._end_favour()
+        """Whether this connection may read more. If not, its `resume` is called later."""
+        if connection is self._favored and not connection.has_partial_request():
+            self._end_favor()
         if not self.is_full:
             return True
-        if self._favoured is None and connection.is_amid_request():
-            self._favour(connection)
-        if connection is self._favoured:
+        if self._favored is None and connection.has_partial_request():
+            self._favor(connection)
+        if connection is self._favored:
             return True
         self._stalled[connection] = None
         return False
@@ -210,7 +210,7 @@ class Connections:
         while True:
             await asyncio.sleep(SWEEP_INTERVAL_S)
             for connection in self._all():
-                connection.check_patience(loop.time())
+                connection.check_timeouts(loop.time())
 
     def end(self, principal: str) -> int:
         """End the connections of a deleted user; return their number."""
@@ -228,9 +228,9 @@ class Connections:
             connection.abort()
         return len(connections)
 
-    def requests_at_work(self) -> list[str]:
+    def active_requests(self) -> list[str]:
         """Return the APIs of all requests in progress."""
-        return [api for connection in self._all() for api in connection.requests_at_work()]
+        return [api for connection in self._all() for api in connection.active_requests()]
 
     async def drain(self, patience_s: float) -> list[str]:
         """Finish received requests and close all connections; cancel requests after the timeout.
@@ -244,7 +244,7 @@ class Connections:
             async with asyncio.timeout(patience_s):
                 await self._nobody.wait()
         except TimeoutError:
-            cancelled = self.requests_at_work()
+            cancelled = self.active_requests()
             for connection in self._all():
                 connection.cancel()
             return cancelled
@@ -253,22 +253,22 @@ class Connections:
     def _all(self) -> list[Held]:
         return [*self._open, *self._departed]
 
-    def _favour(self, connection: Held) -> None:
-        self._favoured = connection
+    def _favor(self, connection: Held) -> None:
+        self._favored = connection
         loop = asyncio.get_running_loop()
-        self._favoured_until = loop.call_later(FAVORED_TIMEOUT_S, connection.abort)
+        self._favored_until = loop.call_later(FAVORED_TIMEOUT_S, connection.abort)
 
-    def _end_favour(self) -> None:
-        assert self._favoured_until is not None, "a favoured connection has a deadline"
-        self._favoured = None
-        self._favoured_until.cancel()
+    def _end_favor(self) -> None:
+        assert self._favored_until is not None, "a favoured connection has a deadline"
+        self._favored = None
+        self._favored_until.cancel()
         self._wake()
 
     def _wake(self) -> None:
         """Resume stalled connections: all if memory is available, or else until one is favored."""
         for connection in list(self._stalled):
-            if self.is_full and self._favoured is not None:
+            if self.is_full and self._favored is not None:
                 break
             if connection in self._stalled:
                 del self._stalled[connection]
-                connection.go_on()
+                connection.resume()

@@ -23,7 +23,7 @@ from tidings.kafka.server.guest import GUEST_TIMEOUT_S, GUESTS_MAX, Guest
 from tidings.kafka.server.listeners import Listening, plain_address
 from tidings.kafka.server.rejection_log import RejectionLog
 from tidings.kafka.server.request_handler import Peer, Pending, RequestHandler
-from tidings.kafka.server.secure_listeners import Way, tls_by_listener, warn_of_weakness
+from tidings.kafka.server.secure_listeners import ListenerTls, tls_by_listener, warn_of_weakness
 from tidings.kafka.server.user_watch import UserWatch
 from tidings.kafka.settings import ListenerSettings
 from tidings.protocol.login.exchange import LoginRefused
@@ -79,7 +79,7 @@ class Entrance:
         self._tasks = tasks
         self._handler = handler
         self._admit = admit
-        self._ways = tls_by_listener(settings)
+        self._tls_by_listener = tls_by_listener(settings)
         # The tasks that accept clients and reload certificates.
         self._doors: list[asyncio.Task[None]] = []
         # The task of each guest, oldest first.
@@ -87,7 +87,7 @@ class Entrance:
         self.complaints = RejectionLog()
         self._authenticators: dict[LoginSettings, Authenticator] = {}
         self._open: list[Listening] = []
-        for tls in dict.fromkeys(self._ways.values()):
+        for tls in dict.fromkeys(self._tls_by_listener.values()):
             reloading = tls.certificates.keep_fresh(broker.clock, partial(self._warn, tls))
             self._doors.append(tasks.create_task(reloading))
         for listener in settings.every_listener:
@@ -110,7 +110,7 @@ class Entrance:
         return len(self._guests)
 
     @property
-    def turned_away(self) -> int:
+    def rejected_count(self) -> int:
         """See `Guests`."""
         return self.complaints.count
 
@@ -126,7 +126,7 @@ class Entrance:
     @property
     def certificate_expires_s(self) -> float | None:
         """See `Guests`."""
-        expiry_times = [item.certificates.expires_s for item in self._ways.values()]
+        expiry_times = [item.certificates.expires_s for item in self._tls_by_listener.values()]
         return min((item for item in expiry_times if item is not None), default=None)
 
     async def _prepare(self) -> None:
@@ -144,10 +144,10 @@ class Entrance:
         acceptor.add_done_callback(lambda _: listening.socket.close())
         self._doors.append(acceptor)
 
-    def _warn(self, way: Way) -> None:
+    def _warn(self, tls: ListenerTls) -> None:
         """Warn again if clients will refuse a new certificate."""
         for listening in self._open:
-            if self._ways.get(listening.settings.name) is way:
+            if self._tls_by_listener.get(listening.settings.name) is tls:
                 warn_of_weakness(self._broker.settings, listening)
 
     def close(self) -> None:
@@ -164,7 +164,7 @@ class Entrance:
 
     def renew_certificate(self) -> None:
         """Reload certificates that have changed."""
-        for tls in self._ways.values():
+        for tls in self._tls_by_listener.values():
             tls.certificates.renew()
 
     async def _receive(self, listening: Listening) -> None:
@@ -179,7 +179,7 @@ class Entrance:
                 await asyncio.sleep(ACCEPT_PAUSE_S)
                 continue
             peer = Peer(Client(plain_address(address).host), listening.told)
-            self._welcome(client, self._bring_in(client, peer, listening.settings))
+            self._welcome(client, self._admit_guest(client, peer, listening.settings))
 
     def _welcome(self, client: socket.socket, coming: Coroutine[Any, Any, None]) -> None:
         if len(self._guests) >= GUESTS_MAX:
@@ -202,7 +202,7 @@ class Entrance:
             # The task may not have started.
             client.close()
 
-    async def _bring_in(
+    async def _admit_guest(
         self, client: socket.socket, peer: Peer, listener: ListenerSettings
     ) -> None:
         """Admit a guest when it has authenticated, or disconnect it."""
@@ -247,7 +247,7 @@ class Entrance:
             await loop.connect_accepted_socket(
                 lambda: guest,
                 client,
-                ssl=self._ways[listener.name].certificates.context,
+                ssl=self._tls_by_listener[listener.name].certificates.context,
                 ssl_handshake_timeout=GUEST_TIMEOUT_S,
                 ssl_shutdown_timeout=TLS_SHUTDOWN_TIMEOUT_S,
             )
@@ -278,7 +278,7 @@ class Entrance:
         # Python's decoded form lacks the value types, which are part of the name.
         certificate = guest.transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
         name = distinguished_name(certificate)
-        user_name = self._ways[listener.name].rules.user_of(name)
+        user_name = self._tls_by_listener[listener.name].rules.user_of(name)
         if user_name is None:
             raise InvalidRequest(f"no rule matches the name in its certificate, {name!r}")
         return user(user_name)

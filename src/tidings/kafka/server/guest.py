@@ -88,7 +88,7 @@ class Guest(asyncio.Protocol):
         if not (self._is_lost or self.transport.is_closing()):
             self.transport.write(data)
 
-    def give_way(self, successor: asyncio.Protocol) -> None:
+    def hand_over(self, successor: asyncio.Protocol) -> None:
         """Hand the connection and its buffered bytes over to another protocol."""
         self._successor = successor
         self.transport.set_protocol(successor)

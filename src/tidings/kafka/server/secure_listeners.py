@@ -17,7 +17,7 @@ from tidings.protocol.security.settings import TlsSettings
 logger = logging.getLogger(__name__)
 
 
-class Way(NamedTuple):
+class ListenerTls(NamedTuple):
     """The certificates and mapping rules of a TLS listener."""
 
     certificates: Certificates
@@ -25,14 +25,14 @@ class Way(NamedTuple):
     """The rules that derive a principal from a client certificate."""
 
 
-def tls_by_listener(settings: BrokerSettings) -> dict[str, Way]:
+def tls_by_listener(settings: BrokerSettings) -> dict[str, ListenerTls]:
     """Return certificates and rules by listener name. Listeners with equal settings share them.
 
     Raises:
         InvalidRequest: A required certificate is missing or unusable.
     """
-    by_listener: dict[str, Way] = {}
-    by_settings: dict[TlsSettings, Way] = {}
+    by_listener: dict[str, ListenerTls] = {}
+    by_settings: dict[TlsSettings, ListenerTls] = {}
     for listener in settings.every_listener:
         if listener.protocol.is_encrypted:
             tls = settings.tls_of(listener)
@@ -43,7 +43,9 @@ def tls_by_listener(settings: BrokerSettings) -> dict[str, Way]:
                     "private key."
                 )
             if tls not in by_settings:
-                by_settings[tls] = Way(Certificates(tls), MappingRules(tls.principal_mapping_rules))
+                by_settings[tls] = ListenerTls(
+                    Certificates(tls), MappingRules(tls.principal_mapping_rules)
+                )
             by_listener[listener.name] = by_settings[tls]
     return by_listener
 

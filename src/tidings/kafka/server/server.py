@@ -106,14 +106,14 @@ class Server:
     ) -> None:
         """Hand a guest over to a connection. `login` is given if its session expires."""
         if login is None:
-            guest.give_way(self._connection(listener, principal))
+            guest.hand_over(self._connection(listener, principal))
             return
         from tidings.kafka.server.authentication import Renewals  # noqa: PLC0415 -- see above
 
         renewals = Renewals(login, self._request_handler)
         connection = self._connection(listener, principal, renewals.request_handler)
         renewals.stop = connection.stop
-        guest.give_way(connection)
+        guest.hand_over(connection)
 
     def _connection(
         self,
@@ -165,7 +165,7 @@ class Server:
             self._sweep.cancel()
         if self._entrance is not None:
             self._entrance.clear()
-        in_flight = Counter(self.connections.requests_at_work())
+        in_flight = Counter(self.connections.active_requests())
         logger.info(
             "stopping: %d connections; waiting up to %g s for in-flight requests: %s",
             self.connections.count,

@@ -47,7 +47,7 @@ class Charging:
         delay_s = min(self._delay_s(response), THROTTLE_S_MAX)
         if not delay_s:
             return response
-        delayed = Throttled(self.respond(self._telling(body, round(delay_s * 1000))))
+        delayed = Throttled(self.respond(self._with_throttle_time(body, round(delay_s * 1000))))
         delayed.silence_s = delay_s
         return delayed
 
@@ -66,7 +66,7 @@ class Charging:
         context = self.context
         return self.broker.quotas.spend(limit, context.client, context.client_id, amount)
 
-    def _telling(self, body: Encoded | None, delay_ms: int) -> Encoded | None:
+    def _with_throttle_time(self, body: Encoded | None, delay_ms: int) -> Encoded | None:
         """Return the body with its throttle time set, if the version has that field."""
         if body is None:
             return None

@@ -119,7 +119,7 @@ def decompress(
     return records if needs_no_copy else memoryview(bytes(records))
 
 
-def decompress_for_all(
+def decompress_strictly(
     code: int, data: memoryview, size_bytes_max: int = DECOMPRESSED_BYTES_MAX
 ) -> memoryview:
     """Return the decompressed records, after checking that every client can decompress them.

@@ -111,12 +111,12 @@ async def _rules(cluster: Cluster, acl_filter: AclFilter) -> list[Rule] | None:
 
 
 def _joined(acls: Iterable[Acl]) -> Iterator[Rule]:
-    def but_for_the_operation(acl: Acl) -> tuple[object, ...]:
+    def without_operation(acl: Acl) -> tuple[object, ...]:
         fields = msgspec.structs.astuple(acl)
         return acl.principal, *fields[:5], acl.permission
 
-    ordered = sorted(acls, key=lambda acl: (but_for_the_operation(acl), acl.operation))
-    for _, group in itertools.groupby(ordered, but_for_the_operation):
+    ordered = sorted(acls, key=lambda acl: (without_operation(acl), acl.operation))
+    for _, group in itertools.groupby(ordered, without_operation):
         group_acls = list(group)
         yield Rule(
             group_acls[0].principal,

@@ -43,7 +43,7 @@ DOCUMENTS_MAX = 500
 DELETED_MAX = 10_000
 """The maximum number of files deleted per table and round. Table writes pause during a round."""
 
-STAND_IN_ROUNDS = 6
+FALLBACK_ROUNDS = 6
 """Every Nth round covers all tables, because their preferred brokers may have tables disabled."""
 
 logger = logging.getLogger(__name__)
@@ -67,7 +67,7 @@ class Cleaner:
             return False
         self._next_s = now_s + CHECK_INTERVAL_S
         self._rounds += 1
-        is_for_all = self._rounds % STAND_IN_ROUNDS == 0
+        is_for_all = self._rounds % FALLBACK_ROUNDS == 0
         for topic_id, reserved in self._reserved().items():
             topic = self._log.state.topic_ids.get(topic_id, "")
             if is_for_all or is_preferred(topic):

@@ -16,7 +16,7 @@ from tidings.core.topics import Topic
 from tidings.engine.log import Log
 from tidings.errors import TidingsError, UnknownTopicOrPartition
 from tidings.ports import BlobStore, Clock
-from tidings.services.iceberg.cleanup import STAND_IN_ROUNDS, Cleaner
+from tidings.services.iceberg.cleanup import FALLBACK_ROUNDS, Cleaner
 from tidings.services.iceberg.files import Files
 from tidings.services.iceberg.format import TableFormat
 from tidings.services.iceberg.lag import behind
@@ -37,13 +37,13 @@ CHECK_INTERVAL_S = 0.2
 DISCOVERY_INTERVAL_S = 1.0
 """The polling interval while there are no tables."""
 
-STAND_IN_INTERVALS = 3
-STAND_IN_S = 30.0
+FALLBACK_INTERVALS = 3
+FALLBACK_S = 30.0
 """Another broker takes over once a table's lag exceeds both this many intervals and seconds.
 
 The preferred broker may not write tables at all, for example if it lacks the required packages."""
 
-REBUILD_STAND_IN_S = 600.0
+REBUILD_FALLBACK_S = 600.0
 """Another broker takes over when a requested rebuild has not finished after this long."""
 
 PAUSE_S = 10.0
@@ -138,7 +138,7 @@ class Writer:
             return
         self._next_drop_s = _now_s() + DROP_INTERVAL_S
         self._drops += 1
-        is_for_all = self._drops % STAND_IN_ROUNDS == 0
+        is_for_all = self._drops % FALLBACK_ROUNDS == 0
         for topic in tables:
             if not (is_for_all or self._is_preferred(topic)):
                 continue
@@ -167,7 +167,7 @@ class Writer:
         if topic_state.configs.get(TABLE_REBUILD) == "true":
             # No broker adds records meanwhile, or the rebuild would have to start over.
             since_s = self._rebuild_since_s.setdefault(topic, _now_s())
-            if self._is_preferred(topic) or _now_s() - since_s > REBUILD_STAND_IN_S:
+            if self._is_preferred(topic) or _now_s() - since_s > REBUILD_FALLBACK_S:
                 await self._attempt(topic, self._table(topic, topic_state).rebuild())
             return
         self._rebuild_since_s.pop(topic, None)
@@ -199,7 +199,7 @@ class Writer:
         is_preferred = self._is_preferred(topic)
         if document is None:
             since_s = self._without_since_s.setdefault(topic, _now_s())
-            return is_preferred or _now_s() - since_s > STAND_IN_S
+            return is_preferred or _now_s() - since_s > FALLBACK_S
         self._without_since_s.pop(topic, None)
         if topic in self._unfinished:
             return True
@@ -207,7 +207,7 @@ class Writer:
         interval_ms = interval_of(topic_state)
         if is_preferred:
             return waited_ms >= interval_ms
-        return waited_ms > max(STAND_IN_INTERVALS * interval_ms, 1000 * STAND_IN_S)
+        return waited_ms > max(FALLBACK_INTERVALS * interval_ms, 1000 * FALLBACK_S)
 
     def _table(self, topic: str, topic_state: Topic) -> Table:
         table = self._tables.get(topic)

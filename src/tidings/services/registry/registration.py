@@ -26,7 +26,7 @@ def register(registry: Registry, request: Request, subject: str) -> Reply:
     parsed = parse(registry, new)
     # Serializers register even existing schemas by default, so every mode accepts a known one.
     existing = _known(registry, new, parsed)
-    if existing is not None and _is_asked_for(registry, existing, body):
+    if existing is not None and _matches_request(registry, existing, body):
         return Reply(_registered(request, existing))
     mode = registry.mode(subject)
     registry.check_writable(subject)
@@ -66,7 +66,7 @@ def register(registry: Registry, request: Request, subject: str) -> Reply:
     return dataclasses.replace(_stored(registry, request, new), notes=findings.notes)
 
 
-def _is_asked_for(registry: Registry, existing: SchemaVersion, body: Body) -> bool:
+def _matches_request(registry: Registry, existing: SchemaVersion, body: Body) -> bool:
     """Return whether an existing version matches the requested id and version, if specified."""
     id_, version = body.id or 0, body.version or 0
     if version == LATEST and existing != registry.catalog.live(existing.subject)[-1]:

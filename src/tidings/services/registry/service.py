@@ -30,7 +30,7 @@ TRIES_MAX = 100
 TIMEOUT_S = 30.0
 """The timeout of a request."""
 
-RECORDS_AT_ONCE = 1000
+RECORDS_PER_STEP = 1000
 """The number of records to read and apply per batch."""
 
 _POLICY = "cleanup.policy"
@@ -181,7 +181,7 @@ class RegistryService:
         records: list[Record] = []
         async for record in self._log.read(TOPIC, start=start):
             records.append((record.key or b"", record.value))
-            if len(records) >= RECORDS_AT_ONCE:
+            if len(records) >= RECORDS_PER_STEP:
                 await self._fold(records)
                 self._next, records = record.offset + 1, []
         await self._fold(records)

@@ -133,9 +133,9 @@ class SimTransport(asyncio.Transport):
         self._network.forget(self)
         if self._protocol is not None and not self.process.is_over:
             loop = self._network.loop
-            loop.call_soon(self._tell_lost, error, context=self.process.context)
+            loop.call_soon(self._report_lost, error, context=self.process.context)
 
-    def _tell_lost(self, error: OSError | None) -> None:
+    def _report_lost(self, error: OSError | None) -> None:
         try:
             self._protocol.connection_lost(error)
         finally:

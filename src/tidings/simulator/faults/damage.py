@@ -24,7 +24,7 @@ COLLECT_S: Final = 60.0
 NAME: Final = TopicPartition(CHURN[0], 0)
 
 
-async def collect_beside_damage(world: NodeWorld) -> None:
+async def collect_despite_damage(world: NodeWorld) -> None:
     """Damage a page, delete its records, and check that all other pages are deleted.
 
     Raises:

@@ -114,7 +114,7 @@ class FaultModel:
         self._trace.count("read-slow")
         return self._reads.uniform(0, SLOW_READ_S_MAX)
 
-    def answer_delay_s(self) -> float:
+    def response_delay_s(self) -> float:
         """Return the delay of a store's response."""
         return self._delay_s(self._calls)
 

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from tidings.engine.write.blob_writer import NotStored
-from tidings.engine.write.reserve import LOOK_INTERVAL_S, RESERVE_SHARE
+from tidings.engine.write.reserve import CHECK_INTERVAL_S, RESERVE_SHARE
 from tidings.errors import TidingsError
 from tidings.simulator.clients.recording import within
 from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
@@ -69,7 +69,7 @@ async def endure(world: NodeWorld) -> None:
     """
     hardship = world.plan.hardship
     if hardship == "small-beside-large" and world.plan.inline_bytes_max > 0:
-        await _append_small_beside_large(world)
+        await _append_mixed_sizes(world)
     if hardship == "long-away" and len(world.nodes) > 1:
         await _reconnect_late(world)
     if hardship == "small-disk":
@@ -97,7 +97,7 @@ async def endure(world: NodeWorld) -> None:
     cut_off.running_life.lacks.clear()
 
 
-async def _append_small_beside_large(world: NodeWorld) -> None:
+async def _append_mixed_sizes(world: NodeWorld) -> None:
     """Check that small records are stored while large ones keep failing."""
     world.trace.count("small-beside-large")
     node = world.nodes[-1]
@@ -136,7 +136,7 @@ async def _fill_the_disk(world: NodeWorld) -> None:
     used_bytes = sum(used() for used in disk.users)
     disk.total_bytes = 2 * used_bytes + DISK_BYTES
     # Let the nodes notice the new size first: a real disk does not shrink suddenly.
-    await asyncio.sleep(LOOK_INTERVAL_S)
+    await asyncio.sleep(CHECK_INTERVAL_S)
     async with within(ENDURE_S, "the disk fills up"):
         reserve_bytes = RESERVE_SHARE * disk.total_bytes
         while await _append(node, bytes(RECORD_BYTES)) or disk.room.free_bytes > reserve_bytes:

@@ -103,7 +103,7 @@ class Incarnation:
                 return
             response = refuse if fate.is_rejected and refuse else execute()
             if fate.is_answered and not self.hears_nothing:
-                loop.call_later(self._fault_model.answer_delay_s(), self._hear, response)
+                loop.call_later(self._fault_model.response_delay_s(), self._hear, response)
             elif fate.crash is not None:
                 self._crash(self, fate.crash)
 

@@ -46,7 +46,7 @@ POOLED_WRITE_S = 600.0
 The server process behind a pooler is unknown, so it cannot be checked.
 """
 
-_STILL_THERE = """
+_LIVE_PROCESSES = """
 SELECT pid, extract(epoch FROM backend_start)::text AS started
 FROM pg_stat_activity WHERE pid = ANY($1::int[])
 """
@@ -248,7 +248,7 @@ class Connections:
         """Close the connections of pending writes whose process is not on the current primary."""
         waiting = list(self._writing)
         numbers = [other.process.number for other in waiting if other.process]
-        rows = await self.read(lambda session: session.fetch(_STILL_THERE, numbers))
+        rows = await self.read(lambda session: session.fetch(_LIVE_PROCESSES, numbers))
         alive = {Process(row["pid"], row["started"]) for row in rows}
         too_old = asyncio.get_running_loop().time() - POOLED_WRITE_S
         for session in waiting:

@@ -127,10 +127,10 @@ class SqliteOrderStore:
         # Why writes are disabled; empty if they are allowed.
         self._broken = ""
         try:
-            self._writer_connection = _looking_again(lambda: connect_writer(path, vfs))
+            self._writer_connection = _with_rechecks(lambda: connect_writer(path, vfs))
         except SyncFailed as error:
             raise Unavailable(f"{error}; refusing to write to this disk") from error
-        self._reader_connection = _looking_again(lambda: connect_reader(path, vfs))
+        self._reader_connection = _with_rechecks(lambda: connect_reader(path, vfs))
         with translated():
             self._page_bytes = page_bytes_of(self._writer_connection)
         # The size of the log, which SQLite reports after each commit, and its preallocated size.
@@ -214,7 +214,7 @@ class SqliteOrderStore:
 
     async def _read(self, function: Callable[[], T]) -> T:
         def read() -> T:
-            return _looking_again(lambda: _in_transaction(self._reader_connection, function))
+            return _with_rechecks(lambda: _in_transaction(self._reader_connection, function))
 
         try:
             return await self._reader.call(read)
@@ -233,7 +233,7 @@ class SqliteOrderStore:
         if self._broken:
             raise Corrupt(self._broken)
         try:
-            return _looking_again(function)
+            return _with_rechecks(function)
         except SyncFailed as error:
             self._break(error)
             raise
@@ -373,7 +373,7 @@ def _in_transaction(connection: apsw.Connection, function: Callable[[], T]) -> T
             connection.execute("COMMIT")
 
 
-def _looking_again(function: Callable[[], T]) -> T:
+def _with_rechecks(function: Callable[[], T]) -> T:
     """Retry a call that reports corruption, to tell transient disk errors from real damage.
 
     Raises:

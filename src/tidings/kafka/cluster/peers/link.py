@@ -17,7 +17,7 @@ class Link:
         self._outbox = outbox
         self._settings = settings
         # The loop time of the last complete frame.
-        self._heard_at = asyncio.get_running_loop().time()
+        self._received_at = asyncio.get_running_loop().time()
 
     async def run(self, receive: Callable[[bytes], None]) -> None:
         """Pass incoming messages to `receive`, and send the messages in the outbox.
@@ -37,7 +37,7 @@ class Link:
     async def _read(self, receive: Callable[[bytes], None]) -> None:
         while True:
             kind, body = await self._channel.read()
-            self._heard_at = asyncio.get_running_loop().time()
+            self._received_at = asyncio.get_running_loop().time()
             match kind:
                 case Kind.MESSAGE:
                     receive(body)
@@ -59,7 +59,7 @@ class Link:
         loop = asyncio.get_running_loop()
         while True:
             await asyncio.sleep(self._settings.beat_interval_s)
-            silent_s = loop.time() - self._heard_at
+            silent_s = loop.time() - self._received_at
             if silent_s > self._settings.silence_s_max:
                 raise Refused(f"nothing received for {silent_s:.0f} s")
             # Skip the beat if the peer is not reading, because writes would pile up in memory.

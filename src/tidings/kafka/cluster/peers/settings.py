@@ -50,5 +50,5 @@ class PeerSettings:
     retry_max_s: float = 5
     """The maximum pause before reconnecting."""
 
-    complaint_interval_s: float = 10
+    warning_interval_s: float = 10
     """The minimum interval between log messages about rejected connections."""

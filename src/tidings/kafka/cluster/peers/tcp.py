@@ -105,7 +105,7 @@ class TcpPeers:
         # Called once per broken connection, if the peer's port is closed too.
         self.end_observers: list[Callable[[str], None]] = []
         # The loop time from which a rejected connection may be logged again.
-        self._complain_at = 0.0
+        self._next_warning_at = 0.0
         self._tasks: asyncio.TaskGroup | None = None
         self._receive: Receive = _lose
         self._is_closed = False
@@ -216,7 +216,7 @@ class TcpPeers:
                     own, identity = self._presented()
                     keys = await dial(reader, writer, identity, name, self._rng)
                     await self._encrypt(writer, Role.DIALER, own, keys)
-                await self._talk(name, Channel(reader, writer, keys))
+                await self._exchange(name, Channel(reader, writer, keys))
         except (*_BROKEN, *_NO_ADDRESS) as error:
             logger.info("no connection to %s at %s:%s: %s", name, *address, _reason(error))
 
@@ -243,9 +243,11 @@ class TcpPeers:
             del self._guests[oldest]
             oldest.transport.abort()
         self._guests[writer] = None
-        self._tasks.create_task(self._welcome(reader, writer))
+        self._tasks.create_task(self._serve_incoming(reader, writer))
 
-    async def _welcome(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_incoming(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
         """Serve an incoming connection, if it is from a node."""
         with _aborting(writer):
             try:
@@ -256,13 +258,13 @@ class TcpPeers:
             except Probed:
                 return
             except _BROKEN as error:
-                self._complain(writer, error)
+                self._log_rejection(writer, error)
                 return
             finally:
                 self._guests.pop(writer, None)
-            await self._talk(name, Channel(reader, writer, keys))
+            await self._exchange(name, Channel(reader, writer, keys))
 
-    async def _talk(self, name: str, channel: Channel) -> None:
+    async def _exchange(self, name: str, channel: Channel) -> None:
         """Carry messages until the connection ends.
 
         Messages from an unknown node are accepted, but none are sent to it.
@@ -290,13 +292,13 @@ class TcpPeers:
             # error.
             raise asyncio.CancelledError
         if self._tasks is not None and not self._is_closed and self._is_lost(name):
-            self._tasks.create_task(self._knock(name, self._addresses[name]))
+            self._tasks.create_task(self._probe(name, self._addresses[name]))
 
     def _is_lost(self, name: str) -> bool:
         """Whether a node is known but not connected."""
         return name in self._addresses and name not in self._links
 
-    async def _knock(self, name: str, address: PeerAddress) -> None:
+    async def _probe(self, name: str, address: PeerAddress) -> None:
         """Probe whether a disconnected node is still listening, and notify observers if it is not.
 
         Only previously connected nodes are probed, because a firewall may refuse connections for a
@@ -323,12 +325,12 @@ class TcpPeers:
         if not self._is_closed:
             self._receive(name, message)
 
-    def _complain(self, writer: asyncio.StreamWriter, error: Exception) -> None:
+    def _log_rejection(self, writer: asyncio.StreamWriter, error: Exception) -> None:
         """Count a rejected connection, and log it unless another was logged recently."""
         self.refused += 1
         now = asyncio.get_running_loop().time()
-        if now >= self._complain_at:
-            self._complain_at = now + self._settings.complaint_interval_s
+        if now >= self._next_warning_at:
+            self._next_warning_at = now + self._settings.warning_interval_s
             peer = writer.get_extra_info("peername") or "a disconnected client"
             logger.warning("refused a connection from %s: %s", peer, _reason(error))
 
