@@ -25,7 +25,7 @@ from measures import LIMITS, QUICK, SCENARIOS, Figures, Load, Running, warm_up
 from table import Table
 
 from clients import Failed
-from servers import OURS, PEERS, SECURED, Peer, at_commit
+from servers import ON_REQUEST, OURS, PEERS, SECURED, Peer, at_commit
 
 LIMIT = "limit"
 """The column of what the disk, or the load generator, would allow."""
@@ -146,7 +146,7 @@ def main() -> None:
     """Measure what the command line asks for."""
     wanted = _arguments()
     with TemporaryDirectory(dir=wanted.folder) as folder:
-        known = SECURED[wanted.secured](Path(folder)) if wanted.secured else PEERS
+        known = SECURED[wanted.secured](Path(folder)) if wanted.secured else (*PEERS, *ON_REQUEST)
         peers = [peer for peer in known if peer.name in wanted.peers]
         peers += [at_commit(known[0], commit) for commit in wanted.commits]
         _measure(peers, wanted)
@@ -177,7 +177,8 @@ def _arguments() -> argparse.Namespace:
     scenarios = [LIFETIME, *SCENARIOS]
     parser.add_argument("--quick", action="store_true", help="little load: to try it out")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--peers", nargs="+", choices=names, default=names)
+    choices = [*names, *(peer.name for peer in ON_REQUEST)]
+    parser.add_argument("--peers", nargs="+", choices=choices, default=names)
     parser.add_argument("--commits", nargs="+", default=[], help="earlier commits as more peers")
     parser.add_argument(
         "--scenarios", nargs="+", choices=[*scenarios, INSTRUCTIONS], default=scenarios

@@ -7,7 +7,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import brokers
+import databases
 import earlier
+import relay
 
 import clients
 from tidings.clock import SystemClock
@@ -18,6 +20,8 @@ OURS = "Tidings"
 HOST = "127.0.0.1"
 
 FLUSHED = "log.flush.interval.messages=1"
+
+ROUND_TRIP_S = 0.005
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +44,18 @@ def tidings_on(folder: Path, *options: str) -> AbstractContextManager[brokers.Br
     """Start Tidings as in production: with a data folder and with metrics."""
     metrics = "--metrics-port", str(brokers.free_port())
     return brokers.tidings("--data", str(folder / "data"), *metrics, *options)
+
+
+@contextmanager
+def tidings_on_postgres(_folder: Path) -> Iterator[brokers.Broker]:
+    """Start Tidings with metrics, on a new PostgreSQL that is `ROUND_TRIP_S` away."""
+    with (
+        databases.postgres() as postgres,
+        relay.delayed(postgres.address, ROUND_TRIP_S) as address,
+    ):
+        metrics = "--metrics-port", str(brokers.free_port())
+        with brokers.tidings("--store", databases.postgres_url(address), *metrics) as broker:
+            yield broker
 
 
 def at_commit(ours: Peer, commit: str) -> Peer:
@@ -69,6 +85,9 @@ PEERS = (
 Tansu keeps everything in memory: the program that can be had without building it for long has no
 SQLite.
 """
+
+ON_REQUEST = (Peer("PostgreSQL, 5 ms", tidings_on_postgres),)
+"""Peers that are measured only if `--peers` names them."""
 
 
 def with_tls(folder: Path) -> Sequence[Peer]:

@@ -40,14 +40,14 @@ class Broker:
 def tidings(
     *options: str, advertise: str | None = None, patience_s: float | None = None
 ) -> Iterator[Broker]:
-    """Run Tidings, in memory unless the options name a folder; records of any age stay.
+    """Run Tidings, in memory unless the options name a folder or a store; records of any age stay.
 
     `patience_s` is how long it may take to start, and to end, if it has much data.
     """
     port = free_port()
     command = [sys.executable, "-m", "tidings", "serve", "--port", str(port), *options]
     command += ["--retention-ms", "-1"]
-    if "--data" not in options:
+    if "--data" not in options and "--store" not in options:
         command.append("--memory")
     if advertise:
         command += ["--advertise", advertise]
