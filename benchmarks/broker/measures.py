@@ -315,7 +315,7 @@ def many_partitions(broker: Running, load: Load) -> Figures:
 
 def commits(broker: Running, load: Load) -> Figures:
     """A consumer in a group that commits asynchronously after each record."""
-    topic, count = broker.new_topic(1), 5 * load.singles
+    topic, count = broker.new_topic(1), 10 * load.singles
     clients.produce(broker.address, topic, count, 100)
     taken = applications.commit_each(broker.address, topic, count)
     return {"a commit after each record, records/s": count / taken}
