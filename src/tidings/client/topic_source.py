@@ -23,7 +23,7 @@ def _refusals() -> Iterator[None]:
     except BrokerRefused as error:
         raise InvalidRequest(str(error)) from error
     except ExceptionGroup as group:
-        # Several brokers were asked at once.
+        # Requests to several brokers ran concurrently.
         first = group.exceptions[0]
         if isinstance(first, BrokerRefused):
             raise InvalidRequest(str(first)) from group
@@ -79,7 +79,7 @@ class ClusterSource:
             except* BrokerRefused as group:
                 if not all(_is_retriable(error) for error in group.exceptions):
                     raise
-            # The first of them were deleted meanwhile, or other brokers have them now.
+            # The first requested records were deleted meanwhile, or the partition leaders changed.
             self._leaders[topic] = await self._cluster.leaders(topic)
             leaders = {number: self._leaders[topic][number] for number in positions}
             starts = await admin.offsets(self._cluster, topic, leaders, admin.EARLIEST)

@@ -428,8 +428,8 @@ class EmbeddedLog:
 
             await log.sql("select value.status, count(*) from orders group by 1")
 
-        The columns of a topic are those of `table`, and `raw` with the bytes of a value that does
-        not fit its column in some field. Such values are logged as a warning.
+        A topic has the same columns as in `table`, plus `raw`, which holds the original bytes of
+        any value with a field that does not fit its column. Such values cause a warning in the log.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.

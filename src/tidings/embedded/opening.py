@@ -21,7 +21,7 @@ from tidings.topics.compaction_keys import KeyedBatches
 from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 
 _NODE = "n1"
-"""The same node id that a broker on this folder uses."""
+"""The node id, which is the same as that of a broker on this folder."""
 
 TIDY_S_MAX = 1.0
 """How long closing waits for the first round of upkeep.
@@ -108,7 +108,7 @@ async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIt
 
 
 def _raise_single(group: BaseExceptionGroup[BaseException]) -> None:
-    """If the group holds only Tidings errors, raise the first one by itself."""
+    """If an exception group contains only Tidings errors, raise the first one unwrapped."""
     expected, unknown = group.split(TidingsError)
     if expected is None or unknown is not None:
         return

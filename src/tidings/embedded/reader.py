@@ -125,7 +125,7 @@ class Reading(AsyncIterator[Record]):
                 self._next[partition] = end
                 return
             for record in _records_of(self._topic, self._topic_id, partition, batch):
-                # An end is inside a batch only if the caller chose it.
+                # The end offset falls inside a batch only if the caller specified it.
                 if end is not None and record.offset >= end:
                     break
                 if record.offset >= self._next[partition]:

@@ -17,7 +17,7 @@ class LogSource:
     """Reads a log on its event loop."""
 
     def __init__(self, log: Log, lifetime: Lifetime, *, committed: bool = True) -> None:
-        """Unless `committed`, `read` includes open and aborted transactions."""
+        """`read` includes open and aborted transactions unless `committed` is true."""
         self._committed = committed
         self._log = log
         self._lifetime = lifetime

@@ -1,4 +1,4 @@
-"""Reads text as UTF-8, whatever encoding an editor, a spreadsheet or a shell saved it in."""
+"""Reads text in any common encoding, and converts it to UTF-8."""
 
 import codecs
 import io

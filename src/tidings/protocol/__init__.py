@@ -1,8 +1,8 @@
-"""Kafka's protocol without a server: what a broker and a client both need.
+"""The parts of Kafka's protocol that brokers and clients share.
 
-- `wire` has the messages: from bytes to requests, and from responses to bytes.
-- `batches` has the records in them.
-- `login` has the messages of a login by password.
+- `wire` decodes requests and encodes responses.
+- `batches` reads and writes record batches.
+- `login` implements the SASL password mechanisms.
 - `security` has principals, ACLs, certificates and TLS settings.
 - `schema_library` imports kio, the library that has Kafka's schemas.
 """

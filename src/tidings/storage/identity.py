@@ -1,8 +1,8 @@
 """The id of a cluster, and the secret with which its brokers authenticate each other.
 
 Both are in one cell of the order store, which is written once. Anyone who can read that store can
-also write the journal, so the secret protects nothing from them. Brokers can be started with
-another secret.
+also write the journal, so hiding the secret from them would gain nothing. Brokers can also be
+started with a different secret.
 """
 
 import base64
@@ -36,7 +36,7 @@ async def read_or_make_identity(order: OrderStore, rng: Random) -> Identity:
     Raises:
         Unavailable: The order store did not respond, or its journal is still being copied to it.
         AccessDenied: The journal has moved to other stores.
-        Corrupt: The cell holds something else.
+        Corrupt: The cell's contents are invalid.
     """
     while True:
         cell = await order.read_cell(CELL)
@@ -58,7 +58,7 @@ def decode_identity(cell: bytes) -> Identity:
     """Return the identity in the cell.
 
     Raises:
-        Corrupt: The cell holds something else.
+        Corrupt: The cell's contents are invalid.
     """
     try:
         return msgspec.msgpack.decode(cell, type=Identity)

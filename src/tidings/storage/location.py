@@ -10,16 +10,17 @@ class ClusterPlace:
     order: str = field(repr=False)
     """The URL of the order store."""
     blobs: str = field(repr=False)
-    """The URL of the blob store; may be the same."""
+    """The URL of the blob store, which may equal that of the order store."""
     node_id: int | None = None
-    """None: choose a free one."""
+    """The node id, or None to choose a free one."""
     rack: str | None = None
     gossip_port: int = 0
-    """The port for other brokers, on the host of the listener; 0: any free one."""
+    """The port for other brokers, on the listener's host. 0 selects a free port."""
     gossip_advertised: tuple[str, int] | None = None
-    """Where other brokers connect; None: the advertised host, and the port above."""
+    """The address that other brokers connect to. Defaults to the advertised host and
+    `gossip_port`."""
     secret: bytes | None = field(default=None, repr=False)
-    """The secret of the cluster; None: the one in the order store."""
+    """The cluster secret, or None to use the one in the order store."""
 
     def __str__(self) -> str:
         """Return the URLs of the stores without passwords."""

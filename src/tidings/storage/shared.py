@@ -21,7 +21,7 @@ logger = logging.getLogger(__name__)
 ETCD = ("etcd", "etcds")
 POSTGRES = ("postgres", "postgresql")
 OBJECTS = ("s3", "s3a", "gs", "az", "adl", "azure", "abfs", "abfss", "https")
-"""The schemes of URLs."""
+"""The URL schemes of the supported stores."""
 
 ENGINE = Settings(
     linger_s=0.003,
@@ -38,7 +38,7 @@ writes until a compaction and holds only a few GiB, and PostgreSQL would write r
 """
 
 LINGER_ON_POSTGRES_S = 0.002
-"""PostgreSQL has a lower latency."""
+"""The linger time on PostgreSQL, which has a lower latency than etcd."""
 
 PAUSE_S = 1.0
 """The pause between attempts to open unavailable stores."""
@@ -57,8 +57,8 @@ class OnEntry(Protocol):
 class FollowedOrderStore(OrderStore, Protocol):
     """An order store that reports filled slots."""
 
-    async def follow(self, heard: OnEntry) -> None:
-        """Call `heard` for filled slots until cancelled; some slots may be skipped."""
+    async def follow(self, on_entry: OnEntry) -> None:
+        """Call `on_entry` for filled slots until cancelled. Some slots may be skipped."""
 
 
 @dataclass(frozen=True, slots=True)

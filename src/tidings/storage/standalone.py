@@ -12,8 +12,8 @@ from tidings.ports import BlobStore, OrderStore, Peers
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 
 ENGINE = Settings(linger_s=0, index_entries_max=50_000, submission_blob_bytes_max=8 * 1024 * 1024)
-"""No linger: operations accumulate while the previous publish syncs the disk. The largest blob
-takes a disk tens of milliseconds.
+"""Engine settings for local stores. There is no linger, because operations accumulate while the
+previous publish syncs the disk. The largest blob takes tens of milliseconds to write.
 """
 
 
@@ -43,7 +43,7 @@ class Stores:
 
 
 class NoPeers:
-    """The peers of a single node: none."""
+    """The `Peers` implementation for a single node."""
 
     def __init__(self, node_id: str) -> None:
         self.node_id = node_id

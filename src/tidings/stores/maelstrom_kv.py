@@ -210,7 +210,8 @@ class MaelstromBlobStore:
         self._kv = KeyValue(caller, "seq-kv", timeout_s=TIMEOUT_S)
         self._journal = journal
         self._fresh_key = f"{journal}/fresh/{node_id}"
-        # Makes this run's values differ from earlier runs', since an equal write is a no-op.
+        # Makes this run's values differ from those of earlier runs, since writing an equal value is
+        # a no-op.
         self._life = f"{rng.getrandbits(64):016x}"
         self._fresh_count = 0
 

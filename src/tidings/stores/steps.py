@@ -19,7 +19,7 @@ async def read_in_steps(
         count = min(count_max - len(entries), step_max)
         step = await read(Slot(start + len(entries)), count)
         if isinstance(step, Trimmed):
-            # Trimmed since the first of these requests, so `start` is trimmed as well.
+            # The slots were trimmed after the first request, so `start` is now trimmed too.
             return step
         entries += step
         if len(step) < count:

@@ -27,7 +27,7 @@ class Transfer(msgspec.Struct, frozen=True):
     copy: str
     """A random name for this copy operation."""
     place: str
-    """The other stores, without passwords."""
+    """The location of the other stores, without passwords."""
     identity: bytes
     """The cluster identity that the cell normally holds."""
     is_source: bool

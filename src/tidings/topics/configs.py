@@ -1,4 +1,4 @@
-"""Every topic config of Kafka 4 with its treatment in Tidings, followed by Tidings' own.
+"""All of Kafka 4's topic configs and how Tidings treats them, followed by Tidings' own.
 
 Some configs take effect. Others are accepted without effect, because the behavior that they request
 holds anyway. The rest accept only their default, because another value could not be honored. Lower

@@ -279,7 +279,8 @@ class _Bounded:
         try:
             await self._application(scope, receive_body, send_dated)
         except asyncio.CancelledError:
-            # Only `HttpServer` cancels, after it closed the connection. uvicorn would log an error.
+            # Only `HttpServer` cancels requests, after closing the connection. If the cancellation
+            # propagated, uvicorn would log an error.
             return
         finally:
             self._held_bytes -= self._body_bytes_max - left

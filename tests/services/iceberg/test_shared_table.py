@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import time
 import urllib.request
 from collections.abc import Iterator
 from urllib.error import HTTPError
@@ -16,7 +15,7 @@ from members import member
 from obtaining import obtained
 from ports import free_port
 from pyiceberg.catalog import load_catalog
-from table_broker import TableBroker, duckdb_reader
+from table_broker import TableBroker, duckdb_reader, eventually
 
 from tidings.kafka.cluster.preferences import preferred
 
@@ -66,12 +65,7 @@ def rows_of(catalog: str) -> int:
 
 
 def wait_for_rows(catalog: str, count: int) -> None:
-    """Wait until the table has so many rows; brokers that never write them end the test."""
-    for _ in range(int(5 * PATIENCE_S)):
-        if rows_of(catalog) >= count:
-            return
-        time.sleep(0.2)
-    raise AssertionError(f"the table has {rows_of(catalog)} rows, not {count}")
+    eventually(lambda: rows_of(catalog) >= count)
 
 
 def test_table_goes_on_with_each_record_once_when_its_writer_is_killed() -> None:

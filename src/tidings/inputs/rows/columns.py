@@ -139,7 +139,8 @@ class Column:
             return BOOLEAN
         if not self.filled or mark in self._misfits or self._is_identifier:
             return STRING
-        # Without any fraction, 192.168.100.200 and 100,200,300 are unlikely to be numbers.
+        # Without a decimal fraction, values such as 192.168.100.200 and 100,200,300 are unlikely to
+        # be numbers.
         has_only_groups = _OTHER_MARK[mark] in self._misfits and mark not in self._fractions
         return STRING if has_only_groups and not is_mark_certain else NUMBER
 

@@ -21,7 +21,8 @@ class Mark(Transfer, frozen=True):
     run: str = ""
     """The random id of the copying process."""
     durable_pages: int = 0
-    """No page or segment with this number or a higher one has been copied."""
+    """The end of the copied range: no page or segment with this number or higher has been
+    copied."""
     unverified_lists: int = 0
     """The number of leading blob lists that may come from a diverged history of the source."""
 

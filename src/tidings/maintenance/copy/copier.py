@@ -124,8 +124,8 @@ class Copier:
         source = self._source
         cell = await with_retries(self._destination.order.read_cell, CELL)
         mark = decode_mark(cell)
-        # A transfer with `is_source` unset is left in a folder whose copy was killed in its last
-        # step. Such a folder is complete.
+        # A folder whose copy was killed in its last step still has a transfer with `is_source`
+        # unset. Such a folder is complete.
         moved = decode_cell(await with_retries(source.stores.order.read_cell, CELL))
         is_this_move = moved and mark and moved.copy == mark.copy
         if moved and moved.is_source and not is_this_move and not may_have_moved:
@@ -192,7 +192,8 @@ class Copier:
             if is_proven and original != await with_retries(destination.order.read, last, 1):
                 raise mismatch
         await self.slots.start(source.stores)
-        # With fewer pages, the source would later write some that the destination already has.
+        # If the source has fewer pages, it would later write pages that the destination already
+        # has.
         has_all_pages = self.slots.state.durable_pages >= mark.durable_pages
         if not is_proven and not (mark.place == source.place and has_all_pages):
             raise mismatch
@@ -213,7 +214,7 @@ class Copier:
             started_s = loop.time()
             failures = await self._copy_round(source)
             if self.slots.ended is None:
-                # After the end, giving up would leave the clients without any broker.
+                # Once the source has ended, giving up would leave the clients without any broker.
                 self._check_not_lost(failures, previous)
             duration_s = loop.time() - started_s
             if duration_s < SHORT_ROUND_S or duration_s > previous_s / 2:
@@ -247,7 +248,8 @@ class Copier:
         failures = await self.blobs.copy(source.blobs, self.slots.state)
         slot = checkpoint_slot(await with_retries(source.order.read_cell, CHECKPOINT_CELL))
         if slot > self.slots.state.next_slot:
-            # Not under the blob's name, which may fail in the next round for another reason.
+            # Do not key this by blob name: the blob may fail in the next round for a different
+            # reason.
             failures[f"slot {slot - 1}"] = f"checkpoint {slot} is beyond the end of the journal"
         elif slot:
             missing = await self.blobs.copy_one(source.blobs, checkpoint_blob(slot))
@@ -284,7 +286,7 @@ class Copier:
                 # Reading the slot afterwards shows whether the append won.
                 await with_retries(source.order.append, slot, marker)
             except Unavailable as error:
-                # Name the source: its disk may be the full one.
+                # Mention the source, because its disk may be the one that is full.
                 raise Unavailable(f"cannot write to {self._source.place}: {error}") from error
             await self.slots.follow(source)
         if self.slots.ended.copy != self._claim.mark.copy:

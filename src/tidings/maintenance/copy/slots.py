@@ -61,13 +61,13 @@ class SlotCopier:
         """
         if self.ended is not None:
             return
-        # Fix the end first, because brokers may fill slots as fast as they are copied.
+        # Determine the end first, because brokers may fill slots as fast as they are copied.
         end = await find_end(source.order, self.next_slot)
         while self.ended is None and self.next_slot < end:
             slots = await with_retries(source.order.read, self.next_slot, LOAD_SLOTS_MAX)
             if isinstance(slots, Trimmed):
                 await self._jump(source)
-                # Later slots say where the records of the trimmed ones are now.
+                # Later slots record the new locations of the trimmed slots' records.
                 end = await find_end(source.order, self.next_slot)
             elif slots:
                 await self._copy(slots)
@@ -88,8 +88,8 @@ class SlotCopier:
                 self.state.apply(Slot(slot), _decoded(data))
         self.next_slot = Slot(self.next_slot + len(entries))
         if self.state.durable_pages > durable_pages:
-            # The records of a durable page move when it is rewritten, and only the page knows
-            # where to. A broker's reader drops its index entries for the same reason.
+            # The records of a durable page move when it is rewritten, and only the page has their
+            # new locations. A broker's reader drops its index entries for the same reason.
             self.state.prune(index_entries_max=0)
 
     async def _load(self, entries: Sequence[bytes]) -> None:

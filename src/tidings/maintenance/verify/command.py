@@ -11,7 +11,7 @@ SOUND, DAMAGED, NOT_VERIFIED = 0, 1, 2
 
 
 def run(folder: Path, *, say: Callable[[str], None], find_malformed: FindMalformed) -> int:
-    """Verify a data folder; return 0 if it is sound, 1 if it is damaged, 2 if it cannot be read."""
+    """Verify a data folder. Return 0 if it is intact, 1 if damaged, and 2 if unreadable."""
     try:
         report = verify_folder(folder, find_malformed)
     except Unavailable as error:

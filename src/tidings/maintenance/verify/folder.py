@@ -62,7 +62,7 @@ def _verify(path: Path, report: Report, find_malformed: FindMalformed) -> None:
 
 
 def _read_blobs(files: BlobFiles, report: Report, torn: dict[str, str]) -> dict[str, None]:
-    """Read every blob; return the names of those that are sound.
+    """Read every blob, and return the names of the intact ones.
 
     Blobs that a power failure may have left incomplete are added to `torn`. If nothing refers to
     them, they were never acknowledged, and no record is lost.
@@ -125,7 +125,7 @@ def _decoded(slot: Slot, data: bytes, report: Report) -> Entry:
 def _read_slots(
     connection: apsw.Connection, boundary: Slot, report: Report
 ) -> Iterator[tuple[Slot, Entry]]:
-    """Yield the sound slots, and report the others."""
+    """Yield the intact slots, and report the damaged ones."""
     expected = boundary
     rows = connection.execute(
         "SELECT slot, entry, crc FROM slot WHERE slot >= ? ORDER BY slot", (boundary,)

@@ -1,4 +1,4 @@
-"""Walks the index as a starting node sees it, and checks that everything it refers to exists."""
+"""Walks the index as a starting node would, and checks that everything it refers to exists."""
 
 from collections.abc import Callable, Container, Iterable, Iterator
 from dataclasses import dataclass

@@ -150,9 +150,9 @@ def _decompress(code: int, data: memoryview, size_bytes_max: int) -> memoryview:
 
 
 def _check_lz4(data: memoryview) -> None:
-    """Accept only a single frame of independent blocks, the only kind that Java clients read.
+    """Accept only a single frame of independent blocks, since Java clients read nothing else.
 
-    They would get stuck at any other batch. `cramjam` and `lz4` write such a frame by default.
+    They would get stuck on any other batch. `cramjam` and `lz4` write such frames by default.
     """
     if len(data) < _LZ4_HEADER_BYTES or data[:4] != _LZ4_MAGIC:
         raise InvalidRequest("invalid LZ4 data: the frame header is missing")

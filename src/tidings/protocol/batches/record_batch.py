@@ -42,7 +42,8 @@ RECORD_BYTES_MIN = 7
 """The smallest record: a length of one byte and six fields of one byte each."""
 
 LEADER_EPOCH = 0
-"""The leader epoch of every partition. It is constant, because leaders do not matter here."""
+"""The leader epoch of every partition. It is constant, because any broker can append to any
+partition."""
 
 NO_PRODUCER_ID = -1
 
@@ -52,7 +53,7 @@ _MAGIC_POSITION = 16
 _CRC_POSITION = 17
 _ATTRIBUTES_POSITION = 21
 _STAMPED_BYTES = 16
-"""From the base offset to the partition leader epoch."""
+"""The length of the prefix from the base offset through the partition leader epoch."""
 
 COMPRESSION_MASK = 0x07
 _COMPRESSION_MAX = 4
@@ -65,11 +66,12 @@ CONTROL = 0x20
 """The attribute of a control batch, which brokers write and consumers hide."""
 
 _ZSTD_PRODUCE_VERSION_MIN = 7
-"""KIP-110: consumers of older clients could not read such batches."""
+"""The first Produce version that allows zstd (KIP-110). Older consumers could not read such
+batches."""
 
 _HEADER = struct.Struct(">qiibIhiqqqhii")
 _PLAIN = struct.Struct(">qi4xbIhiqqqhii")
-"""The same without the leader epoch."""
+"""The header layout without the leader epoch."""
 
 _COVERED = struct.Struct(">hiqqqhii")
 """The part of the header that the CRC covers."""
@@ -185,7 +187,7 @@ def check(
 
 
 def read_plain(data: bytes) -> PlainBatch | None:
-    """Return the needed fields of a batch that `check` accepts; None if `check` must decide.
+    """Return the essential fields of a valid batch, or None if `check` must decide.
 
     It does not check the size limit. Nearly all batches pass this fast path.
     """

@@ -27,7 +27,7 @@ class Accepted(NamedTuple):
 
 
 async def hide_effort(began_s: float) -> None:
-    """Wait before a refusal; `began_s` is the loop time of the request."""
+    """Delay a rejection to hide its timing. `began_s` is the loop time of the request."""
     elapsed_s = asyncio.get_running_loop().time() - began_s
     await asyncio.sleep(FAILURE_DELAY_S - elapsed_s % FAILURE_DELAY_S)
 

@@ -158,7 +158,7 @@ class ScramExchange:
             raise LoginRefused("its SCRAM nonce belongs to another login")
         auth_message = self._transcript + b"," + match["bare"]
         digest = self._scram.digest
-        # The key in the proof, which only a client with the password can compute.
+        # The client key, which only a client that knows the password can compute.
         signature = hmac.digest(stored.stored_key, auth_message, digest)
         proof = _decode_base64(match["proof"]).ljust(len(signature), b"\0")
         client_key = bytes(left ^ right for left, right in zip(proof, signature, strict=False))

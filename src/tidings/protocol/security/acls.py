@@ -51,7 +51,7 @@ class PatternType(IntEnum):
     """How an ACL's name matches resources, with Kafka's numeric codes."""
 
     ANY = 1
-    """In filters only: literal and prefixed ones."""
+    """Only in filters: matches literal and prefixed patterns."""
     MATCH = 2
     """In filters only: all ACLs that apply to the resource with this name."""
     LITERAL = 3
@@ -112,7 +112,7 @@ _IMPLIED = {
     Operation.ALTER: Operation.DESCRIBE,
     Operation.ALTER_CONFIGS: Operation.DESCRIBE_CONFIGS,
 }
-"""The operation that allowing another one implies."""
+"""Maps an operation to the one that allowing it implies."""
 
 OPERATIONS_OF = {
     ResourceType.TOPIC: operations(
@@ -319,7 +319,7 @@ class Acls:
         matches_client = _client_matcher(client)
         names = [_UNUSED_NAME]
         names += [
-            # A resource with the prefix that no other ACL names.
+            # Test a resource name that has the prefix but that no other ACL matches.
             acl.resource_name + (_UNUSED_NAME if acl.pattern_type is PatternType.PREFIXED else "")
             for acl in self
             if acl.resource_type is resource_type

@@ -93,7 +93,7 @@ class Certificates:
         return True
 
     def _read(self) -> None:
-        # A file that changes while it is read is read again.
+        # If a file changes while it is being read, it is read again.
         state = self._state()
         context = server_context(self.settings)
         first = read_pem(self.settings.certificate, self.settings.key_password).certificates[0]
@@ -160,7 +160,7 @@ def load_certificate(
         raise InvalidRequest(f"{key or certificate} has no private key{hint}.")
     with as_file("".join([keys[0], *chain])) as file:
         try:
-            # A function, because OpenSSL would otherwise prompt for a password.
+            # Pass a function, because OpenSSL would otherwise prompt for a password.
             context.load_cert_chain(file, password=lambda: password or "")
         except ssl.SSLError as error:
             raise InvalidRequest(_reason(error, certificate, key, password, keys[0])) from error

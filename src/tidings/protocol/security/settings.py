@@ -39,7 +39,7 @@ class TlsSettings:
     certificate: PemSource
     """PEM with the chain, the broker's own certificate first; may contain the key."""
     key: PemSource | None = None
-    """PEM with the private key; None: it is in `certificate`."""
+    """The private key in PEM, or None if it is included in `certificate`."""
     key_password: str | None = field(default=None, repr=False)
     """The password of the key."""
     client_authorities: PemSource | None = None
@@ -65,9 +65,9 @@ class TokenSettings:
     keys: str
     """The key set of the issuer: a URL, or the path of a file."""
     issuer: str | None = None
-    """The issuer that tokens must name; None: any."""
+    """The required token issuer, or None to accept any."""
     audiences: tuple[str, ...] = ()
-    """A token must be for one of these; without any, it must name no audience."""
+    """The accepted token audiences. If empty, tokens must not have an audience."""
     user_claim: str = "sub"
     """The claim with the name of the user."""
 
@@ -79,7 +79,8 @@ class LoginSettings:
     mechanisms: tuple[str, ...] = MECHANISMS
     """The enabled SASL mechanisms."""
     reauth_ms_max: int = 0
-    """A client must reauthenticate after this time; 0: only when its token expires."""
+    """The maximum session duration before reauthentication. With 0, a session lasts until its token
+    expires."""
     tokens: TokenSettings | None = None
     """If set, clients can also log in with OAUTHBEARER."""
     first_users: tuple[tuple[str, str], ...] = field(default=(), repr=False)

@@ -49,7 +49,7 @@ _NULL_ARRAY = b"\xff\xff\xff\xff"
 _EMPTY_TAIL = b"\0" + _NO_PREFERRED_REPLICA + b"\1\0"
 """The end of a partition without records, from version 12 on."""
 _EMPTY_TAIL_COMMITTED = b"\1" + _EMPTY_TAIL[1:]
-"""The same with an empty list of aborted transactions."""
+"""Like `_EMPTY_TAIL`, with an empty list of aborted transactions."""
 
 
 class FetchedBatch(NamedTuple):

@@ -1,4 +1,4 @@
-"""Hand-written encoder of Produce responses, which the general one would slow down.
+"""Hand-written encoder of Produce responses, which is faster than the general encoder.
 
 `encode` knows the layouts of versions 3 to 13:
 
@@ -72,7 +72,7 @@ def encode(version: int, topics: Sequence[ProducedTopic]) -> bytes:
 
 
 def throttled(version: int, body: Sequence[bytes | memoryview], delay_ms: int) -> list[bytes]:
-    """Return a body of `encode` that tells the client to wait."""
+    """Return a body from `encode` with its throttle time set."""
     data = b"".join(body)
     end = len(data) - (version >= FLEXIBLE_FROM)
     return [data[: end - len(_NO_THROTTLE)] + _COUNT.pack(delay_ms) + data[end:]]

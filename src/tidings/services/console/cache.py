@@ -8,7 +8,8 @@ KEPT_S = 2.0
 """The minimum lifetime of a value."""
 
 KEPT_TIMES = 20
-"""The lifetime as a multiple of the computation time, so an open page uses about 5% of a core."""
+"""The lifetime as a multiple of the computation time. This limits an open page to about 5% of a
+core."""
 
 T = TypeVar("T")
 

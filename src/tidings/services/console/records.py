@@ -253,7 +253,7 @@ async def _follow(
         newest: list[Match[Line]] = matches[-LIVE_STEP_MAX:]
         for match in newest:
             yield match.kept
-        # Also sent without records, to detect that the page was closed.
+        # Send this even without records, to detect when the page has been closed.
         yield {"skipped": len(matches) - len(newest)}
         await asyncio.sleep(LIVE_PAUSE_S)
 

@@ -180,7 +180,8 @@ async def _check_id(cluster: Cluster, request: Request) -> None:
 async def _places(cluster: Cluster, topic: str, time_ms: int) -> dict[int, int]:
     """Return the first offset of each partition at or after a time."""
     leaders = await cluster.leaders(topic)
-    # The order matters: records that arrive between the two calls are later than the time.
+    # The order matters: records that arrive between the two calls are newer than the requested
+    # time.
     ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
     offsets = await admin.offsets(cluster, topic, leaders, max(time_ms, 0))
     return {number: ends[number] if at < 0 else at for number, at in offsets.items()}

@@ -117,7 +117,8 @@ class Cleaner:
         await self._save(changes, versions)
         if not closed:
             return
-        # All names are closed, so a file that the current table does not need will never be needed.
+        # All reservations are closed, so a file that the current table does not need will never be
+        # needed.
         await self._log.barrier()
         needed = dict.fromkeys(await self._needed(topic, topic_id))
         deleted: list[str] = []

@@ -98,7 +98,7 @@ class TableFormat(Protocol):
         """Merge small files, or return None if there are too few."""
 
     async def drop(self, base: bytes, names: Names, before_ms: int) -> Change | None:
-        """Return a change that drops files entirely older than `before_ms`, or None if none is."""
+        """Return a change that drops files entirely older than `before_ms`, or None if none are."""
 
     async def files_of(self, base: bytes) -> Sequence[str]:
         """Return the names of all files that a table's snapshots reference."""

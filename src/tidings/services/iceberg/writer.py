@@ -39,7 +39,8 @@ DISCOVERY_INTERVAL_S = 1.0
 
 FALLBACK_INTERVALS = 3
 FALLBACK_S = 30.0
-"""Another broker takes over once a table's lag exceeds both this many intervals and seconds.
+"""Another broker takes over once a table's lag exceeds both `FALLBACK_INTERVALS` commit intervals
+and this many seconds.
 
 The preferred broker may not write tables at all, for example if it lacks the required packages."""
 

@@ -151,9 +151,9 @@ class WatchedOrderStore(FaultyOrderStore):
     def _is_unheard(self, name: str) -> bool:
         return name == BROKERS_CELL and self._process in self._watches.unheard
 
-    async def follow(self, heard: OnEntry) -> None:
+    async def follow(self, on_entry: OnEntry) -> None:
         """See `FollowedOrderStore`."""
-        self._watches.begin(self._process, self._life, heard)
+        self._watches.begin(self._process, self._life, on_entry)
         try:
             await asyncio.get_running_loop().create_future()
         finally:

@@ -49,7 +49,7 @@ REFUSALS = (
     grpc.StatusCode.UNIMPLEMENTED,
     grpc.StatusCode.DATA_LOSS,
 )
-"""Status codes that prove that a request changed nothing and never will.
+"""Status codes that prove that a request had no effect and never will.
 
 etcd returns them before it proposes a request to the cluster, or when it rejects a request as
 forbidden or invalid before changing anything. DATA_LOSS is the corruption alarm, during which etcd

@@ -280,14 +280,14 @@ class EtcdOrderStore:
 
     # Following ----------------------------------------------------------------------------------
 
-    async def follow(self, heard: OnEntry) -> None:
-        """Call `heard` for filled slots until cancelled; this only reduces read staleness.
+    async def follow(self, on_entry: OnEntry) -> None:
+        """Call `on_entry` for filled slots until cancelled. This only makes reads fresher.
 
         While a watch is open, every slot is reported with its entry. A new watch also reports the
         slots that were filled since the previous watch, or only the newest slot if etcd has been
         compacted in the meantime.
         """
-        await Follower(self._client, self._slots, heard).run()
+        await Follower(self._client, self._slots, on_entry).run()
 
 
 _order_store: type[LoadableOrderStore] = EtcdOrderStore

@@ -72,7 +72,7 @@ class Follower:
             first = await self._read_first(Slot(0))
             self._revision = first.revision
             if first.pairs:
-                # Keys have no gaps: slots are filled in order, and deleted from the oldest on.
+                # Keys have no gaps, because slots are filled in order and deleted oldest first.
                 self._report(Slot(slot_of(first.pairs[0]) + first.count - 1), None)
         request = watch_request(self._slots, self._end, self._revision + 1)
         async with self._client.watch(request) as (index, messages):

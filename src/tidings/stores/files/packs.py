@@ -211,7 +211,7 @@ class Packs:
                 growing = None
             with self._looking:
                 if name.number <= self._last_number(name.series):
-                    # A process knows that its own puts are on disk.
+                    # This process knows that its own puts are on disk.
                     return growing is not None and name.number in self._look(growing.path).positions
             if growing is None:
                 growing = self._begin(name)

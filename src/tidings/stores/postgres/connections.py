@@ -83,7 +83,7 @@ class Session:
                 rows = await statement.fetch(*arguments)
             except asyncpg.InvalidSQLStatementNameError:
                 # A pooler sent this call to another server process, which does not know the
-                # statement and did nothing. That will happen again.
+                # statement and did nothing. This will keep happening.
                 self._servers.keeps_statements = False
             else:
                 return rows

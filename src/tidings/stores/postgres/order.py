@@ -293,8 +293,8 @@ class PostgresOrderStore:
 
     # Following ----------------------------------------------------------------------------------
 
-    async def follow(self, heard: OnEntry) -> None:
-        """Call `heard` for filled slots until cancelled; this only reduces read staleness.
+    async def follow(self, on_entry: OnEntry) -> None:
+        """Call `on_entry` for filled slots until cancelled; this only reduces read staleness.
 
         After an outage, only the last slot is reported. Behind a pooler, which does not forward
         notifications, this returns immediately.
@@ -306,21 +306,21 @@ class PostgresOrderStore:
             return
         while True:
             try:
-                await self._listen(heard)
+                await self._listen(on_entry)
             except (Unavailable, Indeterminate) as error:
                 logger.warning("PostgreSQL does not report new slots: %s", error)
             await asyncio.sleep(PAUSE_S)
 
-    async def _listen(self, heard: OnEntry) -> None:
+    async def _listen(self, on_entry: OnEntry) -> None:
         session = await self._connections.connect()
         connection = session.connection
         try:
             ended = asyncio.Event()
             connection.add_termination_listener(lambda _: ended.set())
             async with asyncio.timeout(CHECK_S):
-                await connection.add_listener(CHANNEL, self._listener(heard))
+                await connection.add_listener(CHANNEL, self._listener(on_entry))
             while not ended.is_set():
-                await self._tell_end(session, heard)
+                await self._tell_end(session, on_entry)
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(CHECK_S):
                         await ended.wait()
@@ -331,20 +331,20 @@ class PostgresOrderStore:
         finally:
             connection.terminate()
 
-    def _listener(self, heard: OnEntry) -> Callable[..., None]:
+    def _listener(self, on_entry: OnEntry) -> Callable[..., None]:
         def take(_connection: object, _process: int, _channel: str, payload: object) -> None:
             slot, _, journal = str(payload).partition(" ")
             if journal == self._journal:
-                heard(Slot(int(slot)), None)
+                on_entry(Slot(int(slot)), None)
 
         return take
 
-    async def _tell_end(self, session: Session, heard: OnEntry) -> None:
+    async def _tell_end(self, session: Session, on_entry: OnEntry) -> None:
         """Check that the server responds, and report the last slot in case it was missed."""
         async with asyncio.timeout(CHECK_S):
             rows = await session.fetch(_END, self._journal)
         if rows and rows[0]["end_slot"]:
-            heard(Slot(rows[0]["end_slot"] - 1), None)
+            on_entry(Slot(rows[0]["end_slot"] - 1), None)
 
 
 _order_store: type[JointStore] = PostgresOrderStore

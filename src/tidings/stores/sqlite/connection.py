@@ -157,7 +157,8 @@ def connect_writer(path: Path, vfs: str | None = None) -> apsw.Connection:
     refuse_damaging(apsw.SQLITE_VERSION_NUMBER)
     wal_state = wal.look(path)
     with translated(), contextlib.ExitStack() as stack:
-        # A full copy-on-write file system rejects even this rewrite, but can still be read.
+        # A full copy-on-write file system rejects even this rewrite, but the file can still be
+        # read.
         with contextlib.suppress(apsw.FullError):
             wal.write_again(path, vfs)
         connection = apsw.Connection(str(path), vfs=vfs)

@@ -111,7 +111,7 @@ class Addition:
         if self._is_full():
             return 0
         for batch_count, rows in rows_of(batches):
-            # A copy is compact, whereas the original has room for the worst case.
+            # Copy the array, because the original is over-allocated for the worst case.
             self._batches.append(
                 pa.record_batch([pa.concat_arrays([column]) for column in rows.columns], RAW)
             )

@@ -55,7 +55,7 @@ class Merger:
 def without_old(
     base: bytes, names: Names, before_ms: int, now_ms: int, store: Store
 ) -> Change | None:
-    """Return a change that drops files entirely older than `before_ms`, or None if none is."""
+    """Return a change that drops files entirely older than `before_ms`, or None if none are."""
     metadata = Metadata.decode(base)
     schema = metadata.schema
     assert schema is not None, "a table has columns from its first commit on"
