@@ -16,16 +16,16 @@ class SchemaTopic:
         self._next: dict[int, int] = {}
 
     async def read_new(self, cluster: Cluster) -> None:
-        """Read new records of the topic.
+        """Read new committed records of the topic.
 
         Raises:
             Unavailable: A broker did not respond.
         """
         try:
             leaders = await cluster.leaders(TOPIC)
-            ends = await admin.offsets(cluster, TOPIC, leaders, admin.LATEST)
+            ends = await admin.offsets(cluster, TOPIC, leaders, admin.LATEST, committed=True)
             starts = self._next or await admin.offsets(cluster, TOPIC, leaders, admin.EARLIEST)
-            async for record in consume(cluster, TOPIC, leaders, starts, ends):
+            async for record in consume(cluster, TOPIC, leaders, starts, ends, committed=True):
                 self.catalog.apply(record.fields.key, record.fields.value)
             self._next = ends
         except BrokerRefused:
