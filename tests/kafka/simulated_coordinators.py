@@ -128,7 +128,7 @@ class Broker:
                 if self.preferred != self._world.preferred:
                     self._world.seen.count("moved late" if slept else "moved")
                     self.preferred = self._world.preferred
-                    self.coordinator.look_again()
+                    self.coordinator.refresh_ownership()
 
 
 def _name() -> str:

@@ -47,7 +47,7 @@ class Rival:
     def learn(self, *, is_own: bool) -> None:
         """Hear of who coordinates the group."""
         self.is_own = is_own
-        self.coordinator.look_again()
+        self.coordinator.refresh_ownership()
 
     async def commit(self, member: str, generation: int, offset: int = 7) -> GroupError:
         return await self.coordinator.commit(G, Claim(member), generation, {A: Offset(offset)}, {})

@@ -16,7 +16,7 @@ from tidings.errors import Conflict
 from tidings.kafka.broker import Broker
 from tidings.kafka.groups import share_partitions
 from tidings.kafka.groups.share_partitions import DOCUMENTS, ShareKey, SharePartitions
-from tidings.kafka.groups.sharing import LOOK_INTERVAL_MS, TIDY_INTERVAL_S
+from tidings.kafka.groups.sharing import CLEANUP_INTERVAL_S, SESSION_SWEEP_INTERVAL_MS
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
 from tidings.protocol.security.principal import Client
@@ -327,10 +327,10 @@ def test_share_groups_leave_room_for_other_documents(
         # The client learns why when it joins, and the log says it once.
         answer = await beat(broker, group_id="another")
         assert answer.error_code is ErrorCode.group_max_size_reached
-        assert "used up their storage" in answer.error_message
+        assert "storage for share groups is full" in answer.error_message
         refused.epoch = 0
         await refused.fetch()
-        assert caplog.text.count("used up their storage") == 1
+        assert caplog.text.count("storage for share groups is full") == 1
 
     test()
 
@@ -371,7 +371,7 @@ async def test_session_that_ends_unlocks_what_the_member_has(broker: Broker) -> 
     await first.fetch()
     assert await second.take() == [(0, 0, 2)]
     # Its client has gone without a word.
-    await asyncio.sleep(LOOK_INTERVAL_MS / 1000 + 45)
+    await asyncio.sleep(SESSION_SWEEP_INTERVAL_MS / 1000 + 45)
     assert await Member(broker, "m3").take() == [(0, 0, 3)]
     assert await broker_code(second) is ErrorCode.share_session_not_found
 
@@ -592,5 +592,5 @@ async def test_nothing_is_left_of_a_deleted_group_or_topic(broker: Broker) -> No
     assert stored() == 0
     await Member(broker).take()
     await broker.log.delete_topic("a")
-    await asyncio.sleep(TIDY_INTERVAL_S)
+    await asyncio.sleep(CLEANUP_INTERVAL_S)
     assert stored() == 0

@@ -9,7 +9,7 @@ from tidings.kafka.groups.turnstile import REQUESTS_PER_TURN, Turnstile
 from tidings.testing.loop import run
 
 
-class Keeper:
+class Owner:
     """Remembers who was answered."""
 
     def __init__(self) -> None:
@@ -24,11 +24,11 @@ class Keeper:
 
 def test_members_of_a_large_group_are_answered_in_several_turns() -> None:
     async def main() -> None:
-        keeper, members = Keeper(), range(3 * RESPONSES_PER_TURN)
-        live = LiveGroup("g", Group(GroupLimits()), 0, keeper)
+        owner, members = Owner(), range(3 * RESPONSES_PER_TURN)
+        live = LiveGroup("g", Group(GroupLimits()), 0, owner)
         live.do([Answer(member, LeaveAnswer()) for member in members])
         for turn in range(1, 4):
-            assert keeper.answered == list(members)[: turn * RESPONSES_PER_TURN]
+            assert owner.answered == list(members)[: turn * RESPONSES_PER_TURN]
             await asyncio.sleep(0)
 
     run(main())

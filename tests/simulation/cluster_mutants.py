@@ -94,12 +94,19 @@ CLUSTER_MUTANTS = [
         CLUSTER,
     ),
     Mutant(
+        "the first commit of a burst supersedes the later ones",
+        OFFSETS,
+        "        latest.pop(shape, None)\n",
+        "        request = latest.pop(shape, request)\n",
+        CLUSTER,
+    ),
+    Mutant(
         "a classic group responds before its state is durable",
         LIVE_GROUP,
         "        self._effects.extend(effects)\n",
         "        for effect in effects:\n"
         "            if isinstance(effect, Answer):\n"
-        "                self._keeper.respond(effect.ticket, effect.body)\n"
+        "                self._owner.respond(effect.ticket, effect.body)\n"
         "        self._effects.extend(effects)\n",
         CLUSTER,
     ),

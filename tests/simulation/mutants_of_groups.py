@@ -48,7 +48,7 @@ GROUP_MUTANTS = [
     Mutant(
         "a share group confirms an acknowledgement before it is stored",
         SHARE_PARTITIONS,
-        "        while self._saved_count < wanted:\n",
+        "        while self._saved_count < needed_count:\n",
         "        while False:\n",
         GROUPS,
     ),
@@ -63,14 +63,14 @@ GROUP_MUTANTS = [
         "an acknowledgement that arrives during a save counts as saved",
         SHARE_PARTITIONS,
         "            self._saved_count = count\n",
-        "            self._saved_count = self._wanted_count\n",
+        "            self._saved_count = self._latest_count\n",
         GROUPS,
     ),
     Mutant(
         "a retried acknowledgement does not wait for the first to be stored",
         SHARE_PARTITIONS,
-        "            self._wanted_count += 1\n",
-        "            self._wanted_count += 1\n        else:\n            return\n",
+        "            self._latest_count += 1\n",
+        "            self._latest_count += 1\n        else:\n            return\n",
         GROUPS,
     ),
     Mutant(

@@ -22,7 +22,7 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.offset_retention import CHECK_INTERVAL_S
 from tidings.kafka.groups.share_sessions import SessionKey
-from tidings.kafka.groups.sharing import Wish
+from tidings.kafka.groups.sharing import FetchLimits
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
@@ -127,7 +127,7 @@ class _Member:
 
     async def _read(self) -> None:
         session_key, before = self._who, self._judge.accepted_count
-        limits = Wish(self._rng.randint(1, 10), 10_000, wait_ms=500, is_strict=False)
+        limits = FetchLimits(self._rng.randint(1, 10), 10_000, wait_ms=500, is_strict=False)
 
         async def fetch(broker: Broker) -> Sequence[Acquired]:
             if not broker.sharing.sessions.is_of(session_key, self._client):
@@ -185,7 +185,9 @@ async def _fill(broker: Broker, rng: Random) -> int:
     session_key, client = SessionKey(QUEUE, "first"), Client("127.0.0.1")
     broker.sharing.sessions.begin(session_key, client, loop_now_ms())
     topic_id = broker.log.state.topics[NAME.topic].topic_id
-    await broker.sharing.fetch(session_key, [(topic_id, 0)], Wish(1, 1, wait_ms=0, is_strict=False))
+    await broker.sharing.fetch(
+        session_key, [(topic_id, 0)], FetchLimits(1, 1, wait_ms=0, is_strict=False)
+    )
     end = 0
     for _ in range(rng.randint(20, 120)):
         records = [RecordFields(0, None, bytes(200), [])] * rng.randint(1, 5)

@@ -66,8 +66,8 @@ def _uniform_homogeneous(subscribers: Sequence[Subscriber]) -> list[Assignment]:
     partitions = dict.fromkeys(_partitions(subscribers))
     size, longer = divmod(len(partitions), len(subscribers))
     assignments: list[Assignment] = []
-    for each in subscribers:
-        previous = [name for name in each.before if name in partitions]
+    for subscriber in subscribers:
+        previous = [name for name in subscriber.before if name in partitions]
         has_one_more = len(previous) > size and longer > 0
         longer -= has_one_more
         kept = dict.fromkeys(previous[: size + has_one_more])
@@ -80,7 +80,7 @@ def _uniform_homogeneous(subscribers: Sequence[Subscriber]) -> list[Assignment]:
             assignment[next(free)] = None
     # The remaining partitions go to members that have no extra one yet.
     for assignment, name in zip(
-        [each for each in assignments if len(each) == size], free, strict=False
+        [short for short in assignments if len(short) == size], free, strict=False
     ):
         assignment[name] = None
     return assignments
@@ -162,7 +162,7 @@ def simple(subscribers: Sequence[Subscriber]) -> list[Assignment]:
     For share groups (KIP-932), where moving a partition interrupts no member.
     """
     assignments: list[Assignment] = [{} for _ in subscribers]
-    for subscription in _alike(subscribers):
+    for subscription in _by_subscription(subscribers):
         partitions = list(_partitions([subscribers[index] for index in subscription]))
         for number in range(max(len(partitions), len(subscription)) if partitions else 0):
             name = partitions[number % len(partitions)]
@@ -170,7 +170,7 @@ def simple(subscribers: Sequence[Subscriber]) -> list[Assignment]:
     return assignments
 
 
-def _alike(subscribers: Sequence[Subscriber]) -> list[list[int]]:
+def _by_subscription(subscribers: Sequence[Subscriber]) -> list[list[int]]:
     """Group the indexes of members by their subscription."""
     alike: dict[tuple[bytes, ...], list[int]] = {}
     for index, subscriber in enumerate(subscribers):
@@ -185,7 +185,7 @@ ASSIGNORS: dict[str, Callable[[Sequence[Subscriber]], list[Assignment]]] = {
 """Assignors by name. The first is the default."""
 
 
-def choose_assignor(wishes: Iterable[str | None]) -> str:
+def choose_assignor(preferences: Iterable[str | None]) -> str:
     """Return the assignor that most members request, or the default."""
-    counts = Counter(name for name in wishes if name)
+    counts = Counter(name for name in preferences if name)
     return max(counts, key=lambda name: counts[name], default=next(iter(ASSIGNORS)))

@@ -86,9 +86,10 @@ class GroupEncoder:
             del self._members[member_id], self._encoded[member_id]
         has_changed = list(map(is_not, document.members, map(self._members.get, member_ids)))
         changed = []
-        for member in compress(document.members, has_changed):
-            self._members[member.member_id] = member
-            self._encoded[member.member_id] = encoded = msgspec.Raw(_encoder.encode(member))
+        members = zip(member_ids, document.members, strict=True)
+        for member_id, member in compress(members, has_changed):
+            self._members[member_id] = member
+            self._encoded[member_id] = encoded = msgspec.Raw(_encoder.encode(member))
             changed.append(encoded)
         return removed_ids, changed
 

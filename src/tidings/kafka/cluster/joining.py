@@ -180,7 +180,7 @@ class Member:
 
     def running(self, log: Log, broker: Broker) -> Sequence[Coroutine[Any, Any, None]]:
         """See `ClusterMembership`."""
-        self.known.observers.append(broker.coordinator.look_again)
+        self.known.observers.append(broker.coordinator.refresh_ownership)
         return (
             self.peers.run(self._gossip, log.handle_message),
             self._order.follow(partial(hear, log.journal)),

@@ -11,7 +11,7 @@ tracks the partitions that each member fetches.
 
 - `entry_parts` splits commits that cover many partitions.
 - `turnstile` limits group requests per event loop iteration, so that other clients are served.
-- `refusals` logs that a group limit was reached.
+- `limit_warnings` logs that a group limit was reached.
 - `group_errors` maps group errors to Kafka error codes.
 - `offset_retention` deletes the committed offsets of empty groups.
 """

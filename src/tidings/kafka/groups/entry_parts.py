@@ -24,26 +24,26 @@ async def in_parts(
     is folded without yielding.
     """
     part: list[TopicPartition] = []
-    left = PART_BYTES_MAX
-    is_one = True
+    room_bytes = PART_BYTES_MAX
+    fits_one_entry = True
     # The topics whose ids the part includes.
     topics: dict[str, None] = {}
-    async for some in slices(names):
-        for name in some:
+    async for chunk in slices(names):
+        for name in chunk:
             metadata = details[name][1] if details and name in details else ""
             topic_size = _size(name.topic)
             size = PARTITION_BYTES + COMMITTED_BYTES + topic_size + _size(metadata)
-            with_id = size if name.topic in topics else size + TOPIC_BYTES + topic_size
-            if with_id > left and part:
-                is_one = False
+            needed_bytes = size if name.topic in topics else size + TOPIC_BYTES + topic_size
+            if needed_bytes > room_bytes and part:
+                fits_one_entry = False
                 for start in range(0, len(part), NAMES_PER_PART):
                     yield part[start : start + NAMES_PER_PART]
-                part, topics, left = [], {}, PART_BYTES_MAX
-                with_id = size + TOPIC_BYTES + topic_size
+                part, topics, room_bytes = [], {}, PART_BYTES_MAX
+                needed_bytes = size + TOPIC_BYTES + topic_size
             part.append(name)
             topics[name.topic] = None
-            left -= with_id
-    if is_one and part:
+            room_bytes -= needed_bytes
+    if fits_one_entry and part:
         yield part
         return
     for start in range(0, len(part), NAMES_PER_PART):

@@ -100,9 +100,9 @@ class GroupCoordinator:
         """Load the groups from the journal, then serve until cancelled."""
         await self._groups.run()
 
-    def look_again(self) -> None:
+    def refresh_ownership(self) -> None:
         """Re-evaluate which groups this broker coordinates."""
-        self._groups.look_again()
+        self._groups.refresh_ownership()
 
     def new_member_id(self, client_id: str) -> str:
         """Return a new, unique id."""
@@ -192,7 +192,7 @@ class GroupCoordinator:
     def _in_share_group(self, event: Callable[[ShareGroup, Ticket, int], list[Effect]]) -> Event:
         """Wrap an event to run on a share group, created if needed. Other group types fail."""
 
-        def happens(live: LiveGroup, ticket: Ticket, now_ms: int) -> list[Effect]:
+        def wrapped(live: LiveGroup, ticket: Ticket, now_ms: int) -> list[Effect]:
             group = self._groups.for_sharing(live)
             if group is None:
                 refusal = ConsumerAnswer(
@@ -202,7 +202,7 @@ class GroupCoordinator:
                 return [Answer(ticket, refusal)]
             return event(group, ticket, now_ms)
 
-        return happens
+        return wrapped
 
     async def streams_heartbeat(self, group_id: str, request: StreamsHeartbeat) -> StreamsAnswer:
         """Handle a StreamsGroupHeartbeat: add, reconcile or remove a member."""
@@ -254,7 +254,7 @@ class GroupCoordinator:
         # Resolve the ids now, since a topic may be recreated while this waits.
         topic_ids = await self._ids_of(offsets)
         if not offsets:
-            return await self._check_settled(
+            return await self._check_after_saves(
                 group_id, claim, generation, {}, is_in_transaction=transaction is not None
             )
         async for names in in_parts(offsets, details):
@@ -290,7 +290,7 @@ class GroupCoordinator:
     ) -> GroupError:
         """Commit offsets that fit one entry."""
         while True:
-            refusal = await self._check_settled(
+            refusal = await self._check_after_saves(
                 group_id, claim, generation, offsets, is_in_transaction=transaction is not None
             )
             if refusal is not GroupError.NONE:
@@ -309,10 +309,10 @@ class GroupCoordinator:
             except Fenced:
                 if self._groups.has_saved_since(group_id, version):
                     continue
-                return self._groups.fenced(group_id)
+                return self._groups.drop_fenced(group_id)
             return GroupError.NONE
 
-    async def _check_settled(
+    async def _check_after_saves(
         self,
         group_id: str,
         claim: Claim,
@@ -332,8 +332,8 @@ class GroupCoordinator:
         )
         refusal = await check()
         if refusal is GroupError.NONE and offsets:
-            self._groups.take_up(group_id)
-        while (saved := await self._groups.settled(group_id)) is not None:
+            self._groups.claim(group_id)
+        while (saved := await self._groups.wait_for_save(group_id)) is not None:
             if saved.is_given_up:
                 return GroupError.COORDINATOR_NOT_AVAILABLE
             refusal = await check()
@@ -360,8 +360,8 @@ class GroupCoordinator:
         if generation < 0:
             is_shared = self._groups.is_shared(group_id)
             return GroupError.GROUP_ID_NOT_FOUND if is_shared else GroupError.NONE
-        is_known = group_id in self._log.state.groups
-        return GroupError.UNKNOWN_MEMBER_ID if is_known else GroupError.GROUP_ID_NOT_FOUND
+        exists = group_id in self._log.state.groups
+        return GroupError.UNKNOWN_MEMBER_ID if exists else GroupError.GROUP_ID_NOT_FOUND
 
     def has_member_epoch(self, group_id: str, member_id: str) -> bool:
         """Whether a client is a member that uses the consumer or the streams protocol."""
@@ -397,7 +397,7 @@ class GroupCoordinator:
         topic_ids = await self._ids_of(partitions)
         if not await self._is_coordinator_of(group_id):
             return GroupError.NOT_COORDINATOR
-        await self._groups.settled(group_id)
+        await self._groups.wait_for_save(group_id)
         live = self._groups.find(group_id)
         if live is None and group_id not in self._log.state.groups:
             return GroupError.GROUP_ID_NOT_FOUND
@@ -423,7 +423,7 @@ class GroupCoordinator:
                     topic_ids={name.topic: topic_ids[name.topic] for name in chunk},
                 )
             except Fenced:
-                return self._groups.fenced(group_id)
+                return self._groups.drop_fenced(group_id)
         return outcomes
 
     # Whole groups -------------------------------------------------------------------------------
@@ -462,7 +462,7 @@ class GroupCoordinator:
         """
         if not await self._is_coordinator_of(group_id):
             return GroupError.NOT_COORDINATOR
-        await self._groups.settled(group_id)
+        await self._groups.wait_for_save(group_id)
         live = self._groups.find(group_id)
         # Clients that only have a member id do not count: they join a new group.
         if live is not None and live.group.state not in (GroupState.EMPTY, GroupState.DEAD):
@@ -492,7 +492,7 @@ class GroupCoordinator:
         """
         if not await self._is_coordinator_of(group_id):
             return
-        await self._groups.settled(group_id)
+        await self._groups.wait_for_save(group_id)
         stored = self._log.state.groups.get(group_id)
         if self._groups.find(group_id) or stored is None or find_expired(stored) is None:
             return
@@ -525,10 +525,10 @@ class GroupCoordinator:
 def _unless_closed(kind: type[H], event: Event) -> Event:
     """Wrap an event so that it fails with a retriable error while its group is being deleted."""
 
-    def happens(live: LiveGroup, ticket: Ticket, now_ms: int) -> list[Effect]:
+    def wrapped(live: LiveGroup, ticket: Ticket, now_ms: int) -> list[Effect]:
         if live.group.is_closed:
             refusal = kind(error=GroupError.COORDINATOR_NOT_AVAILABLE)
             return [Answer(ticket, refusal)]
         return event(live, ticket, now_ms)
 
-    return happens
+    return wrapped

@@ -82,7 +82,7 @@ class GroupLog(Protocol):
         """Return the topic ids of these partitions, by topic name."""
 
     async def barrier(self) -> None:
-        """Wait until all settled entries are folded."""
+        """Wait until all stored entries are folded."""
 
     async def save_group(
         self,

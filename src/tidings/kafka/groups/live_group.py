@@ -22,7 +22,7 @@ AnyGroup: TypeAlias = Group | MixedGroup | ShareGroup | StreamsGroup
 """A group's state machine, which depends on the protocol of its members."""
 
 
-class Keeper(Protocol):
+class GroupOwner(Protocol):
     """The owner of the groups in memory."""
 
     def respond(self, ticket: Ticket, body: Body) -> None:
@@ -38,14 +38,14 @@ class Keeper(Protocol):
 class LiveGroup:
     """A group in memory."""
 
-    def __init__(self, group_id: str, group: AnyGroup, version: int, keeper: Keeper) -> None:
+    def __init__(self, group_id: str, group: AnyGroup, version: int, owner: GroupOwner) -> None:
         """Resume from the durable document with this version (0 if there is none)."""
         self.group_id = group_id
         self.group = group
         self.version = version
         self.encoder = GroupEncoder()
         """Encodes the group's documents."""
-        self._keeper = keeper
+        self._owner = owner
         # Pending effects. A save delays all later ones.
         self._effects: deque[Effect] = deque()
         # Whether the next loop iteration is scheduled to continue with them.
@@ -70,7 +70,7 @@ class LiveGroup:
             self.group, downgrade = self.group.downgrade(loop_now_ms())
             self._effects.extend(downgrade)
         self.set_timer()
-        self._continue()
+        self._execute_effects()
 
     def set_timer(self) -> None:
         """Schedule the group's `advance` for its next deadline.
@@ -104,7 +104,7 @@ class LiveGroup:
         self.is_saving = False
         self.is_settled.set()
         # Commits that wait for this version run first. Otherwise a busy group could starve them.
-        asyncio.get_running_loop().call_soon(self._continue)
+        asyncio.get_running_loop().call_soon(self._execute_effects)
 
     def drop(self) -> None:
         """Remove the group from memory. It can be restored from its document."""
@@ -112,7 +112,7 @@ class LiveGroup:
             if handle is not None:
                 handle.cancel()
         self.is_settled.set()
-        self._keeper.forget(self)
+        self._owner.forget(self)
 
     def give_up(self, error: GroupError) -> None:
         """Remove the group from memory, and fail its waiting requests (H2)."""
@@ -120,7 +120,7 @@ class LiveGroup:
         self.drop()
         for effect in [*self._effects, *self.group.close()]:
             if isinstance(effect, Answer):
-                self._keeper.respond(effect.ticket, type(effect.body)(error=error))
+                self._owner.respond(effect.ticket, type(effect.body)(error=error))
         self._effects.clear()
 
     def _advance(self) -> None:
@@ -129,9 +129,9 @@ class LiveGroup:
 
     def _resume(self) -> None:
         self._is_resuming = False
-        self._continue()
+        self._execute_effects()
 
-    def _continue(self) -> None:
+    def _execute_effects(self) -> None:
         """Execute effects up to the next save (H1), or until `RESPONSES_PER_TURN` is reached."""
         response_count = 0
         while self._effects and not self.is_saving:
@@ -142,7 +142,7 @@ class LiveGroup:
                 return
             effect = self._effects.popleft()
             if isinstance(effect, Answer):
-                self._keeper.respond(effect.ticket, effect.body)
+                self._owner.respond(effect.ticket, effect.body)
                 response_count += 1
                 continue
             # The newest document includes the changes of the others, so saving it is enough.
@@ -150,7 +150,7 @@ class LiveGroup:
             self._effects = deque(queued for queued in self._effects if isinstance(queued, Answer))
             self.is_saving = True
             self.is_settled.clear()
-            self._keeper.save(self, saves[-1].document)
+            self._owner.save(self, saves[-1].document)
         if self.group.is_idle and not self.is_saving:
             self.drop()
 

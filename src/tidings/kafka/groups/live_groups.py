@@ -44,8 +44,8 @@ from tidings.core.membership.share_group import ShareGroup
 from tidings.core.membership.streams_group import FIRST_EPOCH, StreamsGroup, new_document
 from tidings.errors import Corrupt, TidingsError, Unavailable
 from tidings.kafka.groups.group_log import GroupLog, StoredGroup
-from tidings.kafka.groups.live_group import AnyGroup, Keeper, LiveGroup, loop_now_ms
-from tidings.kafka.groups.refusals import Refusals
+from tidings.kafka.groups.limit_warnings import LimitWarnings
+from tidings.kafka.groups.live_group import AnyGroup, GroupOwner, LiveGroup, loop_now_ms
 from tidings.kafka.groups.turnstile import Turnstile
 from tidings.ports import Clock
 from tidings.topics.workers import NO_THREADS, Workers
@@ -56,7 +56,7 @@ LIVE_GROUPS_MAX = 50_000
 WAITING_MAX = 50_000
 """The maximum number of requests that wait for other members or for the journal."""
 
-TAKEN_UP_MAX = 100_000
+OWN_VERSIONS_MAX = 100_000
 """The number of groups for which a coordinator remembers its last save. Others are saved again."""
 
 RETRY_S = 0.5
@@ -93,40 +93,40 @@ class LiveGroups:
         # Requests that wait for their response. Bounded by WAITING_MAX.
         self._waiting: dict[Ticket, asyncio.Future[Body]] = {}
         self._ticket_count = 0
-        self._refusals = Refusals()
+        self._warnings = LimitWarnings()
         self._turnstile = Turnstile()
         # The version that this coordinator gave the document of each group that it saved.
-        self._taken_up: dict[str, int] = {}
+        self._own_versions: dict[str, int] = {}
         # Runs the saves. None unless `run` is running.
         self._tasks: asyncio.TaskGroup | None = None
-        self._has_begun = asyncio.Event()
+        self._is_running = asyncio.Event()
         # Set when the groups of this coordinator may have changed.
-        self._has_moved = asyncio.Event()
+        self._ownership_changed = asyncio.Event()
 
-    # Which groups are this coordinator's --------------------------------------------------------
+    # Ownership of groups ------------------------------------------------------------------------
 
     async def run(self) -> None:
         """Load the non-empty groups, then track ownership changes until cancelled."""
         try:
             async with asyncio.TaskGroup() as self._tasks:
                 while True:
-                    self._has_moved.clear()
+                    self._ownership_changed.clear()
                     await self._barrier_with_retries()
                     for live in list(self._live.values()):
                         if not self.is_own(live.group_id):
                             self._give_up(live)
                     self._load_groups_with_members()
-                    self._has_begun.set()
-                    await self._has_moved.wait()
+                    self._is_running.set()
+                    await self._ownership_changed.wait()
         finally:
-            self._has_begun.clear()
+            self._is_running.clear()
             self._tasks = None
             for live in list(self._live.values()):
                 self._give_up(live)
 
-    def look_again(self) -> None:
-        """Drop the groups that moved to another coordinator, and load the ones that moved here."""
-        self._has_moved.set()
+    def refresh_ownership(self) -> None:
+        """Drop the groups that moved to another coordinator, and load those that moved here."""
+        self._ownership_changed.set()
 
     async def is_coordinated_here(self, group_id: str, *, trusts_own_save: bool = False) -> bool:
         """Catch up with other coordinators' saves, and return whether this one owns the group.
@@ -138,8 +138,8 @@ class LiveGroups:
             Unavailable: The order store did not respond.
         """
         await self._turnstile.enter()
-        if not self._has_begun.is_set():
-            await self._has_begun.wait()
+        if not self._is_running.is_set():
+            await self._is_running.wait()
         if not self._has_rivals:
             return True
         is_known = group_id in self._live or (trusts_own_save and self._saved_last(group_id))
@@ -153,7 +153,7 @@ class LiveGroups:
         Raises:
             Unavailable: The order store did not respond.
         """
-        await self._has_begun.wait()
+        await self._is_running.wait()
         if self._has_rivals:
             await self._log.barrier()
 
@@ -184,13 +184,13 @@ class LiveGroups:
 
     def find(self, group_id: str) -> LiveGroup | None:
         """Return a group if it has current or pending members, otherwise None."""
-        former = self._live.get(group_id)
+        loaded = self._live.get(group_id)
         stored = self._log.state.groups.get(group_id)
-        if stored is None or (former is None and not document_of(stored).members):
-            return former
+        if stored is None or (loaded is None and not document_of(stored).members):
+            return loaded
         # Another coordinator may have saved it.
         live = self._load(group_id)
-        if live is not former:
+        if live is not loaded:
             if live.group.is_idle:
                 live.drop()
                 return None
@@ -208,25 +208,25 @@ class LiveGroups:
             live = None
         if live is None:
             document = document_of(stored) if stored else NO_DOCUMENT
-            group = self._restored(document)
+            group = self._restore(document)
             live = self._live[group_id] = LiveGroup(group_id, group, version, self)
             if self._has_rivals and document.members:
                 live.do([Save(document)])
         return live
 
-    def _restored(self, document: AnyGroupDocument) -> AnyGroup:
+    def _restore(self, document: AnyGroupDocument) -> AnyGroup:
         now_ms = loop_now_ms()
         match document:
             case GroupDocument():
                 return Group(self._limits, document, now_ms)
             case ConsumerGroupDocument():
-                return MixedGroup(self._limits, self._known, document, now_ms)
+                return MixedGroup(self._limits, self._known_topics, document, now_ms)
             case ShareGroupDocument():
-                return ShareGroup(self._limits, self._known, document, now_ms)
+                return ShareGroup(self._limits, self._known_topics, document, now_ms)
             case StreamsGroupDocument():
-                return StreamsGroup(self._limits, self._known, document, now_ms)
+                return StreamsGroup(self._limits, self._known_topics, document, now_ms)
 
-    def _known(self) -> KnownTopics:
+    def _known_topics(self) -> KnownTopics:
         return self._log.state
 
     def for_classic(self, live: LiveGroup) -> AnyGroup:
@@ -246,14 +246,14 @@ class LiveGroups:
             return live.group if isinstance(live.group, MixedGroup) else None
         if live.group.document.members and not self._limits.may_upgrade:
             return None
-        return mixed_from(live.group.document, self._limits, self._known, loop_now_ms())
+        return mixed_from(live.group.document, self._limits, self._known_topics, loop_now_ms())
 
     def for_sharing(self, live: LiveGroup) -> ShareGroup | None:
         """Return a group for a ShareGroupHeartbeat, or None if it is not a share group."""
         is_new = live.group.is_idle and live.group_id not in self._log.state.groups
         if isinstance(live.group, Group) and is_new:
             document = ShareGroupDocument(0, 0, {}, [])
-            live.group = ShareGroup(self._limits, self._known, document)
+            live.group = ShareGroup(self._limits, self._known_topics, document)
         return live.group if isinstance(live.group, ShareGroup) else None
 
     def is_shared(self, group_id: str) -> bool:
@@ -270,7 +270,7 @@ class LiveGroups:
         """
         if isinstance(live.group, Group | MixedGroup) and live.group.is_idle:
             document = new_document(max(FIRST_EPOCH, generation_of(live.group.document)))
-            live.group = StreamsGroup(self._limits, self._known, document, loop_now_ms())
+            live.group = StreamsGroup(self._limits, self._known_topics, document, loop_now_ms())
         return live.group if isinstance(live.group, StreamsGroup) else None
 
     def _leave_streams(self, live: LiveGroup) -> None:
@@ -283,9 +283,9 @@ class LiveGroups:
 
     def state_of(self, document: AnyGroupDocument) -> GroupState:
         """Return the state of a group that is not in memory."""
-        return self._restored(document).state
+        return self._restore(document).state
 
-    def take_up(self, group_id: str) -> None:
+    def claim(self, group_id: str) -> None:
         """Save an empty group before an offset commit, unless this coordinator saved it last.
 
         The save fences other coordinators. It also gives a new group a document, so that the group
@@ -300,9 +300,9 @@ class LiveGroups:
     def _saved_last(self, group_id: str) -> bool:
         """Whether this coordinator saved the latest known document of a group."""
         version = self._stored_version(group_id)
-        return version > 0 and (not self._has_rivals or self._taken_up.get(group_id) == version)
+        return version > 0 and (not self._has_rivals or self._own_versions.get(group_id) == version)
 
-    async def settled(self, group_id: str) -> LiveGroup | None:
+    async def wait_for_save(self, group_id: str) -> LiveGroup | None:
         """Wait for a group's in-flight save and return the group; None if there is no save.
 
         Until then the version of its document is unknown.
@@ -323,15 +323,15 @@ class LiveGroups:
         live = self._live.get(group_id)
         if live is not None and live.is_saving:
             return True
-        own = self._taken_up.get(group_id, 0) if live is None else live.version
-        return own == self._stored_version(group_id) and own > version
+        own_version = self._own_versions.get(group_id, 0) if live is None else live.version
+        return version < own_version == self._stored_version(group_id)
 
     def _stored_version(self, group_id: str) -> int:
         """Return the version of a group's document in the journal; 0 for none."""
         stored = self._log.state.groups.get(group_id)
         return stored.version if stored else 0
 
-    def fenced(self, group_id: str) -> GroupError:
+    def drop_fenced(self, group_id: str) -> GroupError:
         """Drop a group that another coordinator has saved; return the error for the client."""
         logger.info("another broker has taken over group %s", group_id)
         live = self._live.get(group_id)
@@ -393,11 +393,11 @@ class LiveGroups:
         elif len(self._waiting) >= WAITING_MAX:
             refusal = f"{WAITING_MAX} requests are waiting for other members of their groups"
         if refusal:
-            self._refusals.say(refusal)
+            self._warnings.warn(refusal)
             # Only the newer protocols have a field for the reason.
             has_reason = issubclass(kind, ConsumerAnswer | StreamsAnswer)
-            more: dict[str, Any] = {"reason": refusal} if has_reason else {}
-            return kind(error=GroupError.COORDINATOR_NOT_AVAILABLE, **more)
+            fields: dict[str, Any] = {"reason": refusal} if has_reason else {}
+            return kind(error=GroupError.COORDINATOR_NOT_AVAILABLE, **fields)
         live = self._load(group_id)
         self._ticket_count += 1
         ticket = Ticket(self._ticket_count)
@@ -409,18 +409,18 @@ class LiveGroups:
             self._waiting.pop(ticket, None)
 
     def respond(self, ticket: Ticket, body: Body) -> None:
-        """See `Keeper`. The client may have disconnected."""
+        """See `GroupOwner`. The client may have disconnected."""
         response = self._waiting.pop(ticket, None)
         if response is not None and not response.done():
             response.set_result(body)
 
     def forget(self, live: LiveGroup) -> None:
-        """See `Keeper`."""
+        """See `GroupOwner`."""
         if self._live.get(live.group_id) is live:
             del self._live[live.group_id]
 
     def save(self, live: LiveGroup, document: AnyGroupDocument) -> None:
-        """See `Keeper`."""
+        """See `GroupOwner`."""
         assert self._tasks is not None, "H1: nothing is saved unless `run` runs"
         self._tasks.create_task(self._save(live, document), name=f"save {live.group_id}")
 
@@ -432,12 +432,12 @@ class LiveGroups:
             version = await self._store(live, document)
         except TidingsError as error:
             logger.info("group %s was not saved: %s", live.group_id, error)
-            self._refusals.say(f"a group was not saved: {error}")
+            self._warnings.warn(f"a group was not saved: {error}")
             self._give_up(live)
             return
-        if len(self._taken_up) >= TAKEN_UP_MAX:
-            self._taken_up.clear()
-        self._taken_up[live.group_id] = version
+        if len(self._own_versions) >= OWN_VERSIONS_MAX:
+            self._own_versions.clear()
+        self._own_versions[live.group_id] = version
         live.note_saved(version)
 
     async def _store(self, live: LiveGroup, document: AnyGroupDocument) -> int:
@@ -454,7 +454,7 @@ class LiveGroups:
         return await save(data, level=level)
 
 
-_keeper: type[Keeper] = LiveGroups
+_owner: type[GroupOwner] = LiveGroups
 
 
 _LEVELS: dict[type[AnyGroupDocument], int] = {

@@ -68,10 +68,12 @@ def find_expired(stored: StoredGroup, before_ms: int) -> Expired | None:
     if stored.pending or empty_since_ms(stored) > before_ms:
         # An open transaction may commit more offsets, or the group was active recently.
         return None
-    due = [name for name, commit in stored.committed.items() if commit.committed_ms <= before_ms]
-    if len(due) == len(stored.committed):
+    expired = [
+        name for name, commit in stored.committed.items() if commit.committed_ms <= before_ms
+    ]
+    if len(expired) == len(stored.committed):
         return Expired(is_whole_group=True)
-    return Expired(is_whole_group=False, partitions=due) if due else None
+    return Expired(is_whole_group=False, partitions=expired) if expired else None
 
 
 def empty_since_ms(stored: StoredGroup) -> int:

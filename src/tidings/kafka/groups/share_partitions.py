@@ -22,7 +22,7 @@ from tidings.core.sharing import (
 )
 from tidings.engine.read.watch import Watch
 from tidings.errors import Conflict, Unavailable
-from tidings.kafka.groups.refusals import Refusals
+from tidings.kafka.groups.limit_warnings import LimitWarnings
 from tidings.types import TopicPartition
 
 DOCUMENTS = "share/"
@@ -34,7 +34,7 @@ STORED_BYTES_MAX = SHARED_BYTES_MAX // 2
 Once it is reached, share groups cannot start reading new partitions.
 """
 
-STORAGE_FULL = "share groups have used up their storage: delete those that nobody needs any more"
+STORAGE_FULL = "the storage for share groups is full: delete unused share groups"
 
 PARTITIONS_MAX = 20_000
 """The maximum number of share partitions in memory. Those without locks are evicted first."""
@@ -77,7 +77,7 @@ class ShareLog(Protocol):
         """The folded state. Do not modify it."""
 
     async def barrier(self) -> None:
-        """Wait until everything that was settled is folded."""
+        """Wait until all stored entries are folded."""
 
     async def save_documents(
         self, documents: Mapping[str, bytes | None], *, versions: Mapping[str, int] | None = None
@@ -98,8 +98,8 @@ class LiveSharePartition:
         self._forget = forget
         self._version = 0
         # The newest state to store, its sequence number, and that of the state last stored.
-        self._wanted = SharePartitionDocument(0)
-        self._wanted_count = 0
+        self._latest = SharePartitionDocument(0)
+        self._latest_count = 0
         self._saved_count = 0
         # The document that is being saved, if any.
         self._saving: bytes | None = None
@@ -110,7 +110,7 @@ class LiveSharePartition:
         """Initialize the state from a document. A new document has version 0."""
         self.partition = SharePartition(document, rules)
         self._version = version
-        self._wanted = document
+        self._latest = document
 
     @property
     def is_outdated(self) -> bool:
@@ -124,7 +124,7 @@ class LiveSharePartition:
     @property
     def has_moved(self) -> bool:
         """Whether the start offset is beyond the stored one."""
-        return self.partition.start_offset > self._wanted.start_offset
+        return self.partition.start_offset > self._latest.start_offset
 
     async def save(self, *, takes_over: bool = False) -> None:
         """Wait until the current state is durable (H4). Calls during a save share the next save.
@@ -136,13 +136,13 @@ class LiveSharePartition:
             Unavailable, Indeterminate: The save failed, or its outcome is unknown.
         """
         document = self.partition.document
-        if takes_over or document != self._wanted:
-            self._wanted = document
-            self._wanted_count += 1
-        wanted = self._wanted_count
-        while self._saved_count < wanted:
+        if takes_over or document != self._latest:
+            self._latest = document
+            self._latest_count += 1
+        needed_count = self._latest_count
+        while self._saved_count < needed_count:
             if self.is_given_up:
-                raise Conflict("another broker leads the partition by now")
+                raise Conflict("another broker has become the leader of the partition")
             if self._saving is not None:
                 await self._is_settled.wait()
             else:
@@ -151,8 +151,8 @@ class LiveSharePartition:
     async def _save(self) -> None:
         self._is_settled.clear()
         # Acknowledgements that arrive during the save are not part of it.
-        count, name = self._wanted_count, self.key.document
-        content = self._saving = encode_share_partition(self._wanted)
+        count, name = self._latest_count, self.key.document
+        content = self._saving = encode_share_partition(self._latest)
         try:
             self._version = await self._log.save_documents(
                 {name: content}, versions={name: self._version}
@@ -170,9 +170,9 @@ class LiveSharePartition:
         """Drop the partition and its locks. Waiting requests retry."""
         self.is_given_up = True
         self._forget()
-        self.stir()
+        self.wake()
 
-    def stir(self) -> None:
+    def wake(self) -> None:
         """Wake the requests that wait for records."""
         for watch, name in self.watches.items():
             watch.stir(name)
@@ -186,9 +186,9 @@ class SharePartitions:
         self._log = log
         self._has_rivals = has_rivals
         self._live: dict[ShareKey, LiveSharePartition] = {}
-        self._refusals = Refusals()
+        self._warnings = LimitWarnings()
         # Set when a partition is usable, or failed to load.
-        self._beginnings: dict[ShareKey, asyncio.Event] = {}
+        self._loading: dict[ShareKey, asyncio.Event] = {}
 
     def __iter__(self) -> Iterator[LiveSharePartition]:
         """Iterate over a snapshot of the partitions in memory."""
@@ -209,29 +209,29 @@ class SharePartitions:
         Raises:
             Unavailable, Indeterminate, Conflict: It could not be loaded; try again.
         """
-        while key in self._beginnings:
-            await self._beginnings[key].wait()
+        while key in self._loading:
+            await self._loading[key].wait()
         live = self._live.get(key)
         if live is not None and live.is_outdated:
             live.give_up()
             live = None
         if live is None:
-            live = await self._take_up(key, rules, first_offset)
+            live = await self._load(key, rules, first_offset)
         return live
 
-    async def _take_up(
+    async def _load(
         self, key: ShareKey, rules: SharingRules, first_offset: "FirstOffset"
     ) -> LiveSharePartition:
-        begun = self._beginnings[key] = asyncio.Event()
+        loaded = self._loading[key] = asyncio.Event()
         try:
-            self._make_room()
+            self._evict_unused()
             if self._has_rivals:
                 await self._log.barrier()
             live = LiveSharePartition(key, self._log, lambda: self._forget(live))
             stored = self.stored(key)
             if stored is None:
                 if self.is_storage_full:
-                    raise self._refused(STORAGE_FULL)
+                    raise self._refusal(STORAGE_FULL)
                 document = SharePartitionDocument(await first_offset())
             else:
                 document = decode_share_partition(stored.content)
@@ -242,8 +242,8 @@ class SharePartitions:
             self._live[key] = live
             return live
         finally:
-            del self._beginnings[key]
-            begun.set()
+            del self._loading[key]
+            loaded.set()
 
     def _forget(self, live: LiveSharePartition) -> None:
         if self._live.get(live.key) is live:
@@ -254,30 +254,30 @@ class SharePartitions:
         """Whether share groups have reached their storage limit, so that no new one can start."""
         return self._log.state.shared.size_of(DOCUMENTS) >= STORED_BYTES_MAX
 
-    def _refused(self, reason: str) -> Unavailable:
-        self._refusals.say(reason)
+    def _refusal(self, reason: str) -> Unavailable:
+        self._warnings.warn(reason)
         return Unavailable(reason)
 
-    def _make_room(self) -> None:
+    def _evict_unused(self) -> None:
         if len(self._live) < PARTITIONS_MAX:
             return
         for live in self:
             if live.partition.next_expiry_ms is None and not live.watches:
                 live.give_up()
         if len(self._live) >= PARTITIONS_MAX:
-            raise self._refused(f"share groups read {PARTITIONS_MAX} partitions at once")
+            raise self._refusal(f"too many share partitions are in use (limit: {PARTITIONS_MAX})")
 
-    def stir(self, group_id: str) -> None:
+    def wake(self, group_id: str) -> None:
         """Wake a group's requests that wait for records."""
         for live in self:
             if live.key.group_id == group_id:
-                live.stir()
+                live.wake()
 
     def release(self, group_id: str, member_id: str, rules: SharingRules) -> None:
         """Unlock all records of a member. The stored document need not change."""
         for live in self:
             if live.key.group_id == group_id and live.partition.release(member_id, rules):
-                live.stir()
+                live.wake()
 
 
 class FirstOffset(Protocol):

@@ -83,6 +83,6 @@ class ShareSessions:
         """Return the sessions of a connection."""
         return [key for key, session in self._sessions.items() if session.client is client]
 
-    def idle(self, before_ms: int) -> list[SessionKey]:
-        """Return the sessions last used before `before_ms`."""
-        return [key for key, session in self._sessions.items() if session.used_ms < before_ms]
+    def last_uses(self) -> list[tuple[SessionKey, int]]:
+        """Return each session's key, with the time of its last request in ms."""
+        return [(key, session.used_ms) for key, session in self._sessions.items()]

@@ -37,20 +37,20 @@ from tidings.topics.offsets_by_time import NOTHING, first_at
 from tidings.topics.workers import NO_THREADS, Workers
 from tidings.types import Offset, TopicPartition
 
-TIDY_INTERVAL_S = 600.0
+CLEANUP_INTERVAL_S = 600.0
 """The interval between sweeps for deleted partitions."""
 
 SAVED_AT_ONCE = 500
 """The maximum number of documents in one operation, so that it fits an entry."""
 
-LOOK_INTERVAL_MS = 5_000
+SESSION_SWEEP_INTERVAL_MS = 5_000
 """The interval between sweeps for idle sessions."""
 
 
 logger = logging.getLogger(__name__)
 
 
-class Wish(NamedTuple):
+class FetchLimits(NamedTuple):
     """The limits of a ShareFetch request."""
 
     records_max: int
@@ -70,7 +70,7 @@ class FetchedShare(NamedTuple):
     @property
     def record_count(self) -> int:
         """The number of records that are locked for the member."""
-        return sum(each.last - each.first + 1 for each in self.acquired)
+        return sum(run.last - run.first + 1 for run in self.acquired)
 
     @property
     def size_bytes(self) -> int:
@@ -98,37 +98,37 @@ class Sharing:
         self._leads = leads or (lambda _: True)
         self.partitions = SharePartitions(log, has_rivals=leads is not None)
         self.sessions = ShareSessions(configs.share_sessions_max)
-        self._look_ms = 0
+        self._next_sweep_ms = 0
 
     async def _find(
         self, group_id: str, name: TopicIdPartition, settings: GroupSettings
     ) -> LiveSharePartition | ErrorCode:
         """Return a partition if it exists and this broker leads it."""
-        place = self.name_of(name)
-        if place is None:
+        topic_partition = self.name_of(name)
+        if topic_partition is None:
             return ErrorCode.unknown_topic_id
-        if not self._log.state.has_partition(place):
+        if not self._log.state.has_partition(topic_partition):
             return ErrorCode.unknown_topic_or_partition
-        if not self._leads(place):
+        if not self._leads(topic_partition):
             return ErrorCode.not_leader_or_follower
 
         async def first_offset() -> int:
-            back_ms = settings.share_looks_back_ms
-            if back_ms is None:
-                return self._log.state.log_start_offset(place)
-            if back_ms > 0:
-                from_ms = max(0, self._clock.now_ms() - back_ms)
-                found = await first_at(self._log, place, from_ms, self._workers)
-                if found != NOTHING:
-                    return found.offset
-            return await self._log.end_offset(place)
+            lookback_ms = settings.share_looks_back_ms
+            if lookback_ms is None:
+                return self._log.state.log_start_offset(topic_partition)
+            if lookback_ms > 0:
+                from_ms = max(0, self._clock.now_ms() - lookback_ms)
+                first = await first_at(self._log, topic_partition, from_ms, self._workers)
+                if first != NOTHING:
+                    return first.offset
+            return await self._log.end_offset(topic_partition)
 
         try:
             return await self.partitions.find(
                 ShareKey(group_id, *name), settings.sharing, first_offset
             )
         except TidingsError as error:
-            return _code(error)
+            return _error_code(error)
 
     def name_of(self, name: TopicIdPartition) -> TopicPartition | None:
         """Resolve a partition's topic id to its name; None if the id is unknown."""
@@ -138,64 +138,74 @@ class Sharing:
     # Acknowledging ------------------------------------------------------------------------------
 
     async def acknowledge(
-        self, who: SessionKey, said: Mapping[TopicIdPartition, Sequence[Acknowledgement]]
+        self,
+        session_key: SessionKey,
+        acknowledgements: Mapping[TopicIdPartition, Sequence[Acknowledgement]],
     ) -> dict[TopicIdPartition, ErrorCode]:
         """Apply a member's acknowledgements; return the result for each partition."""
         async with asyncio.TaskGroup() as tasks:
             # Concurrent saves share one write.
             outcomes = {
-                name: tasks.create_task(self._acknowledge(who, name, each))
-                for name, each in said.items()
+                name: tasks.create_task(self._acknowledge(session_key, name, of_partition))
+                for name, of_partition in acknowledgements.items()
             }
         return {name: task.result() for name, task in outcomes.items()}
 
     async def _acknowledge(
-        self, who: SessionKey, name: TopicIdPartition, said: Sequence[Acknowledgement]
+        self,
+        session_key: SessionKey,
+        name: TopicIdPartition,
+        acknowledgements: Sequence[Acknowledgement],
     ) -> ErrorCode:
-        settings = self._configs.of(who.group_id)
-        live = await self._find(who.group_id, name, settings)
+        settings = self._configs.of(session_key.group_id)
+        live = await self._find(session_key.group_id, name, settings)
         if isinstance(live, ErrorCode):
             return live
-        if not live.partition.acknowledge(who.member_id, said, loop_now_ms(), settings.sharing):
+        if not live.partition.acknowledge(
+            session_key.member_id, acknowledgements, loop_now_ms(), settings.sharing
+        ):
             return ErrorCode.invalid_record_state
-        live.stir()
-        if all(set(each.verdicts) == {Verdict.RENEW} for each in said):
+        live.wake()
+        if all(set(run.verdicts) == {Verdict.RENEW} for run in acknowledgements):
             # Locks are not stored.
             return ErrorCode.none
         return await _save(live)
 
-    def end_session(self, who: SessionKey) -> None:
+    def end_session(self, session_key: SessionKey) -> None:
         """Close a session, and unlock the member's records."""
-        self.sessions.end(who)
-        self.partitions.release(who.group_id, who.member_id, self._configs.of(who.group_id).sharing)
+        self.sessions.end(session_key)
+        self.partitions.release(
+            session_key.group_id,
+            session_key.member_id,
+            self._configs.of(session_key.group_id).sharing,
+        )
 
     def note_departure(self, client: Client) -> None:
         """Close the sessions of a connection that has ended.
 
         Their locked records become available to other members immediately.
         """
-        for who in self.sessions.of(client):
-            self.end_session(who)
+        for session_key in self.sessions.of(client):
+            self.end_session(session_key)
             # Wake its waiting fetch, which needs no response now.
-            self.partitions.stir(who.group_id)
+            self.partitions.wake(session_key.group_id)
 
     def end_idle_sessions(self) -> None:
-        """Close the sessions of clients that disappeared."""
+        """Close the sessions that have been idle for longer than their timeout."""
         now_ms = loop_now_ms()
-        if now_ms < self._look_ms:
+        if now_ms < self._next_sweep_ms:
             return
-        self._look_ms = now_ms + LOOK_INTERVAL_MS
-        for who in self.sessions.idle(now_ms):
-            patience_ms = self._configs.of(who.group_id).share_session_timeout_ms
-            if who in self.sessions.idle(now_ms - patience_ms):
-                self.end_session(who)
+        self._next_sweep_ms = now_ms + SESSION_SWEEP_INTERVAL_MS
+        for session_key, used_ms in self.sessions.last_uses():
+            if now_ms - used_ms > self._configs.of(session_key.group_id).share_session_timeout_ms:
+                self.end_session(session_key)
 
     # Cleanup ------------------------------------------------------------------------------------
 
     async def run(self) -> None:
         """Drop partitions of deleted topics, until cancelled."""
         while True:
-            await asyncio.sleep(TIDY_INTERVAL_S)
+            await asyncio.sleep(CLEANUP_INTERVAL_S)
             try:
                 await self.forget(lambda key: key.topic_id not in self._log.state.topic_ids)
             except TidingsError as error:
@@ -203,18 +213,18 @@ class Sharing:
 
     async def stored(self) -> AsyncIterator[ShareKey]:
         """Yield the partitions of all groups whose state is stored."""
-        async for some in slices(list(self._log.state.shared.by_name)):
-            for name in some:
+        async for chunk in slices(list(self._log.state.shared.by_name)):
+            for name in chunk:
                 if name.startswith(DOCUMENTS):
                     yield key_of(name)
 
-    async def forget(self, is_gone: Callable[[ShareKey], bool]) -> None:
+    async def forget(self, is_obsolete: Callable[[ShareKey], bool]) -> None:
         """Remove the stored state of partitions.
 
         Raises:
             Unavailable, Indeterminate: Some of the state may remain.
         """
-        await self.replace({key.document: None async for key in self.stored() if is_gone(key)})
+        await self.replace({key.document: None async for key in self.stored() if is_obsolete(key)})
 
     async def replace(self, documents: Mapping[str, bytes | None]) -> None:
         """Overwrite the state of partitions unconditionally; None removes it.
@@ -229,39 +239,45 @@ class Sharing:
     # Fetching -----------------------------------------------------------------------------------
 
     async def fetch(
-        self, who: SessionKey, names: Sequence[TopicIdPartition], wish: Wish
+        self, session_key: SessionKey, names: Sequence[TopicIdPartition], limits: FetchLimits
     ) -> dict[TopicIdPartition, FetchedShare]:
         """Lock records for a member; wait for records if there are none.
 
         Partitions without records or errors are left out.
         """
-        settings = self._configs.of(who.group_id)
-        if wish.records_max <= 0 or wish.bytes_max <= 0:
+        settings = self._configs.of(session_key.group_id)
+        if limits.records_max <= 0 or limits.bytes_max <= 0:
             return {}
-        live, handed = await self._find_all(who.group_id, names, settings)
-        places = {name: place for name in live if (place := self.name_of(name)) is not None}
-        end_ms = loop_now_ms() + wish.wait_ms
-        with self._log.watch(list(places.values())) as watch:
-            for name, place in places.items():
-                live[name].watches[watch] = place
+        live, fetched = await self._find_all(session_key.group_id, names, settings)
+        partitions = {
+            name: topic_partition
+            for name in live
+            if (topic_partition := self.name_of(name)) is not None
+        }
+        end_ms = loop_now_ms() + limits.wait_ms
+        with self._log.watch(list(partitions.values())) as watch:
+            for name, topic_partition in partitions.items():
+                live[name].watches[watch] = topic_partition
             try:
                 while True:
-                    if who not in self.sessions:
-                        return handed
-                    handed |= await self._acquire_all(who, live, places, wish, settings)
+                    if session_key not in self.sessions:
+                        return fetched
+                    fetched |= await self._acquire_all(
+                        session_key, live, partitions, limits, settings
+                    )
                     now_ms = loop_now_ms()
-                    if not handed and now_ms >= end_ms:
+                    if fetched:
+                        return fetched
+                    if now_ms >= end_ms:
                         return await self._save_moved(live)
-                    if handed:
-                        return handed
-                    due_ms = [live[name].partition.next_expiry_ms or end_ms for name in places]
+                    due_ms = [live[name].partition.next_expiry_ms or end_ms for name in partitions]
                     try:
-                        async with asyncio.timeout((min(end_ms, *due_ms, end_ms) - now_ms) / 1000):
+                        async with asyncio.timeout((min([end_ms, *due_ms]) - now_ms) / 1000):
                             await watch.wait()
                     except TimeoutError:
                         pass
             finally:
-                for name in places:
+                for name in partitions:
                     del live[name].watches[watch]
 
     async def _save_moved(
@@ -271,10 +287,10 @@ class Sharing:
 
         Otherwise the group would seem to lag behind until the next record. Return the errors.
         """
-        moved = {name: each for name, each in live.items() if each.has_moved}
+        moved = [name for name in live if live[name].has_moved]
         async with asyncio.TaskGroup() as tasks:
-            saving = {name: tasks.create_task(_save(each)) for name, each in moved.items()}
-        codes = {name: task.result() for name, task in saving.items()}
+            saves = {name: tasks.create_task(_save(live[name])) for name in moved}
+        codes = {name: task.result() for name, task in saves.items()}
         return {
             name: FetchedShare(code) for name, code in codes.items() if code is not ErrorCode.none
         }
@@ -284,51 +300,53 @@ class Sharing:
     ) -> tuple[dict[TopicIdPartition, LiveSharePartition], dict[TopicIdPartition, FetchedShare]]:
         live: dict[TopicIdPartition, LiveSharePartition] = {}
         refused: dict[TopicIdPartition, FetchedShare] = {}
-        async for some in slices(names):
+        async for chunk in slices(names):
             async with asyncio.TaskGroup() as tasks:
-                finding = {
-                    name: tasks.create_task(self._find(group_id, name, settings)) for name in some
+                lookups = {
+                    name: tasks.create_task(self._find(group_id, name, settings)) for name in chunk
                 }
-            for name, task in finding.items():
-                found = task.result()
-                if isinstance(found, ErrorCode):
-                    refused[name] = FetchedShare(found)
+            for name, task in lookups.items():
+                outcome = task.result()
+                if isinstance(outcome, ErrorCode):
+                    refused[name] = FetchedShare(outcome)
                 else:
-                    live[name] = found
+                    live[name] = outcome
         return live, refused
 
     async def _acquire_all(
         self,
-        who: SessionKey,
+        session_key: SessionKey,
         live: Mapping[TopicIdPartition, LiveSharePartition],
-        places: Mapping[TopicIdPartition, TopicPartition],
-        wish: Wish,
+        partitions: Mapping[TopicIdPartition, TopicPartition],
+        limits: FetchLimits,
         settings: GroupSettings,
     ) -> dict[TopicIdPartition, FetchedShare]:
         """Acquire records partition by partition until the request's limits are reached."""
         results: dict[TopicIdPartition, FetchedShare] = {}
-        left = wish
-        for name, place in places.items():
-            if left.records_max <= 0 or left.bytes_max <= 0:
+        remaining = limits
+        for name, topic_partition in partitions.items():
+            if remaining.records_max <= 0 or remaining.bytes_max <= 0:
                 break
             try:
-                handed = await self._acquire(who, live[name], place, left, settings)
+                fetched = await self._acquire(
+                    session_key, live[name], topic_partition, remaining, settings
+                )
             except TidingsError as error:
-                handed = FetchedShare(_code(error))
-            if handed.acquired or handed.error is not ErrorCode.none:
-                results[name] = handed
-                left = left._replace(
-                    records_max=left.records_max - handed.record_count,
-                    bytes_max=left.bytes_max - handed.size_bytes,
+                fetched = FetchedShare(_error_code(error))
+            if fetched.acquired or fetched.error is not ErrorCode.none:
+                results[name] = fetched
+                remaining = remaining._replace(
+                    records_max=remaining.records_max - fetched.record_count,
+                    bytes_max=remaining.bytes_max - fetched.size_bytes,
                 )
         return results
 
     async def _acquire(
         self,
-        who: SessionKey,
+        session_key: SessionKey,
         live: LiveSharePartition,
-        place: TopicPartition,
-        wish: Wish,
+        topic_partition: TopicPartition,
+        limits: FetchLimits,
         settings: GroupSettings,
     ) -> FetchedShare:
         """Lock records of one partition. Markers and aborted records are skipped."""
@@ -336,48 +354,56 @@ class Sharing:
         if partition.expire(loop_now_ms(), rules):
             # The number of deliveries must be durable.
             await live.save()
-        passed = None
-        while self._is_usable(live, place):
+        tried_offset = None
+        while self._is_usable(live, topic_partition):
             state = self._log.state
-            partition.drop_below(state.log_start_offset(place))
+            partition.drop_below(state.log_start_offset(topic_partition))
             is_committed = settings.share_reads_committed
-            end = state.stable_offset(place) if is_committed else state.end_offset(place)
+            end = (
+                state.stable_offset(topic_partition)
+                if is_committed
+                else state.end_offset(topic_partition)
+            )
             offset = partition.first_available(rules)
-            if offset is None or offset >= end or offset == passed:
+            if offset is None or offset >= end or offset == tried_offset:
                 return FetchedShare()
-            found = await self._read(place, Offset(offset), wish.bytes_max)
-            batches = [batch for batch in found if batch.base_offset < end]
+            stored = await self._read(topic_partition, Offset(offset), limits.bytes_max)
+            batches = [batch for batch in stored if batch.base_offset < end]
             aborted: Sequence[AbortedTransaction] = ()
             if is_committed and batches:
                 end_read = Offset(batches[-1].base_offset + 1)
-                aborted = self._log.state.aborted_between(place, Offset(offset), end_read)
+                aborted = self._log.state.aborted_between(topic_partition, Offset(offset), end_read)
             readable = [batch for batch in batches if not _is_hidden(batch, aborted)]
-            if batches and self._is_usable(live, place) and who in self.sessions:
+            if batches and self._is_usable(live, topic_partition) and session_key in self.sessions:
                 acquired = partition.acquire(
-                    who.member_id,
+                    session_key.member_id,
                     [(batch.base_offset, batch.last_offset) for batch in readable],
-                    wish.records_max,
+                    limits.records_max,
                     loop_now_ms(),
                     rules,
                     looked_from=offset,
                     looked_to=batches[-1].last_offset,
-                    is_strict=wish.is_strict,
+                    is_strict=limits.is_strict,
                 )
                 if acquired:
-                    return FetchedShare(ErrorCode.none, acquired, _with_any(readable, acquired))
-            passed = offset
+                    return FetchedShare(
+                        ErrorCode.none, acquired, _batches_containing(readable, acquired)
+                    )
+            tried_offset = offset
         return FetchedShare(ErrorCode.not_leader_or_follower)
 
-    def _is_usable(self, live: LiveSharePartition, place: TopicPartition) -> bool:
-        """Whether this broker still leads a partition and its topic still exists."""
-        is_led = not live.is_given_up and not live.is_outdated
-        return is_led and self._log.state.topic_ids.get(live.key.topic_id) == place.topic
+    def _is_usable(self, live: LiveSharePartition, topic_partition: TopicPartition) -> bool:
+        """Whether this broker still leads a partition, and its topic still exists."""
+        is_current = not live.is_given_up and not live.is_outdated
+        return (
+            is_current and self._log.state.topic_ids.get(live.key.topic_id) == topic_partition.topic
+        )
 
     async def _read(
-        self, place: TopicPartition, offset: Offset, size_bytes_max: int
+        self, topic_partition: TopicPartition, offset: Offset, size_bytes_max: int
     ) -> list[RecordBatch]:
         try:
-            return await self._log.fetch(place, offset, size_bytes_max)
+            return await self._log.fetch(topic_partition, offset, size_bytes_max)
         except OffsetOutOfRange:
             # The offset was just deleted. The next attempt starts at the new log start offset.
             return []
@@ -387,18 +413,18 @@ async def _save(live: LiveSharePartition) -> ErrorCode:
     try:
         await live.save()
     except TidingsError as error:
-        return _code(error)
+        return _error_code(error)
     return ErrorCode.none
 
 
-def _with_any(batches: Sequence[RecordBatch], acquired: Sequence[Acquired]) -> list[RecordBatch]:
+def _batches_containing(
+    batches: Sequence[RecordBatch], acquired: Sequence[Acquired]
+) -> list[RecordBatch]:
     """Return the batches that contain any of these records."""
     return [
         batch
         for batch in batches
-        if any(
-            each.first <= batch.last_offset and batch.base_offset <= each.last for each in acquired
-        )
+        if any(run.first <= batch.last_offset and batch.base_offset <= run.last for run in acquired)
     ]
 
 
@@ -409,7 +435,7 @@ def _is_hidden(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> boo
     return header.is_control or header.record_count == 0 or is_aborted(batch, aborted)
 
 
-def _code(error: TidingsError) -> ErrorCode:
+def _error_code(error: TidingsError) -> ErrorCode:
     """Return a partition's error code. After a conflict, the client must find the new leader."""
     if isinstance(error, Conflict):
         return ErrorCode.not_leader_or_follower

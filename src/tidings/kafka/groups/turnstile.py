@@ -15,13 +15,13 @@ class Turnstile:
     """Admits requests in FIFO order. The queue is bounded by the number of connections."""
 
     def __init__(self) -> None:
-        # The admissions that remain. When they run out, the next iteration refills them.
-        self._left = REQUESTS_PER_TURN
+        # When the admissions run out, the next iteration refills them.
+        self._admissions = REQUESTS_PER_TURN
         self._waiting: deque[asyncio.Future[None]] = deque()
 
     async def enter(self) -> None:
         """Wait until the request is admitted."""
-        if self._left:
+        if self._admissions:
             self._admit()
             return
         turn = asyncio.get_running_loop().create_future()
@@ -29,13 +29,13 @@ class Turnstile:
         await turn
 
     def _admit(self) -> None:
-        self._left -= 1
-        if not self._left:
+        self._admissions -= 1
+        if not self._admissions:
             asyncio.get_running_loop().call_soon(self._refill)
 
     def _refill(self) -> None:
-        self._left = REQUESTS_PER_TURN
-        while self._left and self._waiting:
+        self._admissions = REQUESTS_PER_TURN
+        while self._admissions and self._waiting:
             turn = self._waiting.popleft()
             if not turn.done():
                 turn.set_result(None)

@@ -17,7 +17,7 @@ from tidings.core.sharing import Acknowledgement, Acquired, Verdict
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.share_sessions import BEGINS, ENDS, SessionKey, ShareSession
-from tidings.kafka.groups.sharing import FetchedShare, Wish
+from tidings.kafka.groups.sharing import FetchedShare, FetchLimits
 from tidings.kafka.known_brokers import partition_key
 from tidings.kafka.security.rights import READ_GROUP, READ_TOPIC
 from tidings.protocol.batches.record_batch import LEADER_EPOCH, add_stamped
@@ -63,7 +63,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
         allowed: list[TopicIdPartition] = []
         async for names in slices(list(session.partitions)):
             allowed += [name for name in names if _may_read(broker, context, name)]
-        limits = Wish(
+        limits = FetchLimits(
             records_max=request.max_records,
             bytes_max=min(request.max_bytes, context.answer_bytes_max),
             wait_ms=0 if acknowledgements else request.max_wait // _MILLISECOND,

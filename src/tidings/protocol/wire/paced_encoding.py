@@ -173,7 +173,7 @@ def _array_writer(field: Field, *, flexible: bool) -> PacedWriter:
                 await write_item(out, item, pace)
             return
         content, count = bytearray(), 0
-        if hasattr(items, "__aiter__"):
+        if isinstance(items, AsyncIterable):
             async for item in items:
                 await write_item(content, item, pace)
                 count += 1

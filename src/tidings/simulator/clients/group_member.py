@@ -7,7 +7,7 @@ arrive, and only a new generation is guaranteed to fence it.
 import asyncio
 import contextlib
 from random import Random
-from typing import Final
+from typing import Any, Final
 
 from kio.schema.errors import ErrorCode
 
@@ -34,6 +34,9 @@ SLEEP_SHARE: Final = 0.02
 
 COMMIT_AGAIN_SHARE: Final = 0.7
 """The probability that a member commits unchanged offsets again."""
+
+BURST_EVERY: Final = 3
+"""About one in this many commits is the last of a burst."""
 
 POLL_S: Final = 1.5
 """The longest pause between an observer's requests."""
@@ -247,26 +250,45 @@ class GroupMember:
         self._judge.committed(self._member_id, self._generation, offsets, newest)
 
     async def _try_to_commit(self, offsets: dict[int, int]) -> ErrorCode:
-        partitions = [
-            {"partition_index": partition, "committed_offset": offset, "committed_metadata": ""}
-            for partition, offset in offsets.items()
-        ]
-        await self._find_coordinator()
+        coordinator = await self._find_coordinator()
         try:
-            response = await self._ask(
-                "offset_commit",
-                generation_id_or_member_epoch=self._generation,
-                topics=[{"name": TOPIC, "partitions": partitions}],
-            )
+            if sum(offsets.values()) % BURST_EVERY:
+                responses = [await self._ask("offset_commit", **self._commit_fields(offsets))]
+            else:
+                responses = await self._commit_in_burst(coordinator, offsets)
         except NoResponse as error:
             self._coordinator = None
             refused = ErrorCode.not_coordinator
             return ErrorCode.coordinator_not_available if error.was_sent else refused
-        codes = [
-            ErrorCode(result.error_code) for topic in response.topics for result in topic.partitions
+        codes = [_code_of_commit(response) for response in responses]
+        unknown = ErrorCode.coordinator_not_available
+        return unknown if unknown in codes else codes[-1]
+
+    async def _commit_in_burst(self, coordinator: str, offsets: dict[int, int]) -> list[Entity]:
+        """Commit earlier offsets first, as a client does that commits asynchronously."""
+        self._world.trace.count("commit burst")
+        halfway = {
+            partition: (self._committed[partition] + offset) // 2
+            for partition, offset in offsets.items()
+        }
+        steps = [halfway, *({partition: offset} for partition, offset in halfway.items()), offsets]
+        sender = {"group_id": GROUP, "member_id": self._member_id}
+        requests = [sender | self._commit_fields(step) for step in steps]
+        return await self._calls.ask_at_once(coordinator, "offset_commit", requests)
+
+    def _commit_fields(self, offsets: dict[int, int]) -> dict[str, Any]:
+        partitions = [
+            {"partition_index": partition, "committed_offset": offset, "committed_metadata": ""}
+            for partition, offset in offsets.items()
         ]
-        assert codes.count(codes[0]) == len(codes), f"a commit had several outcomes: {codes}"
-        return codes[0]
+        topics = [{"name": TOPIC, "partitions": partitions}]
+        return {"generation_id_or_member_epoch": self._generation, "topics": topics}
+
+
+def _code_of_commit(response: Entity) -> ErrorCode:
+    codes = [result.error_code for topic in response.topics for result in topic.partitions]
+    assert codes.count(codes[0]) == len(codes), f"a commit had several outcomes: {codes}"
+    return ErrorCode(codes[0])
 
 
 async def observe(world: ClusterWorld, judge: GroupJudge, host: str) -> None:

@@ -1,11 +1,19 @@
-"""A simulated client's connections to brokers, with one request in flight on each."""
+"""A simulated client's connections to brokers."""
 
 import asyncio
+import struct
+from collections.abc import Mapping, Sequence
+from contextlib import closing
 
-from tidings.client.connection import Connection, connect
+from tidings.client.connection import VERSIONS, Connection, connect
 from tidings.errors import Unavailable
-from tidings.protocol.wire.schema import Entity
+from tidings.protocol.wire.decoding import Cursor, reader_of
+from tidings.protocol.wire.encoding import encode
+from tidings.protocol.wire.schema import Entity, request_class, response_class
 from tidings.simulator.brokers.cluster_world import CLIENT_PORT
+
+_HEADER = struct.Struct(">hhihx")
+"""API key, version, correlation id, the size of the client id, and no tagged fields."""
 
 
 class NoResponse(Exception):
@@ -45,6 +53,39 @@ class KafkaCaller:
         except asyncio.CancelledError:
             self.disconnect(host)
             raise
+
+    async def ask_at_once(
+        self, host: str, module: str, requests: Sequence[Mapping[str, object]]
+    ) -> list[Entity]:
+        """Send flexible requests on a new connection without waiting; return their responses.
+
+        Raises:
+            NoResponse: See `ask`.
+        """
+        _, version = VERSIONS[module]
+        entity, read = request_class(module, version), reader_of(response_class(module, version))
+        was_sent = False
+        try:
+            async with asyncio.timeout(self.timeout_s):
+                reader, writer = await asyncio.open_connection(host, CLIENT_PORT)
+                with closing(writer):
+                    was_sent = True
+                    frames = [
+                        _HEADER.pack(entity.__api_key__, version, number, 0)
+                        + encode(entity, values)
+                        for number, values in enumerate(requests)
+                    ]
+                    writer.write(b"".join(len(frame).to_bytes(4) + frame for frame in frames))
+                    responses = []
+                    for number in range(len(requests)):
+                        size = int.from_bytes(await reader.readexactly(4))
+                        cursor = Cursor(await reader.readexactly(size))
+                        assert cursor.take(4) == number.to_bytes(4), "responses are out of order"
+                        cursor.skip_tagged()
+                        responses.append(read(cursor))
+                    return responses
+        except (OSError, EOFError) as error:
+            raise NoResponse(str(error) or "the request timed out", was_sent=was_sent) from error
 
     async def _connection(self, host: str) -> Connection:
         if host not in self._connections:

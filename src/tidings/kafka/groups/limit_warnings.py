@@ -9,14 +9,14 @@ INTERVAL_S = 600.0
 logger = logging.getLogger(__name__)
 
 
-class Refusals:
+class LimitWarnings:
     """Tracks when each limit may be logged again."""
 
     def __init__(self) -> None:
         # Bounded by the number of limits.
         self._until_s: dict[str, float] = {}
 
-    def say(self, reason: str) -> None:
+    def warn(self, reason: str) -> None:
         """Log why clients are rejected, unless the same reason was logged recently."""
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._until_s.get(reason, 0.0):
