@@ -1,0 +1,54 @@
+"""Runs `tidings` with HTTP services that crash at each SIGUSR1.
+
+Their background tasks also fail once. The servers report on standard output.
+"""
+
+import asyncio
+import os
+import signal
+
+from tidings.cli import main
+from tidings.services.console.lag_history import LagHistory
+from tidings.services.rest_proxy.consumers import Consumers
+from tidings.web import supervision
+from tidings.web.server import HttpServer
+
+run_server = HttpServer._run_open
+doomed = []
+
+
+def crash_servers() -> None:
+    while doomed:
+        doomed.pop().set()
+
+
+async def run_until_signal(listening, connection) -> None:
+    asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, crash_servers)
+    doomed.append(crash := asyncio.Event())
+    os.write(1, b"serving\n")
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(run_server(listening, connection))
+            await crash.wait()
+            raise RuntimeError("a bug in the server")
+    finally:
+        os.write(1, b"crashed\n")
+
+
+def fail_once(owner) -> None:
+    run = owner.run
+    failures = [RuntimeError("a bug in the background")]
+
+    async def run_after_failure(self) -> None:
+        if failures:
+            raise failures.pop()
+        await run(self)
+
+    owner.run = run_after_failure
+
+
+supervision.RESTART_DELAY_S = 0
+HttpServer._run_open = staticmethod(run_until_signal)
+fail_once(LagHistory)
+fail_once(Consumers)
+main()
