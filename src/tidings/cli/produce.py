@@ -21,6 +21,7 @@ from tidings.cli.produce_input import (
     InputSettings,
 )
 from tidings.cli.settings.values import InputFile, Value, Word
+from tidings.client.admin import wait_until_served
 from tidings.client.cluster import Cluster
 from tidings.client.file_loader import Encoder, Encoders, Loader, Outgoing, Survey
 from tidings.client.schemas import RegisteredSchemas
@@ -279,6 +280,8 @@ class _Destination:
     ) -> Loader:
         """Return a loader for the topic, or raise InvalidRequest if the records do not fit it."""
         leaders = await cluster.leaders(self._topic, creates=True)
+        # A batch that fails is not sent again, so the leaders must be ready for the first one.
+        await wait_until_served(cluster, self._topic)
         self._count = len(leaders)
         if self._partition is not None and self._partition not in leaders:
             raise InvalidRequest(f"{self._topic} has no partition {self._partition}.")

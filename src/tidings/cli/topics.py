@@ -138,6 +138,7 @@ def create(
             if partitions and (count := len(await cluster.leaders(topic))) != partitions:
                 warn(f"{topic} has {counted(count, 'partition')}, not {partitions}.")
         else:
+            await admin.wait_until_served(cluster, topic)
             say(f"created {topic}")
 
     ask(broker, act)

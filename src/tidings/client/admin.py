@@ -1,13 +1,16 @@
 """Manages topics and consumer groups."""
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import partial
 from typing import NamedTuple
 from uuid import UUID
 
 from kio.schema.errors import ErrorCode
 
 from tidings.client.cluster import Cluster, with_retries
-from tidings.client.errors import check
+from tidings.client.errors import BrokerRefused, check
+from tidings.errors import Unavailable
 from tidings.protocol.wire.schema import Entity
 
 TIMEOUT_MS = 30_000
@@ -166,24 +169,39 @@ async def offsets(
     The offset is -1 if no record is at or after the timestamp. With `committed`, a partition ends
     before its first open transaction.
     """
-    by_partition: dict[int, int] = {}
-    for leader in dict.fromkeys(leaders.values()):
-        requested = [
-            {"partition_index": number, "current_leader_epoch": -1, "timestamp": timestamp_ms}
-            for number, its_leader in leaders.items()
-            if its_leader == leader
-        ]
-        connection = await cluster.broker(leader)
-        response = await connection.ask(
-            "list_offsets",
-            replica_id=-1,
-            isolation_level=int(committed),
-            topics=[{"name": topic, "partitions": requested}],
-        )
-        for partition in response.topics[0].partitions:
-            check(f"partition {partition.partition_index} of {topic}", partition.error_code)
-            by_partition[partition.partition_index] = partition.offset
-    return dict(sorted(by_partition.items()))
+
+    async def request(leaders: Mapping[int, int]) -> dict[int, int]:
+        by_partition: dict[int, int] = {}
+        for leader in dict.fromkeys(leaders.values()):
+            requested = [
+                {"partition_index": number, "current_leader_epoch": -1, "timestamp": timestamp_ms}
+                for number, its_leader in leaders.items()
+                if its_leader == leader
+            ]
+            connection = await cluster.broker(leader)
+            response = await connection.ask(
+                "list_offsets",
+                replica_id=-1,
+                isolation_level=int(committed),
+                topics=[{"name": topic, "partitions": requested}],
+            )
+            for partition in response.topics[0].partitions:
+                check(f"partition {partition.partition_index} of {topic}", partition.error_code)
+                by_partition[partition.partition_index] = partition.offset
+        return dict(sorted(by_partition.items()))
+
+    return await cluster.on_leaders(topic, leaders, request)
+
+
+async def wait_until_served(cluster: Cluster, topic: str) -> None:
+    """Wait until the leaders of a new topic accept requests, which takes a moment in Kafka.
+
+    Errors are ignored: the user may lack the right to ask, and later requests report the others.
+    """
+    with suppress(BrokerRefused, Unavailable):
+        is_new = [ErrorCode.unknown_topic_or_partition]
+        leaders = await with_retries(partial(cluster.leaders, topic), is_new)
+        await offsets(cluster, topic, leaders, LATEST)
 
 
 async def groups(cluster: Cluster) -> dict[str, str]:

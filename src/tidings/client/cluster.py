@@ -1,7 +1,7 @@
 """Discovers a cluster's brokers, partition leaders and group coordinators."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import NamedTuple, TypeVar
@@ -18,6 +18,14 @@ from tidings.protocol.wire.schema import Entity
 RETRY_PAUSE_S = 0.2
 RETRY_TIMEOUT_S = 15.0
 """How long the client retries after a temporary error, such as a missing leader."""
+
+_LEADER_CHANGED = (
+    ErrorCode.not_leader_or_follower,
+    ErrorCode.leader_not_available,
+    ErrorCode.offset_not_available,
+    ErrorCode.unknown_topic_or_partition,
+)
+"""The errors of a broker that no longer leads a partition, or does not lead it yet."""
 
 T = TypeVar("T")
 
@@ -47,6 +55,8 @@ class Cluster:
         self._home = home
         self._connections: dict[Broker, Connection] = {}
         self._brokers: dict[int, Broker] = {}
+        # By topic: the leaders that `on_leaders` found, until `leaders` is called again.
+        self._new_leaders: dict[str, dict[int, int]] = {}
 
     async def metadata(self, topics: Iterable[str] | None, *, creates: bool = False) -> Entity:
         """Request metadata for `topics`, or for all if None. `creates` allows auto-creation.
@@ -88,11 +98,36 @@ class Cluster:
         if creates:
             waits_for.append(ErrorCode.unknown_topic_or_partition)
         leaders = dict(sorted((await with_retries(find, waits_for)).items()))
+        self._new_leaders.pop(topic, None)
         if partition is None:
             return leaders
         if partition not in leaders:
             raise UnknownTopicOrPartition(f"{topic} has no partition {partition}")
         return {partition: leaders[partition]}
+
+    async def on_leaders(
+        self,
+        topic: str,
+        leaders: Mapping[int, int],
+        request: Callable[[Mapping[int, int]], Awaitable[T]],
+    ) -> T:
+        """Call `request` with the leaders of some partitions, and again if a leader has changed.
+
+        The request must be safe to repeat. It may raise its errors in an exception group.
+        """
+        loop = asyncio.get_running_loop()
+        until_s = loop.time() + RETRY_TIMEOUT_S
+        while True:
+            newer = self._new_leaders.get(topic, {})
+            try:
+                return await request({n: newer.get(n, leader) for n, leader in leaders.items()})
+            except (BrokerRefused, ExceptionGroup) as error:
+                if not _is_leader_change(error) or loop.time() > until_s:
+                    raise
+                current = self._new_leaders[topic] = await self.leaders(topic)
+                if not current.keys() >= leaders.keys():
+                    raise
+            await asyncio.sleep(RETRY_PAUSE_S)
 
     async def broker(self, node_id: int) -> Connection:
         """Return a connection to a broker. Its node id may come from another `Cluster`'s metadata.
@@ -151,6 +186,12 @@ class Cluster:
         """Close all connections."""
         for connection in [self.first, *self._connections.values()]:
             connection.close()
+
+
+def _is_leader_change(error: BaseException) -> bool:
+    if isinstance(error, ExceptionGroup):
+        return all(map(_is_leader_change, error.exceptions))
+    return isinstance(error, BrokerRefused) and error.code in _LEADER_CHANGED
 
 
 async def with_retries(ask: Callable[[], Awaitable[T]], retriable: Iterable[ErrorCode]) -> T:

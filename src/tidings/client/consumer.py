@@ -98,31 +98,35 @@ async def fetch(
     max_wait_ms: int = MAX_WAIT_MS,
 ) -> list[Fetched]:
     """Fetch from all leaders concurrently."""
-    by_leader: dict[int, list[dict[str, int]]] = {}
-    for number, offset in positions.items():
-        by_leader.setdefault(leaders[number], []).append(
-            {
-                "partition": number,
-                "current_leader_epoch": -1,
-                "fetch_offset": offset,
-                "partition_max_bytes": partition_bytes,
-            }
-        )
-    async with asyncio.TaskGroup() as tasks:
-        fetches = [
-            tasks.create_task(
-                _fetch_from(
-                    cluster,
-                    leader,
-                    topic,
-                    topics=[{"topic": topic, "partitions": partitions}],
-                    isolation_level=int(committed),
-                    max_wait=max_wait_ms,
-                )
+
+    async def request(leaders: Mapping[int, int]) -> list[Fetched]:
+        by_leader: dict[int, list[dict[str, int]]] = {}
+        for number, offset in positions.items():
+            by_leader.setdefault(leaders[number], []).append(
+                {
+                    "partition": number,
+                    "current_leader_epoch": -1,
+                    "fetch_offset": offset,
+                    "partition_max_bytes": partition_bytes,
+                }
             )
-            for leader, partitions in by_leader.items()
-        ]
-    return [fetched for task in fetches for fetched in task.result()]
+        async with asyncio.TaskGroup() as tasks:
+            fetches = [
+                tasks.create_task(
+                    _fetch_from(
+                        cluster,
+                        leader,
+                        topic,
+                        topics=[{"topic": topic, "partitions": partitions}],
+                        isolation_level=int(committed),
+                        max_wait=max_wait_ms,
+                    )
+                )
+                for leader, partitions in by_leader.items()
+            ]
+        return [fetched for task in fetches for fetched in task.result()]
+
+    return await cluster.on_leaders(topic, {n: leaders[n] for n in positions}, request)
 
 
 async def fetch_marked(

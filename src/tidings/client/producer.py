@@ -25,7 +25,12 @@ BATCH_RECORDS = 2000
 _ALL_REPLICAS = -1
 _OVERHEAD_BYTES = 16
 _TOO_LARGE = (ErrorCode.message_too_large, ErrorCode.record_list_too_large)
-_MAY_BE_STORED = (ErrorCode.request_timed_out, ErrorCode.not_enough_replicas_after_append)
+_MAY_BE_STORED = (
+    ErrorCode.request_timed_out,
+    ErrorCode.not_enough_replicas_after_append,
+    # Kafka also returns this if the leader changes while it waits for the replicas.
+    ErrorCode.not_leader_or_follower,
+)
 _INVALID = (*_TOO_LARGE, ErrorCode.invalid_record, ErrorCode.invalid_timestamp)
 
 ProduceError = BrokerRefused | TidingsError
