@@ -39,7 +39,7 @@ class MessageTooLarge(Exception):
 
 
 def _command(module: str, arguments: tuple[str, ...]) -> list[str]:
-    # -P: the working directory may have modules with the names of Python's own.
+    # -P keeps modules in the working directory from shadowing the standard library.
     return [sys.executable, "-P", "-m", module, *arguments, str(os.getpid())]
 
 
@@ -50,7 +50,7 @@ def _environment() -> dict[str, str]:
 
 
 class Channel:
-    """One end of the pipes between two processes, for code that may block."""
+    """One end of the pipes between two processes, with blocking calls."""
 
     def __init__(self, incoming: IO[bytes], outgoing: IO[bytes]) -> None:
         self._incoming = incoming
@@ -93,7 +93,7 @@ def start_blocking(module: str) -> tuple[subprocess.Popen[bytes], Channel]:
 
 
 class Child:
-    """A child process, seen from an event loop."""
+    """A child process, with an asyncio interface."""
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         assert process.stdin is not None, "the stream is a pipe"
@@ -153,11 +153,12 @@ class Child:
 def connect_to_parent(*, niceness: int = 0) -> Channel:
     """Set up this process as a child, and return its channel. Call this first in `main`."""
     channel = Channel(os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb"))
-    # Whatever a library prints must not get between the messages.
+    # Keep library output from corrupting the message stream.
     os.dup2(2, 1)
     # A terminal sends Ctrl-C to both processes, and the parent decides what it means.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    # Windows keeps the id of a parent that has exited. There the end of the pipe must do.
+    # On Windows, the parent id does not change when the parent exits, so only the closed pipe
+    # reveals it.
     if sys.platform != "win32":
         os.nice(niceness)
         threading.Thread(target=_exit_with, args=[int(sys.argv[-1])], daemon=True).start()

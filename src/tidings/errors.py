@@ -14,8 +14,8 @@
     ├── Indeterminate             may or may not be done; repeat only what is idempotent
     └── Corrupt                   stored bytes are not what was written, or may not be; stop
 
-A kind exists only where a caller would act differently. Each front end maps the kinds to its own
-codes. Messages say what to do; their wording is not API.
+There is a separate class only where a caller would act differently. Each front end maps the classes
+to its own error codes. Messages say what to do; their wording is not part of the API.
 """
 
 from typing import ClassVar

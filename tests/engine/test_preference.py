@@ -104,31 +104,31 @@ def test_node_never_passes_itself_over() -> None:
     assert preference.preferred() == first
 
 
-def test_patience_starts_at_its_bound_and_follows_what_publishing_takes() -> None:
+def test_timeout_starts_at_its_bound_and_follows_what_publishing_takes() -> None:
     preference = preference_of("n0")
-    assert preference.patience_s == 2.0
+    assert preference.publish_timeout_s == 2.0
     for _ in range(50):
         preference.note_outcome(0.25)
-    assert preference.patience_s == pytest.approx(PUBLISH_TIMEOUT_FACTOR * 0.25, rel=0.01)
+    assert preference.publish_timeout_s == pytest.approx(PUBLISH_TIMEOUT_FACTOR * 0.25, rel=0.01)
 
 
-def test_patience_stays_within_its_bounds() -> None:
+def test_timeout_stays_within_its_bounds() -> None:
     preference = preference_of("n0")
     for _ in range(50):
         preference.note_outcome(0.0)
-    assert preference.patience_s == 0.1
+    assert preference.publish_timeout_s == 0.1
     for _ in range(50):
         preference.note_outcome(100.0)
-    assert preference.patience_s == 2.0
+    assert preference.publish_timeout_s == 2.0
 
 
-def test_patience_doubles_after_a_suspicion() -> None:
+def test_timeout_doubles_after_a_suspicion() -> None:
     preference = preference_of("n0")
     for _ in range(50):
         preference.note_outcome(0.1)
-    before = preference.patience_s
+    before = preference.publish_timeout_s
     preference.suspect("n1", 0.0)
-    assert preference.patience_s == pytest.approx(2 * before)
+    assert preference.publish_timeout_s == pytest.approx(2 * before)
 
 
 # Nodes that come and go ------------------------------------------------------------------------

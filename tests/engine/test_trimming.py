@@ -10,7 +10,7 @@ from tidings.core.pages import IN_PLACE, PageFormat
 from tidings.engine.journal import CHECKPOINT_CELL, RolledBack
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
-from tidings.engine.upkeep.trimming import DROPPED_AT_ONCE
+from tidings.engine.upkeep.trimming import EVICTIONS_PER_ENTRY
 from tidings.errors import Corrupt
 from tidings.ports import Trimmed
 from tidings.types import Offset, Slot
@@ -247,7 +247,7 @@ async def test_entries_that_were_moved_leave_memory_and_a_restart_looks_for_no_o
     async with running(log := new_log(1)):
         await fill(log, 500)
         held = [slot for slot in map(Slot, range(500)) if log.journal.entries.get(slot)]
-        assert len(held) <= 2 * FORMAT.slots_max + DROPPED_AT_ONCE
+        assert len(held) <= 2 * FORMAT.slots_max + EVICTIONS_PER_ENTRY
     late = new_log(2)
     dropped: list[Slot] = []
     monkeypatch.setattr(late.journal.entries, "drop", dropped.append)

@@ -14,7 +14,7 @@ from tidings.protocol.login.exchange import (
     FAILURE_DELAY_S,
     Accepted,
     LoginRefused,
-    hide_effort,
+    delay_rejection,
 )
 from tidings.protocol.login.plain import PlainExchange
 from tidings.protocol.login.scram import (
@@ -277,6 +277,6 @@ async def test_refusal_takes_a_time_that_reveals_nothing(effort_s: float) -> Non
     loop = asyncio.get_running_loop()
     began_s = loop.time()
     await asyncio.sleep(effort_s)
-    await hide_effort(began_s)
+    await delay_rejection(began_s)
     passed_s = loop.time() - began_s
     assert passed_s == pytest.approx(0.2 if effort_s > FAILURE_DELAY_S else 0.1)

@@ -35,7 +35,7 @@ DAMAGE_MUTANTS = [
     Mutant(
         "a node that writes another node's pages takes no checkpoint",
         "engine/upkeep/trimming.py",
-        "if entry.publisher != self._incarnation and self._loop.time() >= self._stands_in_until_s:",
+        "if entry.publisher != self._incarnation and self._loop.time() >= self._fallback_until_s:",
         "if entry.publisher != self._incarnation:",
         UPKEEP,
     ),

@@ -136,7 +136,7 @@ def reset(
         raise click.UsageError("Specify either --topic or --all-topics.")
     if numbers and len(topics) != 1:
         raise click.UsageError("--partition requires a single --topic.")
-    wanted = None if file is None else read_offsets(file.read(OFFSETS_FILE_BYTES_MAX + 1), group)
+    requested = None if file is None else read_offsets(file.read(OFFSETS_FILE_BYTES_MAX + 1), group)
 
     async def act(cluster: Cluster) -> None:
         described = await admin.describe_group(cluster, group)
@@ -148,9 +148,9 @@ def reset(
                 f"{', '.join(described.members)}"
             )
         kind = described.type
-        if wanted is not None:
-            offsets = await _offsets(cluster, group, kind, tuple({topic for topic, _ in wanted}))
-            moves = _moves_to(offsets, wanted)
+        if requested is not None:
+            offsets = await _offsets(cluster, group, kind, tuple({topic for topic, _ in requested}))
+            moves = _moves_to(offsets, requested)
         else:
             offsets = await _offsets(cluster, group, kind, None if all_topics else topics)
             chosen = _choose(offsets, numbers, topics)
@@ -208,9 +208,9 @@ def _choose(
     offsets: Sequence[GroupOffset], numbers: Sequence[int], topics: Sequence[str]
 ) -> list[GroupOffset]:
     """Return the partitions selected by `--partition`, or all of them by default."""
-    known = {position.partition for position in offsets}
+    existing = {position.partition for position in offsets}
     for number in numbers:
-        if number not in known:
+        if number not in existing:
             raise click.ClickException(f"{topics[0]} has no partition {number}")
     return [position for position in offsets if not numbers or position.partition in numbers]
 
@@ -243,12 +243,12 @@ async def _destinations(
             return {(position.topic, position.partition): position.end for position in offsets}
 
 
-def _moves_to(offsets: Sequence[GroupOffset], wanted: Mapping[Place, int]) -> list[Move]:
+def _moves_to(offsets: Sequence[GroupOffset], requested: Mapping[Place, int]) -> list[Move]:
     """Return the moves to these offsets, clamped to the range of each partition."""
-    known = {(position.topic, position.partition): position for position in offsets}
+    by_partition = {(position.topic, position.partition): position for position in offsets}
     moves = []
-    for place, offset in sorted(wanted.items()):
-        current = known.get(place)
+    for place, offset in sorted(requested.items()):
+        current = by_partition.get(place)
         if current is None:
             raise click.ClickException(f"{place[0]} has no partition {place[1]}")
         nearest = min(max(offset, current.start), current.end)

@@ -11,8 +11,8 @@ A single live section would keep all of its page's blobs alive, so a page that i
 is rewritten (see `core.rewriting`): another document replaces it, and the blobs that it no longer
 needs are deleted.
 
-A checkpoint is needed while the order store names it. A node may die after storing one and before
-naming it, so the state remembers at which slots checkpoints may exist.
+A checkpoint is needed while the order store refers to it. A node may die after storing a checkpoint
+but before recording it, so the state remembers the slots at which checkpoints may exist.
 
     E1  a section is released at most once: releases of a partition follow each other without a gap;
     E2  a section is released only when dead;

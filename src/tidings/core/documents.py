@@ -1,4 +1,4 @@
-"""The frame around everything that is stored: its kind, the version of its layout, and a checksum.
+"""The envelope of every stored document: its kind, its layout version, and a checksum.
 
 byte 0      kind      E entry, P index page, C checkpoint, G group
 byte 1      version   layout version, from 1; for entries and checkpoints, the format level

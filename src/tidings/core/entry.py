@@ -491,7 +491,7 @@ def operation_size(operation: Operation) -> int:
 
 def _extra_size(operation: Operation) -> int:
     if isinstance(operation, Append):
-        # Nearly all are appends, and a `match` takes several times as long.
+        # Nearly all operations are appends, and a `match` statement is several times slower.
         payload = operation.payload
         size = len(payload.data) if isinstance(payload, Inline) else _text_size(payload.name)
         if operation.transaction is not None:

@@ -40,7 +40,8 @@ class Isolation:
         self.open_since = open_since or {}
         # By marker offset. Grows by `end`, shrinks by `forget`.
         self.aborted = aborted or []
-        # For each, the lowest first offset of it and all later ones, so this list never decreases.
+        # For each transaction, the lowest first offset among it and all later ones. This list never
+        # decreases.
         self._lowest = [transaction.first_offset for transaction in self.aborted]
         for index in range(len(self._lowest) - 1, 0, -1):
             self._lowest[index - 1] = min(self._lowest[index - 1], self._lowest[index])
@@ -60,7 +61,7 @@ class Isolation:
             self.aborted.append(AbortedTransaction(producer_id, first_offset, marker_offset))
             self._lowest.append(first_offset)
             place = len(self._lowest) - 2
-            # Only transactions that overlapped with this one begin later.
+            # Only transactions that overlapped with this one can have a later first offset.
             while place >= 0 and self._lowest[place] > first_offset:
                 self._lowest[place] = first_offset
                 place -= 1

@@ -210,7 +210,7 @@ class _Parser:
         counts = self._repetition()
         if counts is None or not atoms:
             return atoms
-        self._take("?")  # as few as possible: whether a name matches is the same
+        self._take("?")  # non-greedy: does not affect whether a name matches
         if self._repetition() is not None:
             raise self._error("nested repetition operator: wrap the inner one in a group")
         return [*atoms[:-1], _Repeat(atoms[-1], *counts)]
@@ -269,7 +269,7 @@ class _Parser:
             self._ignores_case = ("i" in flags[1] or ignored_case) and "i" not in (flags[2] or "")
             if flags[3] == ")":
                 self._depth -= 1
-                return []  # from here to the end of the group around this
+                return []  # applies until the end of the enclosing group
         elif self._match(_GROUP_NAME) is None and self._take("?"):
             raise self._error("unsupported group: RE2 has no lookahead or lookbehind")
         node = self._choice()
@@ -357,7 +357,7 @@ class _Parser:
 
 
 def _character(code: int) -> str:
-    return chr(code) if code < 0x80 else "\x81"  # which is in no set
+    return chr(code) if code < 0x80 else "\x81"  # not a member of any set
 
 
 # Automata -------------------------------------------------------------------------------------
@@ -444,7 +444,7 @@ class _Places:
             for place, letters in enumerate(self._letters)
         ]
         ends = [self._ending(*context) for context in cases]
-        letter_classes = self._alike_letters(*([_WORD] if has_words else []))
+        letter_classes = self._letter_classes(*([_WORD] if has_words else []))
         is_in_word = [has_words and bool(_WORD & _LETTER[kind[0]]) for kind in letter_classes]
         kinds = [
             [number for number, kind in enumerate(letter_classes) if letters & _LETTER[kind[0]]]
@@ -455,7 +455,7 @@ class _Places:
         nodes: list[tuple[bool, tuple[States, ...]]] = [(False, start)]
         numbers = {nodes[0]: 0}
         rows: list[dict[str, int]] = []
-        for was_in_word, reached in nodes:  # which grows meanwhile
+        for was_in_word, reached in nodes:  # the list grows during the loop
             following: dict[int, tuple[States, ...]] = {}
             for case, states in enumerate(reached):
                 for nfa_state in _bits(states):
@@ -476,7 +476,7 @@ class _Places:
         matching = [
             bool(reached[was_in_word] & ends[was_in_word]) for was_in_word, reached in nodes
         ]
-        # An empty name is at both edges at once, but there is none.
+        # An empty name would match both edges at once, but names are never empty.
         return NamePattern(rows, matching)
 
     def _ending(self, *context: _At) -> States:
@@ -487,7 +487,7 @@ class _Places:
                 states |= 1 << state
         return states
 
-    def _alike_letters(self, *more: Letters) -> list[str]:
+    def _letter_classes(self, *more: Letters) -> list[str]:
         """Group the characters into equivalence classes that the pattern treats identically."""
         sets = list(dict.fromkeys(letters for letters in (*self._letters, *more) if letters))
         classes: dict[tuple[bool, ...], str] = {}

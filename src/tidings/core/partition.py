@@ -78,7 +78,7 @@ class Partition:
         # The first readable offset, and the record bytes before its batch. They only increase.
         self.log_start_offset = START
         self.start_bytes = 0
-        # The sections below are released; see `tidings.core.collection`.
+        # Sections below this offset are released; see `tidings.core.collection`.
         self.collected_offset = collected_offset
         # The locations of the records that survived compaction.
         self.extents = extents
@@ -88,9 +88,9 @@ class Partition:
         self.spine = spine
         self.producers = producers or Producers()
         self.isolation = isolation or Isolation()
-        # Everything below is in pages that are durable.
+        # All records below this offset are in durable pages.
         self.durable_offset = end_offset
-        # Where the newest section ends: everything below is in pages, or is compacted.
+        # The end of the newest section. All records below it are in pages, or are compacted.
         self._sealed_offset = Offset(spine[0].last_offset + 1) if spine else collected_offset
         # (page, offset where its section ends) of the sections not yet durable.
         self._sealed: deque[tuple[int, Offset]] = deque()
@@ -218,7 +218,7 @@ class Partition:
         before = len(self.entries)
         needed = _from(section.entries, self.compacted_offset)
         if needed and self._end_in_memory < needed[0].base_offset <= self.log_start_offset:
-            # Between them were compacted records, all of which were deleted since.
+            # The gap held compacted records, all of which have since been deleted.
             self.entries.clear()
         if not self.entries:
             self.durable_offset = section.entries[0].base_offset
@@ -231,7 +231,7 @@ class Partition:
         """Record that all pages up to this one are durable, and the new locations of batches."""
         while self._sealed and self._sealed[0][0] <= page:
             self.durable_offset = self._sealed.popleft()[1]
-        # Those before were compacted meanwhile.
+        # The earlier entries were compacted meanwhile.
         entries = _from(entries, self.start_offset)
         if entries:
             start = bisect_left(self.entries, entries[0].last_offset, key=_last_offset)

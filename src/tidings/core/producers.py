@@ -76,8 +76,8 @@ class Producers:
         recent = producer.recent
         if stamp.epoch == producer.epoch and recent:
             newest = recent[-1].last_sequence
-            # Sequences wrap around. As long as the remembered ones have not, a higher one is no
-            # duplicate.
+            # Sequences wrap around. Until the remembered ones have wrapped, a higher sequence
+            # cannot be a duplicate.
             if sequence == newest + 1 and recent[0].base_sequence <= newest:
                 return None
         return self._check_closely(producer, stamp, record_count)

@@ -61,7 +61,7 @@ def _released_end(state: State, name: TopicPartition, page: int) -> Offset | Non
     topic = state.topics.get(name.topic)
     if topic is not None and topic.created_page <= page and name in state.partitions:
         return state.partitions[name].collected_offset
-    # Topics with the same name existed one after another, and so did their pages.
+    # Topics with the same name never overlap in time, so their pages do not either.
     for condemned in state.collection.condemned.values():
         if condemned.name == name and condemned.created_page <= page <= condemned.spine[0].page:
             return condemned.collected_offset

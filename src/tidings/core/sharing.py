@@ -150,7 +150,7 @@ class SharePartition:
             run = _Run(first, first + size - 1, RecordState(state), count)
             self._runs.append(run)
             if run.state is RecordState.AVAILABLE:
-                # It may have been locked for its last delivery.
+                # The record may have been locked for its last delivery.
                 self._unlock(run, RecordState.AVAILABLE, rules)
             first += size
         self._tidy()

@@ -99,7 +99,7 @@ _ERRORS: dict[Reason, type[TidingsError]] = {
     Reason.INVALID: InvalidRequest,
     Reason.OFFSET_OUT_OF_RANGE: OffsetOutOfRange,
     Reason.EARLIER_BATCH_REFUSED: EarlierBatchRefused,
-    # Lanes handle these two.
+    # The lanes handle these two reasons themselves.
     Reason.BLOB_DOOMED: Unavailable,
     Reason.TOO_MANY_BLOBS: Unavailable,
 }
@@ -261,8 +261,8 @@ class Log:
 
     def _id_of(self, topic: str) -> bytes:
         """Return a topic's id, or `ANY_TOPIC` if this node does not know the topic."""
-        known = self.state.topics.get(topic)
-        return ANY_TOPIC if known is None else known.topic_id
+        topic_state = self.state.topics.get(topic)
+        return ANY_TOPIC if topic_state is None else topic_state.topic_id
 
     def ids_of(self, names: Iterable[TopicPartition]) -> dict[str, bytes]:
         """Map the partitions' topic names to topic ids, using `ANY_TOPIC` for unknown topics."""
@@ -439,7 +439,9 @@ class Log:
             or not self.state.has_partition(name)
             or topic_id not in (ANY_TOPIC, topic.topic_id)
         ):
-            raise UnknownTopicOrPartition(f"there is no partition {name.partition} of {name.topic}")
+            raise UnknownTopicOrPartition(
+                f"partition {name.partition} of {name.topic} does not exist"
+            )
         if before <= (log_start_offset := self.state.log_start_offset(name)):
             return log_start_offset
         before_bytes = await self._reader.bytes_before(name, before)
@@ -479,7 +481,7 @@ class Log:
         if transaction is not None:
             await self._raise_level(TRANSACTIONS_LEVEL)
             if self.state.level < STRICT_LEVEL:
-                # Until all nodes know the operation that adds groups, they need not be added.
+                # Adding groups is not required until all nodes support that operation.
                 transaction = replace(transaction, joins=True)
         in_order = [details.get(name, NO_DETAIL) for name in offsets] if details else []
         await self._do(
@@ -632,12 +634,12 @@ class Log:
             Unavailable: A node might not support the level.
         """
         if self.state.level < level:
-            # Any entry names the highest level that all nodes know.
+            # Every entry records the highest level that all nodes support.
             await self.allocate_producer_id()
         if self.state.level < level:
             raise Unavailable(
-                "a node of the cluster runs an older version of Tidings that does not know this: "
-                "upgrade it"
+                "a node in the cluster runs an older version of Tidings that does not support "
+                "this operation: upgrade it"
             )
 
     async def _do(self, operation: Operation, kind: type[T]) -> T:
@@ -762,11 +764,11 @@ def _taken(result: Result, kind: type[T]) -> T:
     """Return a successful result, or raise the error of a rejected one."""
     if isinstance(result, Refused):
         raise refusal(result)
-    assert isinstance(result, kind), f"{result} is no {kind}"
+    assert isinstance(result, kind), f"{result} is not a {kind}"
     return result
 
 
 def refusal(result: Result) -> TidingsError:
     """Return the exception for a refused operation."""
-    assert isinstance(result, Refused), f"{result} is no refusal"
+    assert isinstance(result, Refused), f"{result} is not a refusal"
     return _ERRORS[result.reason](result.reason.value)

@@ -193,10 +193,10 @@ def _read_or_make_identity(path: Path, rng: Random) -> Identity:
 
 
 def _reject_foreign_files(path: Path) -> None:
-    strangers = sorted(item.name for item in path.iterdir() if item.name not in _OWN_NAMES)
-    if strangers:
+    foreign = sorted(item.name for item in path.iterdir() if item.name not in _OWN_NAMES)
+    if foreign:
         raise InvalidRequest(
-            f"{path} holds {strangers[0]}, which does not belong to Tidings: choose an empty folder"
+            f"{path} holds {foreign[0]}, which does not belong to Tidings: choose an empty folder"
         )
 
 

@@ -66,18 +66,18 @@ class Threads:
             raise Unavailable("the store is closed")
         if (count := len(self._waiting)) >= WAITING_MAX:
             raise Unavailable(f"{count} calls are already waiting for the disk; try again later")
-        answer: asyncio.Future[T] = self._loop.create_future()
-        self._unfinished.add(answer)
-        self._waiting[answer] = end_s = self._loop.time() + TIMEOUT_S
+        future: asyncio.Future[T] = self._loop.create_future()
+        self._unfinished.add(future)
+        self._waiting[future] = end_s = self._loop.time() + TIMEOUT_S
         if self._watch is None:
             self._watch = self._loop.call_at(end_s, self._give_up)
-        self._calls.put((function, answer))
+        self._calls.put((function, future))
         try:
-            return await answer
+            return await future
         finally:
             # An exception references this frame, and the future references the exception. The cycle
             # would keep the call's data alive until the next garbage collection.
-            del answer, function
+            del future, function
 
     @property
     def is_idle(self) -> bool:
@@ -86,10 +86,10 @@ class Threads:
 
     def wake(self) -> None:
         """Have a thread call `afterwards`, without waiting for it. The threads must be idle."""
-        answer = self._loop.create_future()
-        answer.cancel()
-        self._unfinished.add(answer)
-        self._calls.put((lambda: None, answer))
+        future = self._loop.create_future()
+        future.cancel()
+        self._unfinished.add(future)
+        self._calls.put((lambda: None, future))
 
     async def close(self) -> bool:
         """Finish waiting calls, then end the threads; return whether all ended in time."""
@@ -109,13 +109,13 @@ class Threads:
         """Fail the calls that have timed out, and set the timer for the next deadline."""
         self._watch = None
         now_s = self._loop.time()
-        for answer, end_s in self._waiting.items():
+        for future, end_s in self._waiting.items():
             if end_s > now_s:
                 self._watch = self._loop.call_at(end_s, self._give_up)
                 return
-            if not answer.done():
+            if not future.done():
                 error = Indeterminate(f"the disk did not respond within {TIMEOUT_S:g} s")
-                answer.set_exception(error)
+                future.set_exception(error)
 
     # On a thread --------------------------------------------------------------------------------
 
@@ -137,17 +137,17 @@ class Threads:
             # Its caller has given up, and later calls need the thread.
             logger.exception("%s failed after a call", self._afterwards)
 
-    def _carry_out(self, function: Callable[[], T], answer: asyncio.Future[T]) -> None:
+    def _carry_out(self, function: Callable[[], T], future: asyncio.Future[T]) -> None:
         try:
             # Skip the call if its caller gave up before it started.
-            result = None if answer.done() else function()
+            result = None if future.done() else function()
         except Exception as error:  # noqa: BLE001 - whatever it is, it is the caller's
-            self._tell(self._settle, answer, None, error)
+            self._tell(self._settle, future, None, error)
         else:
-            self._tell(self._settle, answer, result, None)
+            self._tell(self._settle, future, result, None)
         finally:
             # See `call`.
-            del answer, function
+            del future, function
 
     def _tell(self, callback: Callable[..., None], *about: object) -> None:
         try:  # noqa: SIM105 -- a context manager takes as long as the call
@@ -158,15 +158,15 @@ class Threads:
 
     # On the loop again --------------------------------------------------------------------------
 
-    def _settle(self, answer: asyncio.Future[T], result: T, failure: Exception | None) -> None:
+    def _settle(self, future: asyncio.Future[T], result: T, failure: Exception | None) -> None:
         """Return an outcome to the caller."""
-        self._waiting.pop(answer, None)
-        if answer.done():
+        self._waiting.pop(future, None)
+        if future.done():
             return
         if failure is None:
-            answer.set_result(result)
+            future.set_result(result)
         else:
-            answer.set_exception(failure)
+            future.set_exception(failure)
 
 
 def _end(ended: asyncio.Future[None]) -> None:

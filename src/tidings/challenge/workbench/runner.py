@@ -45,7 +45,7 @@ HANDLING_S: Final = 0.0003
 """How much longer Maelstrom takes to relay a message than the workbench does."""
 
 OPERATION_S: Final = 0.0002
-"""How long Jepsen takes to choose the next operation. It does not catch up after a delay."""
+"""How long Jepsen takes to choose the next operation. Jepsen does not catch up after a delay."""
 
 AUDIT_KEYS_MAX: Final = 8
 """The number of keys in the audit's list request. A node may read them one at a time."""

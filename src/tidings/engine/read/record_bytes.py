@@ -158,4 +158,6 @@ def inline_data(entry: Entry, location: InEntry) -> bytes:
         return operation.payload.data
     if isinstance(operation, EndTransaction):
         return operation.marker.data
-    raise Corrupt(f"the index says that {location} holds inline records, but it is {operation}")
+    raise Corrupt(
+        f"the index locates inline records at {location}, but that operation is {operation}"
+    )

@@ -5,7 +5,7 @@ be written. Then an operation marks them as durable, and all nodes may drop thei
 memory. After every few pages the node also writes a checkpoint. If it dies, or cannot reach the
 blob store, another node takes over. Several nodes may do the same work without harm.
 
-    K1  a page is durable BEFORE the operation that says so is submitted;
+    K1  a page is durable BEFORE the operation that marks it as durable is submitted;
     K2  a checkpoint's blob is durable BEFORE the cell names it, and the cell only moves forward;
     K3  a page's segment is durable BEFORE the page is;
     K4  slots are trimmed only below the named checkpoint and below the end of the durable pages:
@@ -42,19 +42,20 @@ from tidings.types import Slot
 
 logger = logging.getLogger(__name__)
 
-SLOTS_AT_ONCE = 128
+SLOTS_PER_STEP = 128
 """The number of slots to copy before yielding to other tasks."""
 
 TURNS = 5
 """Event loop iterations between steps of a long task: about as many as a request needs.
 
-With only one, every iteration of a request would wait for a step.
+With a single iteration, every stage of a request would wait for one step.
 """
 
-STAND_IN_LOOKS = 20
-"""How many intervals a node keeps writing pages for another node that failed to write one."""
+FALLBACK_INTERVALS = 20
+"""The number of intervals for which a node keeps writing pages on behalf of a node that failed to
+write one."""
 
-DROPPED_AT_ONCE = 16
+EVICTIONS_PER_ENTRY = 16
 """Entries evicted per folded entry. Evicting a whole page at once would take ten milliseconds."""
 
 
@@ -85,7 +86,7 @@ class Upkeep:
         # Set when this node has a page to write.
         self._due = asyncio.Event()
         # The loop time until which this node also writes the pages that other nodes filled.
-        self._stands_in_until_s = 0.0
+        self._fallback_until_s = 0.0
         # Set when index entries may have become durable and can leave memory.
         self._prunable = asyncio.Event()
         # The newest checkpoint that is not written yet, and its next slot.
@@ -96,7 +97,7 @@ class Upkeep:
         # it that are not deleted yet.
         self._stored: list[Slot] = []
         self._durable_pages = 0
-        # Entries below have left memory, or leave it as the cache needs room.
+        # Entries below this slot have been evicted, or will be when the cache needs room.
         self._dropped_slot = Slot(0)
         journal.observers.append(self._observe)
         journal.jump_observers.append(self._observe_jump)
@@ -110,7 +111,7 @@ class Upkeep:
             self._drop_moved_entries(state)
         if not state.is_at_page_boundary:
             return
-        if entry.publisher != self._incarnation and self._loop.time() >= self._stands_in_until_s:
+        if entry.publisher != self._incarnation and self._loop.time() >= self._fallback_until_s:
             return
         if state.open_page % self._settings.checkpoint_pages == 0:
             # It must be taken now, because the state will have changed when `_write` runs.
@@ -123,7 +124,7 @@ class Upkeep:
 
     def _drop_moved_entries(self, state: State) -> None:
         """Evict some cached entries whose records can be read from segments."""
-        end = min(state.durable_slot, Slot(self._dropped_slot + DROPPED_AT_ONCE))
+        end = min(state.durable_slot, Slot(self._dropped_slot + EVICTIONS_PER_ENTRY))
         if state.page_format.has_segments:
             for slot in range(self._dropped_slot, end):
                 self._journal.entries.drop(Slot(slot))
@@ -134,24 +135,24 @@ class Upkeep:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._tidy_memory())
             tasks.create_task(self._write())
-            tasks.create_task(self._stand_in())
+            tasks.create_task(self._take_over())
 
-    async def _stand_in(self) -> None:
-        """Write the pages of a node that does not write them itself.
+    async def _take_over(self) -> None:
+        """Write the pages of a node that has not written them itself.
 
         That node may have died, or cannot reach the blob store. The highest-ranked remaining node
         takes over first.
         """
         await self._journal.recovered.wait()
         oldest, looks = -1, 0
-        patience = 0 if self._journal.store.is_exclusive else 1
+        rounds_per_rank = 0 if self._journal.store.is_exclusive else 1
         while True:
             unwritten = next(iter(self._journal.state.unwritten), -1)
             looks = looks + 1 if unwritten == oldest else 0
             oldest = unwritten
-            if unwritten >= 0 and looks >= patience * (1 + self._preference.rank):
+            if unwritten >= 0 and looks >= rounds_per_rank * (1 + self._preference.rank):
                 interval_s = self._settings.collect_interval_s
-                self._stands_in_until_s = self._loop.time() + STAND_IN_LOOKS * interval_s
+                self._fallback_until_s = self._loop.time() + FALLBACK_INTERVALS * interval_s
                 self._due.set()
             await asyncio.sleep(self._settings.collect_interval_s)
 
@@ -164,7 +165,7 @@ class Upkeep:
             if self._preference.is_own:
                 steps.append(prepare_checkpoint(state))
             for _ in chain(*steps):
-                await _give_way()
+                await _yield_to_requests()
                 if state is not self._journal.state:
                     break
             await self._prunable.wait()
@@ -185,7 +186,8 @@ class Upkeep:
                 self._due.set()
 
     async def _write_pages(self) -> None:
-        # J3: a page of entries that the store has lost would replace the right one forever.
+        # J3: a page built from entries that the store has lost would permanently replace the
+        # correct one.
         await self._journal.barrier()
         pages = list(self._journal.state.unwritten.values())
         for page in pages:
@@ -201,7 +203,7 @@ class Upkeep:
             try:
                 segment = await self._segment(page)
             except Missing:
-                # Trimmed, so it is durable, or else lost.
+                # The slots were trimmed, so the page is either durable or lost.
                 await self._journal.barrier()
                 if page.number >= self._journal.state.durable_pages:
                     raise
@@ -215,7 +217,7 @@ class Upkeep:
                 # Another node has written it meanwhile.
                 return
             page = self._journal.state.page_as_stored(page.number)
-            await _give_way()
+            await _yield_to_requests()
         await self._blobs.put(page_blob(page.number), encode_page(page))
 
     async def _segment(self, page: Page) -> bytes:
@@ -226,9 +228,9 @@ class Upkeep:
             by_slot.setdefault(place.slot, []).append(number)
         parts = [b""] * len(places)
         for count, (slot, numbers) in enumerate(by_slot.items()):
-            if count % SLOTS_AT_ONCE == 0:
+            if count % SLOTS_PER_STEP == 0:
                 # Other tasks have been waiting for several hundred microseconds.
-                await _give_way()
+                await _yield_to_requests()
             _, entry = await self._journal.entries.fetch(slot)
             for number in numbers:
                 parts[number] = inline_data(entry, places[number])
@@ -242,10 +244,11 @@ class Upkeep:
             if slot not in self._stored:
                 self._stored.append(slot)
             for _ in checkpoint.steps:
-                await _give_way()
+                await _yield_to_requests()
             await self._blobs.put(checkpoint_blob(slot), bytes(checkpoint))
             self._put_slot = slot
-        # J3: others start from it and trim, so the store must still have its entries.
+        # J3: other nodes start from this checkpoint and trim, so the store must still have its
+        # entries.
         await self._journal.barrier()
         named = await self._name(slot)
         if named == slot:
@@ -265,7 +268,8 @@ class Upkeep:
             if checkpoint_slot(named) >= slot:
                 return checkpoint_slot(named)
             if await self._blobs.get_range(checkpoint_blob(slot), 0, 1) is None:
-                # A replica took over that lacks it. Without a checkpoint no node could start.
+                # A replica without this blob has taken over. No node could start without a
+                # checkpoint.
                 self._put_slot = None
                 raise Unavailable(f"the blob store has lost checkpoint {slot}")
             # J3 again: reading the blob can take longer than a restore or a failover of the store.
@@ -283,7 +287,7 @@ class Upkeep:
         await self._journal.store.trim(below)
 
 
-async def _give_way() -> None:
+async def _yield_to_requests() -> None:
     """Yield long enough for a request in progress to finish."""
     for _ in range(TURNS):
         await asyncio.sleep(0)

@@ -112,18 +112,18 @@ class BlobWriter:
             self._try = None
             self._changed.set()
 
-    async def _carry_out(self, each: _Try) -> None:
+    async def _carry_out(self, attempt: _Try) -> None:
         loop = asyncio.get_running_loop()
         backoff = Backoff(self._settings)
-        while loop.time() <= each.deadline_s:
+        while loop.time() <= attempt.deadline_s:
             await backoff.pause()
             try:
-                await self._blobs.put(each.name, each.data)
+                await self._blobs.put(attempt.name, attempt.data)
             except Unavailable as error:
                 self._reason = str(error)
             else:
-                each.is_stored, self.is_away = True, False
-                if not each.is_wanted:
+                attempt.is_stored, self.is_away = True, False
+                if not attempt.is_wanted:
                     # Its number may have been collected meanwhile, so nothing else would delete it.
-                    await self.delete(each.name)
+                    await self.delete(attempt.name)
                 return

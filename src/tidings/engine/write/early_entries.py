@@ -49,5 +49,5 @@ class EarlyEntries:
 
     def drop_below(self, slot: Slot) -> None:
         """Drop the entries of earlier slots."""
-        for passed in [each for each in self._held if each < slot]:
+        for passed in [held_slot for held_slot in self._held if held_slot < slot]:
             self.take(passed)

@@ -166,9 +166,9 @@ class Lane:
         """
         first = self._reserved_end
         self._reserved_end = first + self._settings.blobs_reserved
-        wanted = ReserveBlobs(BlobRange(self._origin, first, self._reserved_end))
+        reservation = ReserveBlobs(BlobRange(self._origin, first, self._reserved_end))
         try:
-            (result,) = await self._settle([wanted], 0, lambda: True)
+            (result,) = await self._settle([reservation], 0, lambda: True)
         except Indeterminate:
             # The next read of the state shows the outcome.
             return
@@ -212,7 +212,7 @@ class Lane:
         if preferred == self._node_id:
             return False
         self._gossip.forward(preferred, submission)
-        if await self._outcome_within(self._preference.patience_s):
+        if await self._outcome_within(self._preference.publish_timeout_s):
             self._preference.note_outcome(self._loop.time() - started)
         else:
             self._preference.suspect(preferred, self._loop.time())
@@ -229,10 +229,10 @@ class Lane:
             self._gossip.ping(name)
         return self._preference.preferred()
 
-    async def _outcome_within(self, patience_s: float) -> bool:
+    async def _outcome_within(self, timeout_s: float) -> bool:
         assert self._outcome is not None
         try:
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(timeout_s):
                 await asyncio.shield(self._outcome)
         except TimeoutError:
             return False

@@ -23,11 +23,15 @@ def needed_blobs(submissions: Sequence[Submission]) -> list[str]:
     Only the newest page is listed: a store that lost an older page has lost the newest too.
     """
     return [
-        *(data_blob(each.origin, each.blob_number) for each in submissions if each.blob_number > 0),
+        *(
+            data_blob(submission.origin, submission.blob_number)
+            for submission in submissions
+            if submission.blob_number > 0
+        ),
         *(
             page_blob(operation.page)
-            for each in submissions
-            for operation in each.operations
+            for submission in submissions
+            for operation in submission.operations
             if isinstance(operation, MarkPagesDurable) and operation.page >= 0
         ),
     ]

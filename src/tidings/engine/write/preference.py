@@ -68,11 +68,11 @@ class Preference:
         return self._ranking().index(self._node_id)
 
     @property
-    def patience_s(self) -> float:
+    def publish_timeout_s(self) -> float:
         """How long this node waits for the preferred publisher before it publishes itself."""
-        wanted = PUBLISH_TIMEOUT_FACTOR * self._usual_s
+        timeout_s = PUBLISH_TIMEOUT_FACTOR * self._usual_s
         low, high = self._settings.forward_timeout_min_s, self._settings.forward_timeout_max_s
-        return min(max(wanted, low), high)
+        return min(max(timeout_s, low), high)
 
     def suspect(self, name: str, now: float) -> None:
         """Suspect a node that did not publish a forwarded submission in time."""

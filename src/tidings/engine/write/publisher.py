@@ -156,9 +156,9 @@ class Publisher:
     async def _linger(self) -> None:
         """Wait until there are enough operations, or the first has waited long enough."""
         settings = self._settings
-        patience_s = max(settings.gather_s, settings.gather_appends * self._append_s)
+        timeout_s = max(settings.gather_s, settings.gather_appends * self._append_s)
         with suppress(TimeoutError):
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(timeout_s):
                 while self._operation_count < settings.gather_operations:
                     await self._wakeup.wait()
                     self._wakeup.clear()

@@ -9,9 +9,9 @@ import asyncio
 class Reach:
     """The outcome of this node's latest calls to the order store."""
 
-    def __init__(self, patience_s: float) -> None:
-        """`patience_s` is the time without a response after which the node is cut off."""
-        self._patience_s = patience_s
+    def __init__(self, timeout_s: float) -> None:
+        """`timeout_s` is the time without a response after which the node is cut off."""
+        self._timeout_s = timeout_s
         # The loop time since which an append has been waiting, or None if the store has responded.
         self._asked_s: float | None = None
 
@@ -26,10 +26,10 @@ class Reach:
 
     def miss(self) -> None:
         """Record that the store rejected an append, or timed out."""
-        self._asked_s = -self._patience_s
+        self._asked_s = -self._timeout_s
 
     @property
     def is_cut_off(self) -> bool:
         """Whether this node is currently unable to publish."""
         now = asyncio.get_running_loop().time()
-        return self._asked_s is not None and now - self._asked_s >= self._patience_s
+        return self._asked_s is not None and now - self._asked_s >= self._timeout_s

@@ -226,10 +226,10 @@ class Submitter:
         """Dequeue the requests for the next submission, skipping cancelled ones."""
         settings = self._settings
         if self._queued_large and not self._has_passed and not self._writer.is_away:
-            passing = self._gather_overtaking()
-            if passing:
+            overtaking = self._gather_overtaking()
+            if overtaking:
                 self._has_passed = True
-                return passing
+                return overtaking
         self._has_passed = False
         gathered: list[Request] = []
         count = total = inline = bare = 0

@@ -25,17 +25,17 @@ FEATURES = {
 class AgreedLevel:
     """One broker's view of the highest format level that entries may use."""
 
-    def __init__(self, newest_level: int, patience_s: float) -> None:
+    def __init__(self, newest_level: int, grace_period_s: float) -> None:
         """Start at the first level, with the grace period beginning at time 0.
 
         Args:
             newest_level: The highest level that this broker supports.
-            patience_s: The grace period in which a departed broker may return.
+            grace_period_s: The grace period in which a departed broker may return.
         """
         self.level = FIRST_LEVEL
         self.lowest_level = newest_level
         """The minimum, over all registered brokers, of the highest level that each supports."""
-        self._patience_s = patience_s
+        self._grace_period_s = grace_period_s
         # When the lowest level last changed.
         self._since_s = 0.0
         self._journal_level: Callable[[], int] | None = None
@@ -46,7 +46,7 @@ class AgreedLevel:
         lowest = min(broker.newest_level for broker in brokers)
         if lowest != self.lowest_level:
             self.lowest_level, self._since_s = lowest, now_s
-        if lowest < self.level or now_s - self._since_s >= self._patience_s:
+        if lowest < self.level or now_s - self._since_s >= self._grace_period_s:
             self.level = lowest
         if self._journal_level is not None:
             self._report(brokers, max(lowest, self._journal_level()))
@@ -56,7 +56,7 @@ class AgreedLevel:
         self._journal_level = level
         if is_empty:
             # An empty journal has no data that a returning older broker would need to read.
-            self._since_s = -self._patience_s
+            self._since_s = -self._grace_period_s
             self.level = self.lowest_level
 
     def _report(self, brokers: Sequence[Registration], usable_level: int) -> None:

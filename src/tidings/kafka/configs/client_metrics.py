@@ -29,7 +29,8 @@ def _check_selectors(value: str) -> None:
         selector, _, pattern = item.partition("=")
         if selector.strip() not in _SELECTORS or not pattern:
             raise InvalidRequest(
-                f"{item!r} is not SELECTOR=PATTERN with one of {', '.join(_SELECTORS)}"
+                f"expected SELECTOR=PATTERN, where SELECTOR is one of {', '.join(_SELECTORS)}, "
+                f"not {item!r}"
             )
 
 

@@ -108,33 +108,33 @@ async def _fetch_changes(
     broker: Broker, context: Context, request: Entity, session: Session, held: Held
 ) -> Encoded:
     """Apply the request's changes to its session, and fetch from the changed partitions."""
-    wanted = await _wanted(broker.log, request)
+    requested = await _wanted(broker.log, request)
     for topic_data in request.forgotten_topics_data:
         topic = named_topic(broker.log.state, topic_data, "topic")
         forgotten = [name_in_session(topic, partition) for partition in topic_data.partitions]
         await session.change((), forgotten)
     size = len(session.wanted)
-    await session.change(wanted)
+    await session.change(requested)
     has_grown = len(session.wanted) > size
-    is_too_large = has_grown and (broker.fetch_sessions.is_full or await has_long_name(wanted))
+    is_too_large = has_grown and (broker.fetch_sessions.is_full or await has_long_name(requested))
     if is_too_large or not session.wanted:
         broker.fetch_sessions.close(session.session_id)
         gone = ErrorCode.fetch_session_id_not_found if is_too_large else ErrorCode.none
         return Encoded(encode(context.api_version, (), error_code=gone))
     turn = _turn(broker, context, request, session.due(broker.log.state), held)
     fetched = await _fetch_in_session(broker.log, request, turn, session)
-    news = session.news(turn.wanted, fetched, is_committed=turn.is_committed)
-    items, partitions = [item for item, _ in news], [partition for _, partition in news]
+    changes = session.news(turn.wanted, fetched, is_committed=turn.is_committed)
+    items, partitions = [item for item, _ in changes], [partition for _, partition in changes]
     return await _response(context, turn, items, partitions, session)
 
 
 def _turn(
-    broker: Broker, context: Context, request: Entity, wanted: list[Wanted], held: Held
+    broker: Broker, context: Context, request: Entity, requested: list[Wanted], held: Held
 ) -> _Turn:
-    first = broker.next_fetch_turn() % len(wanted) if wanted else 0
+    first = broker.next_fetch_turn() % len(requested) if requested else 0
     is_committed = request.isolation_level == _READ_COMMITTED
     size_bytes_max = _size_bytes_max(broker, context, request)
-    return _Turn(context, wanted, first, size_bytes_max, is_committed, held)
+    return _Turn(context, requested, first, size_bytes_max, is_committed, held)
 
 
 async def _response(
@@ -166,11 +166,11 @@ def _size_bytes_max(broker: Broker, context: Context, request: Entity) -> int:
 
 
 async def _wanted(log: Log, request: Entity) -> list[Wanted]:
-    wanted: list[Wanted] = []
+    requested: list[Wanted] = []
     for topic_data in request.topics:
         topic = named_topic(log.state, topic_data, "topic")
         for data in topic_data.partitions:
-            wanted.append(
+            requested.append(
                 Wanted(
                     topic,
                     name_in_session(topic, data.partition),
@@ -179,9 +179,9 @@ async def _wanted(log: Log, request: Entity) -> list[Wanted]:
                     field(data, "current_leader_epoch", NO_LEADER_EPOCH),
                 )
             )
-            if not len(wanted) % PARTITIONS_PER_TURN:
+            if not len(requested) % PARTITIONS_PER_TURN:
                 await asyncio.sleep(0)
-    return wanted
+    return requested
 
 
 async def _fetch_with_wait(log: Log, request: Entity, turn: _Turn) -> list[FetchedPartition]:
@@ -238,8 +238,8 @@ async def _fetch_arrivals(
 ) -> list[FetchedPartition]:
     """Wait for records in a session, and return the results of all partitions read so far."""
     woken_by = await session.wait()
-    known = {item.name for item in turn.wanted}
-    others = session.woken(name for name in woken_by if name not in known)
+    included = {item.name for item in turn.wanted}
+    others = session.woken(name for name in woken_by if name not in included)
     turn.wanted.extend(others)
     placeholders = [FetchedPartition(item.name.partition, ErrorCode.none) for item in others]
     try:

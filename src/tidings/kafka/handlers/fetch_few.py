@@ -94,15 +94,15 @@ def _key_of(prefix: Prefix, frame: bytes | memoryview) -> FetchKey | None:
 def _read_request(
     broker: Broker, version: int, frame: bytes | memoryview, key: FetchKey | None
 ) -> "SharedFetch | None":
-    asked = read_few_partitions(version, frame)
-    if asked is None or asked.min_bytes > _EVERY_RECORD:
+    request = read_few_partitions(version, frame)
+    if request is None or request.min_bytes > _EVERY_RECORD:
         return None
-    if asked.session_id != NO_SESSION or asked.session_epoch not in (NO_EPOCH, OPENS_SESSION):
+    if request.session_id != NO_SESSION or request.session_epoch not in (NO_EPOCH, OPENS_SESSION):
         return None
     state = broker.log.state
-    wanted: dict[TopicPartition, _Wanted] = {}
+    requested: dict[TopicPartition, _Wanted] = {}
     count = 0
-    for topic_id, partitions in asked.topics.items():
+    for topic_id, partitions in request.topics.items():
         topic = state.topic_ids.get(topic_id)
         if topic is None or not partitions:
             return None
@@ -111,14 +111,14 @@ def _read_request(
             if not 0 <= partition < partition_count or leader_epoch not in _LEADER_EPOCHS:
                 return None
             name = TopicPartition(topic, partition)
-            wanted[name] = _Wanted(topic_id, Offset(offset), size_bytes_max)
+            requested[name] = _Wanted(topic_id, Offset(offset), size_bytes_max)
         count += len(partitions)
     # The count is lower if a partition is listed twice.
-    if not 0 < len(wanted) == count:
+    if not 0 < len(requested) == count:
         return None
-    if count >= PARTITIONS_MIN and asked.session_epoch == OPENS_SESSION:
+    if count >= PARTITIONS_MIN and request.session_epoch == OPENS_SESSION:
         return None
-    return SharedFetch(broker, version, asked, wanted, key)
+    return SharedFetch(broker, version, request, requested, key)
 
 
 class PendingFetch:
@@ -198,27 +198,27 @@ class SharedFetch:
         self,
         broker: Broker,
         version: int,
-        asked: FewPartitions,
-        wanted: Mapping[TopicPartition, _Wanted],
+        request: FewPartitions,
+        requested: Mapping[TopicPartition, _Wanted],
         key: FetchKey | None,
     ) -> None:
         """Record the partitions' current state, and decide whether to wait."""
         self._broker = broker
         self._version = version
-        self._asked = asked
-        self._wanted = wanted
+        self._asked = request
+        self._wanted = requested
         self._key = key
-        self._topics = [broker.log.state.topic_ids[topic_id] for topic_id in asked.topics]
-        self._is_committed = asked.isolation_level == _READ_COMMITTED
-        self._known: _Known = {name: self._look(name) for name in wanted}
+        self._topics = [broker.log.state.topic_ids[topic_id] for topic_id in request.topics]
+        self._is_committed = request.isolation_level == _READ_COMMITTED
+        self._known: _Known = {name: self._look(name) for name in requested}
         self._waiting: dict[asyncio.Future[None], None] = {}
         self._body: Buffers | None = None
         # The state's next slot when all of `_known` was last renewed.
         self._slot = broker.log.state.next_slot
         self.body_bytes = 0
         """The size of the most recently encoded body."""
-        is_due = asked.min_bytes <= 0 or asked.max_wait_ms <= 0 or None in self._known.values()
-        self.wait_s = 0.0 if is_due else asked.max_wait_ms / 1000
+        is_due = request.min_bytes <= 0 or request.max_wait_ms <= 0 or None in self._known.values()
+        self.wait_s = 0.0 if is_due else request.max_wait_ms / 1000
         """How long a request waits; 0 once there is something to return."""
 
     def is_readable_by(self, client: Client) -> bool:
@@ -258,12 +258,12 @@ class SharedFetch:
 
     def _look(self, name: TopicPartition) -> FetchedPartition | None:
         """Return a partition's empty result if the client is caught up, otherwise None."""
-        state, wanted = self._broker.log.state, self._wanted[name]
+        state, requested = self._broker.log.state, self._wanted[name]
         partition = state.partitions.get(name, _EMPTY)
         end, stable = partition.end_offset, partition.stable_offset
-        if not (stable if self._is_committed else end) <= wanted.offset <= end:
+        if not (stable if self._is_committed else end) <= requested.offset <= end:
             return None
-        if state.topic_ids.get(wanted.topic_id) != name.topic:
+        if state.topic_ids.get(requested.topic_id) != name.topic:
             # The topic was deleted and recreated.
             return None
         start = partition.log_start_offset
@@ -271,9 +271,9 @@ class SharedFetch:
 
     def stir(self, name: TopicPartition, /) -> None:
         """See `Waiter`."""
-        self._known[name] = known = self._look(name)
+        self._known[name] = result = self._look(name)
         self._body = None
-        if known is None and self.wait_s:
+        if result is None and self.wait_s:
             self.wait_s = 0.0
             self._close()
             for results in self._waiting:
@@ -309,28 +309,28 @@ class SharedFetch:
         names = list(self._known)
         first = self._broker.fetch_turn % len(names)
         for name in (*names[first:], *names[:first]):
-            known = self._known[name]
-            if known is None:
-                wanted = self._wanted[name]
-                if state.topic_ids.get(wanted.topic_id) != name.topic:
+            result = self._known[name]
+            if result is None:
+                requested = self._wanted[name]
+                if state.topic_ids.get(requested.topic_id) != name.topic:
                     return None
-                size_bytes_max = min(wanted.size_bytes_max, left_bytes)
+                size_bytes_max = min(requested.size_bytes_max, left_bytes)
                 batches: Sequence[RecordBatch] | None = ()
                 if size_bytes_max > 0 or not has_batch:
-                    batches = log.held(name, wanted.offset, max(size_bytes_max, 0))
+                    batches = log.held(name, requested.offset, max(size_bytes_max, 0))
                 if batches is None:
                     return None
-                known = read_from(
+                result = read_from(
                     state,
                     name,
-                    wanted.offset,
+                    requested.offset,
                     batches,
                     size_bytes_max,
                     may_exceed=not has_batch,
                     is_committed=self._is_committed,
                 )
-                if known.batches:
-                    left_bytes -= known.size_bytes
+                if result.batches:
+                    left_bytes -= result.size_bytes
                     has_batch = True
-            by_partition[name] = known
+            by_partition[name] = result
         return by_partition

@@ -154,7 +154,8 @@ def _credential(scram: "Scram", upsertion: Entity) -> "Credential":
     problem = None
     if not ITERATIONS_MIN <= upsertion.iterations <= ITERATIONS_MAX:
         problem = (
-            f"iterations must be {ITERATIONS_MIN} to {ITERATIONS_MAX}, not {upsertion.iterations}"
+            f"iterations must be from {ITERATIONS_MIN} to {ITERATIONS_MAX}, not "
+            f"{upsertion.iterations}"
         )
     elif len(upsertion.salt) > SALT_BYTES_MAX:
         problem = f"the salt has {len(upsertion.salt)} bytes (limit: {SALT_BYTES_MAX})"

@@ -12,7 +12,7 @@ from tidings.errors import Conflict, Indeterminate, InvalidRequest, Unavailable
 from tidings.kafka.security.passwords import Passwords
 from tidings.kafka.security.users import Users
 from tidings.ports import Clock
-from tidings.protocol.login.exchange import Accepted, Exchange, LoginRefused, hide_effort
+from tidings.protocol.login.exchange import Accepted, Exchange, LoginRefused, delay_rejection
 from tidings.protocol.login.plain import PLAIN, PlainExchange
 from tidings.protocol.login.scram import NONCE_BYTES, Scram, ScramExchange
 from tidings.protocol.security.settings import OAUTHBEARER, LoginSettings, TokenSettings
@@ -145,7 +145,7 @@ class Authenticator:
         try:
             return await exchange.take(message)
         except LoginRefused:
-            await hide_effort(began_s)
+            await delay_rejection(began_s)
             raise
 
     def session(self, mechanism: str, accepted: Accepted) -> Session:

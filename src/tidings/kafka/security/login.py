@@ -54,7 +54,10 @@ class Login:
         if mechanism not in supported:
             code = ErrorCode.unsupported_sasl_mechanism
             enabled = ", ".join(supported)
-            refusal = f"it requested the mechanism {mechanism[:100]!r}; enabled are {enabled}"
+            refusal = (
+                f"it requested the mechanism {mechanism[:100]!r}; the enabled mechanisms are "
+                f"{enabled}"
+            )
             return Reply({"error_code": code, "mechanisms": supported}, refusal)
         now_s = asyncio.get_running_loop().time()
         if self.session is not None and now_s < self.session.began_s + RENEWAL_INTERVAL_S:

@@ -38,7 +38,7 @@ Answer = Callable[[Pending], Awaitable[Buffers]]
 """Handles an ApiVersions request."""
 
 
-async def log_in(guest: Guest, login: Login, settings: BrokerSettings, answer: Answer) -> None:
+async def log_in(guest: Guest, login: Login, settings: BrokerSettings, respond: Answer) -> None:
     """Handle a guest's requests until it has authenticated.
 
     Raises:
@@ -52,7 +52,7 @@ async def log_in(guest: Guest, login: Login, settings: BrokerSettings, answer: A
         pending = accept(await guest.read_frame(), settings)
         match pending.api.key:
             case key if key == API_VERSIONS_KEY and not login.is_chosen:
-                guest.write(b"".join(await answer(pending)))
+                guest.write(b"".join(await respond(pending)))
             case key if key == SASL_HANDSHAKE_KEY and not login.is_chosen:
                 handshakes += 1
                 reply = _choose(login, pending)

@@ -266,7 +266,7 @@ class Connection(asyncio.Protocol):
     def check_timeouts(self, now_s: float) -> None:
         """See `Held`."""
         settings = self._settings
-        patience_s = settings.stall_patience_s
+        timeout_s = settings.stall_patience_s
         if self._state is State.LOST:
             if now_s - self._last_s > DISCONNECTED_TIMEOUT_S:
                 at_work = ", ".join(self.active_requests())
@@ -276,15 +276,15 @@ class Connection(asyncio.Protocol):
                 self.cancel()
             return
         if self._unsent_bytes:
-            patience_s += self._unsent_bytes / settings.stall_bytes_per_s
+            timeout_s += self._unsent_bytes / settings.stall_bytes_per_s
         elif self._slots or self._waiting or self._state is State.FULL:
             # The client is waiting for the broker.
             return
         elif self.has_partial_request():
-            patience_s += self._frames.wanted_bytes / settings.stall_bytes_per_s
+            timeout_s += self._frames.wanted_bytes / settings.stall_bytes_per_s
         else:
-            patience_s = settings.idle_patience_s
-        if now_s - self._last_s > patience_s:
+            timeout_s = settings.idle_patience_s
+        if now_s - self._last_s > timeout_s:
             logger.info("closed the connection of %s, which was idle", self._host)
             self.abort()
 

@@ -91,9 +91,9 @@ def joined(buffers: Iterable[bytes | memoryview]) -> Iterator[bytes | memoryview
                 yield b"".join(small)
             small, size = [], 0
         if len(buffer) >= RECORD_BYTES:
-            whole = memoryview(buffer)
-            for start in range(0, len(whole), PART_BYTES):
-                yield whole[start : start + PART_BYTES]
+            view = memoryview(buffer)
+            for start in range(0, len(view), PART_BYTES):
+                yield view[start : start + PART_BYTES]
         else:
             small.append(buffer)
             size += len(buffer)

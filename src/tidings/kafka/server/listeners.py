@@ -57,12 +57,12 @@ def listen(host: str, port: int) -> socket.socket:
     )
 
 
-def plain_address(found: Sequence[Any]) -> Address:
+def plain_address(address: Sequence[Any]) -> Address:
     """Return host and port from the address of a socket or its peer.
 
     IPv4 addresses on an IPv6 socket become plain IPv4, which clients can use.
     """
-    host, port = found[:2]
+    host, port = address[:2]
     if host.startswith(_MAPPED) and "." in host:
         host = host.removeprefix(_MAPPED)
     return Address(host, port)

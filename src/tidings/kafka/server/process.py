@@ -51,7 +51,7 @@ def tune_garbage_collection() -> None:
 # The first condition is for the type checker, which recognizes only `sys.platform`.
 if sys.platform == "win32" or os.name == "nt":
 
-    def allow_open_files(wanted: int) -> None:
+    def allow_open_files(count: int) -> None:
         """Do nothing: Windows has no such limit for sockets."""
 
     def on_stop_signals(callback: Callable[[signal.Signals], None]) -> None:
@@ -69,12 +69,12 @@ if sys.platform == "win32" or os.name == "nt":
 else:
     import resource
 
-    def allow_open_files(wanted: int) -> None:
-        """Raise the open file limit to `wanted`, or as far as the system allows."""
+    def allow_open_files(count: int) -> None:
+        """Raise the open file limit to `count`, or as far as the system allows."""
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         if soft == resource.RLIM_INFINITY:
             return
-        allowed = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
+        allowed = count if hard == resource.RLIM_INFINITY else min(count, hard)
         for limit in (allowed, min(allowed, OPEN_MAX)):
             if limit <= soft:
                 return

@@ -77,9 +77,9 @@ class Server:
         await self._broker.log.wait_until_recovered()
         self.connections.begin()
 
-    async def _take_what_arrived(self, patience_s: float) -> None:
+    async def _accept_pending(self, timeout_s: float) -> None:
         loop = asyncio.get_running_loop()
-        end_s = loop.time() + patience_s
+        end_s = loop.time() + timeout_s
         quiet_turns, seen = 0, self.connections.arrivals
         while quiet_turns < ARRIVAL_TURNS and loop.time() <= end_s:
             await asyncio.sleep(0)
@@ -157,7 +157,7 @@ class Server:
     async def stop(self) -> None:
         """Stop accepting clients and requests, and wait until in-flight requests have ended."""
         timeout_s = self._broker.settings.shutdown_patience_s
-        await self._take_what_arrived(timeout_s)
+        await self._accept_pending(timeout_s)
         self.stop_listening()
         if self._readiness is not None:
             self._readiness.cancel()

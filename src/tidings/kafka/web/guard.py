@@ -16,7 +16,7 @@ from tidings.kafka.server.listeners import Listening
 from tidings.kafka.server.rejection_log import RejectionLog
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.exposure import is_here, is_open, leads_to
-from tidings.protocol.login.exchange import LoginRefused, hide_effort
+from tidings.protocol.login.exchange import LoginRefused, delay_rejection
 from tidings.protocol.security.protocols import SecurityProtocol
 from tidings.web.users import IsUser, User
 
@@ -57,7 +57,7 @@ def protection(broker: Broker, host: str, is_right: CheckPassword) -> Protection
         if await is_right(*user, address):
             return True
         complaints.say(address, "login", str(LoginRefused.of_user(user.name)))
-        await hide_effort(began_s)
+        await delay_rejection(began_s)
         return False
 
     return Protection(is_user, _tls(broker.settings, host))

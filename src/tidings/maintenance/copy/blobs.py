@@ -201,7 +201,7 @@ class BlobCopier:
             self._is_verified[name] = False
             self._salvaged[name] = None
         elif name in self._salvaged:
-            # Its zeros must never be read as records.
+            # Its zeroed blocks must never be read as records.
             await self._delete(name)
         return data is not None
 

@@ -41,7 +41,8 @@ REQUEST_INTERVAL_S = 1.0
 """The interval between stop requests. A broker that is starting discards earlier requests."""
 
 REPORT_AFTER_S = 5.0
-"""A broker stops within this time. Other programs and older versions ignore the request."""
+"""The time after which a wait is reported. A broker stops sooner than this, but other programs and
+older versions ignore the stop request."""
 
 
 class FolderView:

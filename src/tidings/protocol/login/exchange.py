@@ -26,7 +26,7 @@ class Accepted(NamedTuple):
     """How long the credentials are valid; None for no limit."""
 
 
-async def hide_effort(began_s: float) -> None:
+async def delay_rejection(began_s: float) -> None:
     """Delay a rejection to hide its timing. `began_s` is the loop time of the request."""
     elapsed_s = asyncio.get_running_loop().time() - began_s
     await asyncio.sleep(FAILURE_DELAY_S - elapsed_s % FAILURE_DELAY_S)

@@ -76,7 +76,8 @@ class FrameReader:
     def single_frame(self, data: bytes) -> bytes | None:
         """Return the frame if the next bytes of the stream are exactly one small frame, else None.
 
-        That is usual for a client that waits for each response. The reader does not change.
+        This is the common case for a client that waits for each response. The reader's state is
+        unchanged.
         """
         size = len(data) - SIZE_BYTES
         if (

@@ -150,7 +150,7 @@ class LagHistory:
             for seen, looked_s in list(self._looked.items()):
                 if now_s - looked_s > MINUTES * 60:
                     self._forget(seen)
-            await self._meet_groups(now_s)
+            await self._discover_groups(now_s)
             for seen in list(self._looked):
                 viewer, group = seen
                 visitor.set(viewer)
@@ -161,7 +161,7 @@ class LagHistory:
                     # The page reports the error itself. Leave a gap in the samples.
                     logger.debug("cannot read the lag of %s: %s", group, error)
 
-    async def _meet_groups(self, now_s: float) -> None:
+    async def _discover_groups(self, now_s: float) -> None:
         """Start sampling newly discovered groups."""
         if self._visit is None or now_s - self._visit[0] > MINUTES * 60:
             return

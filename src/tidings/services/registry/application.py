@@ -30,7 +30,7 @@ CONTENT_TYPES = (
 NOTES_MAX = 1000
 """The maximum length of the Warning header's text."""
 
-_KNOWS_MORE = "confluent-accept-unknown-properties"
+_UNKNOWN_PROPERTIES_HEADER = "confluent-accept-unknown-properties"
 """The header with which clients declare that they support GUIDs."""
 
 _STORE_FAILED = 50001
@@ -137,7 +137,7 @@ async def _read(http_request: HttpRequest, rights: Rights) -> Request:
         [unquote(part) for part in path.split("/") if part],
         parse_qs(http_request.scope["query_string"].decode("latin-1"), keep_blank_values=True),
         await http_request.body(),
-        http_request.headers.get(_KNOWS_MORE, "").lower() == "true",
+        http_request.headers.get(_UNKNOWN_PROPERTIES_HEADER, "").lower() == "true",
     )
 
 

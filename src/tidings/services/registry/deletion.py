@@ -31,14 +31,14 @@ def delete_subject(registry: Registry, request: Request, subject: str) -> Reply:
                 40405,
                 f"Subject '{subject}' was not deleted first before being permanently deleted",
             )
-        _check_unused(registry, versions, for_good=True)
+        _check_unused(registry, versions, is_permanent=True)
         records = registry.catalog.records(_without(registry, subject, versions))
         return Reply([schema.version for schema in versions], records)
     if not live:
         raise Refused(
             40404, f"Subject '{subject}' was soft deleted.Set permanent=true to delete permanently"
         )
-    _check_unused(registry, live, for_good=False)
+    _check_unused(registry, live, is_permanent=False)
     deleted = {"subject": subject, "version": live[-1].version}
     records = registry.catalog.records({Key(DELETE_SUBJECT, subject): deleted})
     return Reply([schema.version for schema in live], records)
@@ -61,7 +61,7 @@ def delete_version(registry: Registry, request: Request, subject: str, version: 
             f"Subject '{subject}' Version {schema.version} was soft deleted.Set permanent=true to "
             "delete permanently",
         )
-    _check_unused(registry, [schema], for_good=is_for_good)
+    _check_unused(registry, [schema], is_permanent=is_for_good)
     changes: dict[Key, Json] = {Key(SCHEMA, subject, schema.version): replace(schema, deleted=True)}
     if is_for_good:
         changes = _without(registry, subject, [schema])
@@ -80,12 +80,14 @@ def _without(
     return changes
 
 
-def _check_unused(registry: Registry, versions: Sequence[SchemaVersion], *, for_good: bool) -> None:
-    """Reject deleting referenced versions. `for_good` also counts soft-deleted referrers."""
+def _check_unused(
+    registry: Registry, versions: Sequence[SchemaVersion], *, is_permanent: bool
+) -> None:
+    """Reject deleting referenced versions. `is_permanent` also counts soft-deleted referrers."""
     leaving = {(schema.subject, schema.version) for schema in versions}
     for version in versions:
         for user in registry.catalog.referring(version.subject, version.version):
-            if (user.subject, user.version) not in leaving and (for_good or not user.deleted):
+            if (user.subject, user.version) not in leaving and (is_permanent or not user.deleted):
                 raise Refused(
                     42206,
                     f"Version {version.version} of subject '{version.subject}' is referenced by "

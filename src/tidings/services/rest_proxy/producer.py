@@ -38,7 +38,7 @@ _Serialize = Callable[[bytes], bytes]
 """Serializes a key or value from JSON. Raises ValueError on invalid input."""
 
 
-def routes(access: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
+def routes(pool: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
     """Return the routes of this module."""
 
     async def produce(request: Request) -> Response:
@@ -51,7 +51,7 @@ def routes(access: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
         partitions = await in_thread(
             _partitions, body.records, request.path_params.get("partition")
         )
-        async with access.cluster() as cluster:
+        async with pool.cluster() as cluster:
             leaders = await cluster.leaders(topic, creates=True)
             key_schema, value_schema = [
                 await schemas.serializer(request, cluster, f"{topic}-{part}", form, text, schema_id)

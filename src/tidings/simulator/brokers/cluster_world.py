@@ -43,7 +43,7 @@ TOPIC: Final = "log"
 
 
 class BrokerIncarnation(Incarnation):
-    """One life of one broker."""
+    """One run of a broker process, from its start to its exit."""
 
     def __init__(self, process: Process, number: int, world: "ClusterWorld", crash: Crash) -> None:
         super().__init__(
@@ -211,7 +211,7 @@ class ClusterWorld(World[SimBroker]):
         return SharedStorage(order, blobs, identity, self.plan.settings)
 
     async def _watch(self, broker: SimBroker, life: BrokerIncarnation) -> None:
-        """Wait until a life ends, and restart the broker if it exited by itself."""
+        """Wait until the process ends, and restart the broker if it exited by itself."""
         ended = asyncio.Event()
         life.task.add_done_callback(lambda _: ended.set(), context=self.loop.outside)
         await ended.wait()

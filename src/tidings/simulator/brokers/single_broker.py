@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 class NoResponse(Exception):
-    """The broker was killed before it answered, or is down."""
+    """The broker is down, or was killed before it responded."""
 
 
 class _NoPeers:
@@ -44,7 +44,7 @@ class SingleBroker(SimNode):
     broker: Broker
     begun_s: float
     tasks: asyncio.TaskGroup | None = None
-    """The tasks that end with its current life."""
+    """The tasks that end with its current process."""
 
     @property
     def log(self) -> Log | None:

@@ -51,7 +51,7 @@ async def _transact(world: NodeWorld, node: EngineNode, log: Log, transactional_
     large = b"1" * (world.storage.inline_bytes_max + 2)
     batch = NewBatch(PARTITION, large, 1, ProducerStamp(*identity, 0), transaction=transaction)
     appended = log.append_soon([batch])
-    # Retrieve the error even if the commit fails first, or asyncio logs it.
+    # Retrieve the error even if the commit fails first; otherwise asyncio would log it.
     appended.add_done_callback(lambda future: future.cancelled() or future.exception())
     await coordinator.end(transactional_id, identity, is_commit=True)
     (result,) = await appended

@@ -17,7 +17,7 @@ PAGES: Final = 4
 """How many pages are filled before one of them is damaged."""
 
 PAGE_SLOTS_MAX: Final = 16
-"""Larger pages take long to fill."""
+"""The maximum page size for this check, because larger pages take too long to fill."""
 
 COLLECT_S: Final = 60.0
 

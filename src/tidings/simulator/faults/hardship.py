@@ -19,7 +19,7 @@ from tidings.simulator.world import between
 from tidings.types import TopicPartition
 
 PAGE_SLOTS_MAX: Final = 16
-"""Larger pages take long to fill."""
+"""The maximum page size for hardships, because larger pages take too long to fill."""
 
 PAGES: Final = 3
 
@@ -49,7 +49,7 @@ DISK_BYTES: Final = 100_000
 RECORD_BYTES: Final = 1000
 
 AWAY_S: Final = 120.0
-"""Longer than any timeout."""
+"""The duration of an outage, which is longer than any timeout."""
 
 CALL_S: Final = 3.0
 """The timeout of calls to a node that is cut off from the stores."""

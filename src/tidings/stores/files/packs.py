@@ -36,8 +36,8 @@ from tidings.stores.files.system_calls import (
     CHANGE,
     CREATE,
     READ,
-    give_back,
     open_file,
+    punch_hole,
     remove,
     sync,
     sync_file,
@@ -222,7 +222,7 @@ class Packs:
                 if growing.end == 0:
                     sync_folder(self.folder)
             except OSError:
-                self._take_back(name.series)
+                self._truncate_incomplete(name.series)
                 raise
             with self._looking:
                 contents = self._look(growing.path)
@@ -250,7 +250,7 @@ class Packs:
             self._firsts[name.series] = [*self._firsts.get(name.series, ()), name.number]
         return growing
 
-    def _take_back(self, series: str) -> None:
+    def _truncate_incomplete(self, series: str) -> None:
         """Truncate an incomplete blob, and close the pack for appending."""
         growing = self._growing[series]
         with contextlib.suppress(OSError):
@@ -348,7 +348,7 @@ def _mark_deleted(path: Path, position: int) -> None:
         write_at(file, [DELETED_MAGIC], position)
         if header is not None:
             first = _aligned(position + header.data_position)
-            give_back(file, first, _aligned(position + header.file_bytes) - first)
+            punch_hole(file, first, _aligned(position + header.file_bytes) - first)
         sync(file)
 
 

@@ -70,17 +70,17 @@ def read_data(
         Corrupt: The data is truncated or fails its checksum.
         OSError: They cannot be read.
     """
-    wanted = header.data_bytes if size_bytes is None else size_bytes
-    start, end = header.blocks(first, wanted)
+    length = header.data_bytes if size_bytes is None else size_bytes
+    start, end = header.blocks(first, length)
     data = read_at(file, end - start, position + header.data_position + start)
     if len(data) < end - start:
         # One read on Linux returns at most two gigabytes, which no blob exceeds.
         missing = end - start - len(data)
         raise Corrupt(f"blob {header.name} is damaged: it ends {missing} bytes early")
     header.check(start, data)
-    if start == first and len(data) == wanted:
+    if start == first and len(data) == length:
         return data
-    return data[first - start : first - start + wanted] if data else b""
+    return data[first - start : first - start + length] if data else b""
 
 
 def salvage_data(file: int, position: int, header: Header) -> Salvaged:

@@ -167,7 +167,7 @@ def begin_writing_back(file: int) -> None:
     _call("sync_file_range", ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)(file, *_ALL, _BEGIN)
 
 
-def give_back(file: int, position: int, size_bytes: int) -> None:
+def punch_hole(file: int, position: int, size_bytes: int) -> None:
     """Deallocate a range of a file, which then reads as zeros (fallocate(2)).
 
     If the system lacks this call, the space is freed when the file is deleted.

@@ -155,7 +155,7 @@ class Connections:
                 session = self._take() or await self.connect()
                 result = await call(session)
         except FAILURES as error:
-            self._sort_out(error, session)
+            self._keep_or_close(error, session)
             raise _failure(error, Unavailable) from error
         except BaseException:
             # The caller was cancelled, and the next call would receive this one's response.
@@ -209,7 +209,7 @@ class Connections:
     async def _session_for_write(self) -> Session:
         """Return a connection, with the permits that `_carry_out` releases."""
         if self._write_permits.locked():
-            await self._give_up_the_dead()
+            await self._abandon_dead_writes()
         await self._write_permits.acquire()
         try:
             await self._permits.acquire()
@@ -227,7 +227,7 @@ class Connections:
         try:
             result = await call(session)
         except FAILURES as error:
-            self._sort_out(error, session)
+            self._keep_or_close(error, session)
             if not outcome.done():
                 outcome.set_exception(error)
         except BaseException as error:
@@ -244,7 +244,7 @@ class Connections:
             self._permits.release()
             self._write_permits.release()
 
-    async def _give_up_the_dead(self) -> None:
+    async def _abandon_dead_writes(self) -> None:
         """Close the connections of pending writes whose process is not on the current primary."""
         waiting = list(self._writing)
         numbers = [other.process.number for other in waiting if other.process]
@@ -273,7 +273,7 @@ class Connections:
         else:
             self._idle.append(session)
 
-    def _sort_out(self, error: Exception, session: Session | None) -> None:
+    def _keep_or_close(self, error: Exception, session: Session | None) -> None:
         """Keep a connection if only its statement failed; otherwise close it."""
         if session is None:
             return

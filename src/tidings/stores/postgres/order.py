@@ -245,13 +245,13 @@ class PostgresOrderStore:
             raise self._lost_journal()
         if start < rows[0]["below"]:
             return Trimmed()
-        found = [(row["slot"], row["entry"]) for row in rows if row["slot"] is not None]
+        entries = [(row["slot"], row["entry"]) for row in rows if row["slot"] is not None]
         filled_count = max(0, min(rows[0]["end_slot"] - start, count))
-        if [slot for slot, _ in found] != list(range(start, start + filled_count)):
+        if [slot for slot, _ in entries] != list(range(start, start + filled_count)):
             raise Corrupt(
                 f"a slot at or after {start} is missing, or a slot beyond the end is filled"
             )
-        return [entry for _, entry in found]
+        return [entry for _, entry in entries]
 
     async def trim(self, below: Slot) -> None:
         """See `OrderStore`."""
@@ -320,7 +320,7 @@ class PostgresOrderStore:
             async with asyncio.timeout(CHECK_S):
                 await connection.add_listener(CHANNEL, self._listener(on_entry))
             while not ended.is_set():
-                await self._tell_end(session, on_entry)
+                await self._report_end(session, on_entry)
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(CHECK_S):
                         await ended.wait()
@@ -339,7 +339,7 @@ class PostgresOrderStore:
 
         return take
 
-    async def _tell_end(self, session: Session, on_entry: OnEntry) -> None:
+    async def _report_end(self, session: Session, on_entry: OnEntry) -> None:
         """Check that the server responds, and report the last slot in case it was missed."""
         async with asyncio.timeout(CHECK_S):
             rows = await session.fetch(_END, self._journal)

@@ -217,14 +217,14 @@ def check(log: Wal, frames: int) -> None:
             raise Corrupt("the header of the journal's write-ahead log is damaged")
         return
     lost = [number for number in log.commits if number > frames]
-    if len(lost) > TORN_COMMITS_MAX and _hang_together(log, frames, lost):
+    if len(lost) > TORN_COMMITS_MAX and _form_chain(log, frames, lost):
         raise Corrupt(
             f"the write-ahead log of the journal is damaged near frame {frames + 1}:"
             f" {len(lost)} transactions come after it"
         )
 
 
-def _hang_together(log: Wal, frames: int, lost: list[int]) -> bool:
+def _form_chain(log: Wal, frames: int, lost: list[int]) -> bool:
     """Whether more than `TORN_COMMITS_MAX` lost commits form an unbroken checksum chain.
 
     Each frame's checksum continues that of the previous frame. The remains of separate torn

@@ -96,8 +96,8 @@ class Tables:
         topic = self._broker.log.state.topics.get(name)
         if topic is None:
             return None
-        known = known_table(self._broker.log, name, topic.topic_id)
-        return None if known.document is None else topic.topic_id
+        table = known_table(self._broker.log, name, topic.topic_id)
+        return None if table.document is None else topic.topic_id
 
     async def load(
         self, client: Client, name: str, endpoint: str, *, wants_credentials: bool

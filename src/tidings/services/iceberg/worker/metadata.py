@@ -117,7 +117,7 @@ class Metadata:
         """Set the current schema, assigning a new schema id if it has changed."""
         if schema != self.schema:
             schemas = self._fields["schemas"]
-            schema_id = 1 + max((known["schema-id"] for known in schemas), default=-1)
+            schema_id = 1 + max((existing["schema-id"] for existing in schemas), default=-1)
             schemas.append(msgspec.json.decode(schema.model_dump_json()) | {"schema-id": schema_id})
             self._fields["current-schema-id"] = schema_id
             self.__dict__.pop("schema")
@@ -150,7 +150,8 @@ class Metadata:
         log = [entry for entry in self._fields["snapshot-log"] if entry["snapshot-id"] in ids]
         log.append({"snapshot-id": snapshot_id, "timestamp-ms": now_ms})
         schemas = {entry["schema-id"]: None for entry in kept}
-        # Tables can share a location, where an engine would take the others' files for orphans.
+        # Tables can share a location, so a query engine would mistake other tables' files for
+        # orphans.
         self.properties["gc.enabled"] = "false"
         self._fields |= {
             "last-sequence-number": snapshot["sequence-number"],
