@@ -15,7 +15,7 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.lines import read_lines, split_line
 from tidings.inputs.rows.formats import ROW_FORMATS, check_no_csv_options, detect_format, open_rows
 from tidings.inputs.rows.json_rows import json_line
-from tidings.inputs.rows.model import Row, RowOptions, resembles_field
+from tidings.inputs.rows.model import Row, RowFile, RowOptions, resembles_field
 
 LINES, WHOLE = "lines", "whole"
 FORMATS = (LINES, *ROW_FORMATS, WHOLE)
@@ -71,7 +71,7 @@ class Input:
         self._key_field = settings.key
         self._encoders = settings.encoders
         self._start = source.tell() if _is_regular(source) else None
-        self._rows = None
+        self._rows: RowFile | None = None
         self.blank_lines = 0
         self.notes: list[str] = []
         """Messages that tell the user how the input was interpreted."""
