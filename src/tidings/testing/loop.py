@@ -65,13 +65,13 @@ class SimHandle(msgspec.Struct, eq=False):
     It is a struct, because a run creates hundreds of thousands of them.
     """
 
-    callback: Callable[..., object]
+    do: Callable[..., object]
     arguments: tuple[Any, ...]
     variables: contextvars.Context
     is_cancelled: bool = False
 
     def __repr__(self) -> str:
-        return f"<SimHandle {self.callback!r}>"
+        return f"<SimHandle {self.do!r}>"
 
     def cancel(self) -> None:
         """Cancel the callback; a timer stays in the heap until its time comes."""
@@ -141,7 +141,7 @@ class SimLoop(asyncio.AbstractEventLoop):
             if handle.is_cancelled or self._holds_back(handle):
                 continue
             try:
-                handle.variables.run(handle.callback, *handle.arguments)
+                handle.variables.run(handle.do, *handle.arguments)
             except (SystemExit, KeyboardInterrupt):
                 raise
             except BaseException as error:  # noqa: BLE001 -- reported to the exception handler
