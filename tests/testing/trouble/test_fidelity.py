@@ -1,18 +1,21 @@
 """Trouble looks on the wire as it does with Apache Kafka, and happens only where Kafka allows."""
 
+import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import AsyncMock, patch
 
 import pytest
 from forcing import forced, kind_named
 from kio.schema.errors import ErrorCode
-from raw_client import batch_of, call, fetch, leader_of, produce
+from raw_client import TIMEOUT_S, batch_of, call, fetch, frame_of, leader_of, produce
 
 from tidings.embedded import NewRecord
 from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.record_batch import read_header
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
+from tidings.testing.trouble import injector
 from tidings.testing.trouble.history import What
 from tidings.testing.trouble.input_writer import Input
 from tidings.testing.trouble.moments import At
@@ -130,6 +133,69 @@ def test_compaction_respects_the_minimum_lag(kafka, lag_ms, count) -> None:
             kafka.append("orders", [NewRecord(b"%d" % number, key=b"apples")])
         batches = batches_of(bytes(fetch(address, "orders").records))
     assert sum(read_header(batch).record_count for _, batch in batches) == count
+    assert len(kafka.trouble()) == (lag_ms == "0")
+
+
+@pytest.mark.parametrize("is_forced", [False, True])
+def test_small_fetch_returns_one_batch(kafka: RunningBroker, is_forced: bool) -> None:
+    with forced(*[kind_named("small batches")] * is_forced):
+        address = start(kafka)
+        for value in (b"1", b"2"):
+            kafka.append("orders", [value])
+        batches = list(batches_of(bytes(fetch(address, "orders").records)))
+    assert len(batches) == (1 if is_forced else 2)
+
+
+@pytest.mark.parametrize(("known_bugs", "offset_count"), [(False, 1), (True, 2)])
+def test_empty_batch_spans_several_offsets_only_for_known_bugs(kafka, known_bugs, offset_count):
+    with forced(kind_named("empty batches")):
+        address = start(kafka, Scope(triggers_known_bugs=known_bugs))
+        kafka.write_input(Input("orders", [(b"key", b"value")] * 4))
+        batches = batches_of(bytes(fetch(address, "orders").records))
+    (empty,) = [header for _, batch in batches if not (header := read_header(batch)).record_count]
+    assert empty.last_offset_delta + 1 == offset_count
+
+
+def test_request_behind_a_lost_one_is_lost_too(kafka: RunningBroker) -> None:
+    def frame(value: bytes) -> bytes:
+        topics = [{"name": "orders", "partition_data": [{"records": batch_of(value)}]}]
+        request = frame_of("produce", 8, "app", {"acks": -1, "topic_data": topics})
+        return len(request).to_bytes(4) + request
+
+    with forced(kind_named("cut connection")):
+        address = start(kafka)
+        host, _, port = address.partition(":")
+        with socket.create_connection((host, int(port)), TIMEOUT_S) as connection:
+            connection.sendall(frame(b"1") + frame(b"2"))
+            assert connection.recv(1) == b""
+        produce(address, "orders", batch_of(b"3"))
+    assert [record.value for record in kafka.records("orders")] == [b"3"]
+
+
+def join(address: str) -> dict[str, object]:
+    """Become the only member of the group; return the fields that identify the member."""
+    joined = call(address, "join_group", 3, **JOIN)
+    member = {"group_id": "billing", "member_id": joined.member_id}
+    member["generation_id"] = joined.generation_id
+    call(address, "sync_group", 2, **member)
+    return member
+
+
+@pytest.mark.parametrize(
+    ("variant", "scope", "is_rejected"),
+    [
+        ("COORDINATOR_NOT_AVAILABLE", UNLIMITED, True),
+        ("COORDINATOR_NOT_AVAILABLE", Scope(exempt_groups=("bill*",)), False),
+        ("COORDINATOR_LOAD_IN_PROGRESS", UNLIMITED, False),
+    ],
+)
+def test_heartbeat_is_spared_by_an_exemption_or_a_loading_coordinator(
+    kafka, variant, scope, is_rejected
+) -> None:
+    with forced(kind_named("refused group request", variant, At.HEARTBEAT)):
+        address = start(kafka, scope)
+        response = call(address, "heartbeat", 2, **join(address))
+    assert bool(response.error_code) == is_rejected
 
 
 def test_restart_can_fail_the_first_retry_too(kafka: RunningBroker) -> None:
@@ -181,7 +247,7 @@ def test_batch_does_not_overtake_one_that_was_rejected_as_corrupt(kafka) -> None
         address = start(kafka)
         software = {"client_software_name": "apache-kafka-java", "client_software_version": "4"}
         call(address, "api_versions", 3, **software)
-        batches = [batch_of(b"%d" % sequence, (7, 0, sequence)) for sequence in (0, 1, 0, 1)]
+        batches = [batch_of(b"%d" % sequence, (7, 0, sequence)) for sequence in (0, 1, 1, 0, 1)]
         codes = [produce(address, "orders", batch)[0] for batch in batches]
     assert codes[0] == ErrorCode.corrupt_message
     assert [record.value for record in kafka.records("orders")] == [b"0", b"1"]
@@ -229,12 +295,9 @@ def test_seeds_with_empty_batches_are_chosen_only_for_clients_that_can_read_them
 
 @pytest.mark.parametrize(("step", "is_overdue"), [(0, True), (1, False)], ids=["idle", "busy"])
 def test_member_that_repeats_its_commit_instead_of_rejoining_is_overdue(kafka, step, is_overdue):
-    with forced():
+    with forced(), patch.object(injector, "asyncio", AsyncMock()) as clock:
         address = start(kafka)
-        joined = call(address, "join_group", 3, **JOIN)
-        member = {"group_id": "billing", "member_id": joined.member_id}
-        member["generation_id"] = joined.generation_id
-        call(address, "sync_group", 2, **member)
+        member = join(address)
         with ThreadPoolExecutor() as pool:
             pool.submit(call, address, "join_group", 3, **JOIN)
             while not call(address, "heartbeat", 2, **member).error_code:
@@ -244,7 +307,8 @@ def test_member_that_repeats_its_commit_instead_of_rejoining_is_overdue(kafka, s
                 topics = [{"name": "orders", "partitions": [{"committed_offset": number * step}]}]
                 call(address, "offset_commit", 6, **member, topics=topics)
             was_overdue = kafka.is_rejoin_overdue()
-            call(address, "join_group", 3, **JOIN, member_id=joined.member_id)
+            call(address, "join_group", 3, **JOIN, member_id=member["member_id"])
+    assert clock.sleep.called == is_overdue
     assert (was_overdue, kafka.is_rejoin_overdue()) == (is_overdue, False)
 
 

@@ -1,7 +1,7 @@
 """Each kind of trouble happens to real clients, and a correct application survives it."""
 
 from collections.abc import Iterator
-from itertools import accumulate, combinations
+from itertools import accumulate, combinations, takewhile
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -10,6 +10,7 @@ from forcing import forced, kind_named
 
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
+from tidings.testing.trouble import second_member
 from tidings.testing.trouble.history import What
 from tidings.testing.trouble.input_writer import Input
 from tidings.testing.trouble.kinds import INPUT_KINDS, KIND_NAMES
@@ -109,6 +110,26 @@ def test_second_member_takes_a_partition_and_returns_it(kafka, settings, revoked
         consumer.close()
     visit = [event.what for event in recorder.events if event.client == "second member"]
     assert visit == [What.JOINED, What.LEFT]
+
+
+def test_second_member_holds_a_write_until_the_application_has_noticed(kafka, monkeypatch) -> None:
+    monkeypatch.setattr(second_member, "HEARTBEAT_MAX_S", TIMEOUT_S)
+    with forced(kind_named("second member", at=At.PRODUCE)):
+        restart(kafka)
+        kafka.create_topic("orders")
+        kafka.append("orders", ORDERS)
+        recorder = kafka.record()
+        consumer = consumer_of(kafka, heartbeat_interval_ms=500)
+        consumer.subscribe(["orders"])
+        assert consumer.poll(TIMEOUT_S) is not None
+        producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
+        producer.list_topics("orders", TIMEOUT_S)
+        producer.produce("orders", b"held")
+        assert producer.flush(TIMEOUT_S) == 0
+        events = recorder.events
+        consumer.close()
+    before_write = takewhile(lambda event: not (event.client and event.records), events)
+    assert "Heartbeat: REBALANCE_IN_PROGRESS" in [event.words for event in before_write]
 
 
 def test_member_of_the_new_protocol_loses_its_partitions_amid_records(kafka) -> None:

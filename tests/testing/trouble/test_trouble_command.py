@@ -114,10 +114,11 @@ def test_application_that_exits_after_a_rejected_commit_is_restarted(tmp_path: P
     [
         ("sys.exit(3)", [], "crashed with exit status 3", "unprocessed: id 1", 3),
         ("sys.exit(3)", ["--no-restart"], "crashed with exit status 3", "unprocessed: id 1", 1),
+        ("sys.exit()", [], "exited with records unprocessed", "unprocessed: id 1", 3),
         ("time.sleep(60)", ["--idle-timeout", "0.5"], "hung", "use --idle-timeout", 1),
         ("commit(order)", [], "broke its promise", "lost: id 1", 1),
     ],
-    ids=["crash", "no restart", "hang", "loss"],
+    ids=["crash", "no restart", "early exit", "hang", "loss"],
 )
 def test_crash_hang_and_loss_are_told_apart(
     *, tmp_path, monkeypatch, step, options, outcome, violation, starts
@@ -178,6 +179,7 @@ def test_application_that_deduplicates_in_memory_fails_when_it_is_killed(tmp_pat
         result = serve(tmp_path, "--seed", "1", "--once", setup="seen = set()", step=step)
     assert "the application was killed after record 0 of invoices was" in result.output
     assert "repeated: id 1" in result.output
+    assert "its session timed out" in (tmp_path / "runs" / "report.html").read_text()
 
 
 def test_stop_sends_one_sigterm_and_spares_children_until_their_parent_exits(tmp_path) -> None:
@@ -214,6 +216,12 @@ def test_idle_timeout_depends_on_the_work_that_is_left() -> None:
     assert timeout_after(What.PRODUCED, "orders", 0) == WORK_TIMEOUT_S
     assert timeout_after(What.COMMITTED, "orders", 1) == COMMIT_TIMEOUT_S
     assert timeout_after(What.PRODUCED, "invoices", 0) is None
+
+
+def test_application_is_not_done_during_a_rebalance() -> None:
+    rebalancing = iter([True, False])
+    waiter = Waiter([promise("orders", "invoices")], Recorder(lambda: 0.0), rebalancing.__next__)
+    assert [waiter.is_over(), waiter.is_over()] == [False, True]
 
 
 def test_repeating_the_same_commit_or_fetch_is_not_progress() -> None:
