@@ -1,5 +1,6 @@
 """Injects the trouble of a plan, between a broker's connections and its request handlers."""
 
+import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
@@ -31,6 +32,7 @@ from tidings.testing.trouble.kinds.kind import RequestKind
 from tidings.testing.trouble.moments import Moment, group_of
 from tidings.testing.trouble.nodes import with_nodes
 from tidings.testing.trouble.plan import BASELINE, Plan
+from tidings.testing.trouble.rejoins import COMMIT_LATENCY_S
 from tidings.testing.trouble.schedule import DrawnEvent, Schedule
 from tidings.testing.trouble.scope import UNLIMITED, Scope
 from tidings.testing.trouble.seeds import Opportunity, Profile, avoid
@@ -162,6 +164,8 @@ class _Run:
         if exchange.is_in_evicted_session():
             return exchange.reject_session()
         exchange.check_leaders()
+        if request.module == "offset_commit" and cluster.rejoins.is_repeating(group_of(request)):
+            await asyncio.sleep(COMMIT_LATENCY_S)
         if request.module == "join_group":
             await cluster.members.expire_abandoned(cluster.broker, request)
         state = cluster.broker.log.state

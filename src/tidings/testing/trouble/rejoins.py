@@ -13,6 +13,10 @@ from tidings.testing.trouble.messages import ClientRequest
 REPEATED_COMMITS_MAX = 20
 """A member that repeats a commit more often than this, instead of rejoining, is overdue."""
 
+COMMIT_LATENCY_S = 0.025
+"""The delay of a repeated commit. Replication always takes time, but over loopback the response
+can arrive before the client first checks for it, which would let the member escape by chance."""
+
 
 @dataclass(slots=True)
 class _Awaited:
@@ -34,6 +38,10 @@ class Rejoins:
         """Note that the response to a heartbeat has told a member to rejoin."""
         if len(self._by_group) < GROUPS_MAX:
             self._by_group.setdefault(heartbeat.body.group_id, _Awaited(heartbeat.body.member_id))
+
+    def is_repeating(self, group_id: str) -> bool:
+        """Whether a group's awaited member has just repeated its commit."""
+        return group_id in self._by_group and self._by_group[group_id].repeats > 0
 
     def note_request(self, request: ClientRequest) -> None:
         """Note a member's reaction, if the request is one."""

@@ -235,6 +235,12 @@ CURRENT = (
     (confluent("2.16.1"), Trial(partitions=2)),
     (aiokafka("0.14.0"), Trial(partitions=2)),
     (kafka_python("3.0.12"), Trial(partitions=2)),
+    (quix("3.28.1"), PIPELINED),
+    (faust("0.15.3", requirements=("aiokafka==0.14.0",)), PIPELINED),
     (java("4.1.0"), Trial(("CooperativeStickyAssignor",), partitions=2)),
+    (
+        java("4.1.0"),
+        GRACEFUL_REBALANCES._replace(arguments=("CooperativeStickyAssignor", "commit-on-revoke")),
+    ),
 )
 """Recent releases with safe settings, which should raise no alarm."""

@@ -27,6 +27,7 @@ from tidings.protocol.wire.codec import decode  # noqa: E402
 
 ORDER_COUNT = 200
 TIMEOUT_S = 240.0
+RACE_ATTEMPTS = 10
 
 
 class Traffic:
@@ -92,9 +93,11 @@ async def kafkajs_loses_records(cluster: KafkaCluster) -> tuple[int, str]:
 
 
 async def faststream_commits_early(cluster: KafkaCluster) -> tuple[int, str]:
-    async with running(cluster, faststream("0.7.8")) as traffic:
-        await traffic.wait_until(lambda: traffic.written >= ORDER_COUNT)
-    count = traffic.early_commits
+    for _ in range(RACE_ATTEMPTS):
+        async with running(cluster, faststream("0.7.8")) as traffic:
+            await traffic.wait_until(lambda traffic=traffic: traffic.written >= ORDER_COUNT)
+        if count := traffic.early_commits:
+            break
     return count, f"FastStream 0.7.8: {count} commits covered a record before its output was sent"
 
 

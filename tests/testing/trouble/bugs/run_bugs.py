@@ -95,7 +95,8 @@ def tables() -> Iterator[str]:
         yield f"| {title} | {' | '.join(results)} | {options_of(bug.trial)} |"
     yield from ("", "| recent release | result | options |", "|---|---|---|")
     for release, trial in CURRENT:
-        yield f"| {release.name} | {cell(release, trial)} | {options_of(trial)} |"
+        name = " ".join([release.name, *trial.arguments])
+        yield f"| {name} | {cell(release, trial)} | {options_of(trial)} |"
 
 
 def all_series() -> list[Series]:
