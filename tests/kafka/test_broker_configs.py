@@ -92,3 +92,8 @@ def test_broker_describes_what_it_was_started_with() -> None:
         "transaction.max.timeout.ms": "1234",
     }
     assert {name: found[name] for name in expected} == expected
+
+
+def test_protocol_map_names_plaintext_once() -> None:
+    settings = BrokerSettings(listeners=(ListenerSettings("PLAINTEXT", "127.0.0.1", 9093),))
+    assert described(settings)["listener.security.protocol.map"] == "PLAINTEXT:PLAINTEXT"

@@ -159,7 +159,8 @@ def _listeners(start: Start) -> str:
 
 def _protocols(start: Start) -> str:
     listeners = start.settings.every_listener
-    return ",".join(f"{listener.name or 'PLAINTEXT'}:{listener.protocol}" for listener in listeners)
+    pairs = (f"{listener.name or 'PLAINTEXT'}:{listener.protocol}" for listener in listeners)
+    return ",".join(dict.fromkeys(pairs))
 
 
 def _mechanisms(start: Start) -> str:
