@@ -7,8 +7,10 @@ import java.io.UncheckedIOException;
 import java.net.URI;
 import java.nio.charset.StandardCharsets;
 import java.util.Map;
+import java.util.function.DoubleSupplier;
 import kafka.api.BaseQuotaTest;
 import org.apache.kafka.common.metrics.Metrics;
+import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.server.metrics.KafkaMetricsGroup;
 import org.apache.kafka.server.metrics.KafkaYammerMetrics;
 
@@ -17,6 +19,7 @@ public final class BrokerMetrics {
     private static final String SUCCEEDED = "tidings_logins_total{outcome=\"succeeded\"}";
     private static final String FAILED = "tidings_logins_total{outcome=\"failed\"}";
     private static final String EXPIRED = "tidings_logins_total{outcome=\"expired\"}";
+    private static final int CACHE_MS = 500;
 
     private final BrokerProcess broker;
     private final Metrics metrics = new Metrics();
@@ -32,6 +35,7 @@ public final class BrokerMetrics {
         if (Cluster.currentTest instanceof BaseQuotaTest test) {
             addThrottle("Produce", test.producerClientId(), "Produce", "producer_byte_rate");
             addThrottle("Fetch", test.consumerClientId(), "FetchConsumer", "consumer_byte_rate");
+            addThrottle("Request", test.consumerClientId(), "Any", "request_percentage");
         }
         var expired = new KafkaMetricsGroup("kafka.network", "SocketServer").metricName("ExpiredConnectionsKilledCount", Map.of());
         KafkaYammerMetrics.defaultRegistry().removeMetric(expired);
@@ -54,11 +58,31 @@ public final class BrokerMetrics {
     private void addThrottle(String type, String clientId, String request, String quota) {
         var histogram = new KafkaMetricsGroup("kafka.network", "RequestMetrics").metricName("ThrottleTimeMs", Map.of("request", request));
         KafkaYammerMetrics.defaultRegistry().removeMetric(histogram);
+        DoubleSupplier throttled = cached("tidings_throttled_total{quota=\"" + quota + "\"}");
         metrics.addMetric(metrics.metricName("throttle-time", type, Map.of("user", "", "client-id", clientId)), (config, now) -> {
-            double count = read("tidings_throttled_total{quota=\"" + quota + "\"}");
+            double count = throttled.getAsDouble();
             KafkaYammerMetrics.defaultRegistry().newHistogram(histogram, false).update((long) count);
             return count > 0 ? count : Double.NaN;
         });
+    }
+
+    /** Tests poll in a busy loop, which must not slow the broker so much that they stay within their quota. */
+    private DoubleSupplier cached(String series) {
+        return new DoubleSupplier() {
+            private double value;
+            private long expiryMs;
+
+            @Override
+            public double getAsDouble() {
+                if (System.currentTimeMillis() < expiryMs) {
+                    Utils.sleep(1);
+                } else {
+                    value = read(series);
+                    expiryMs = System.currentTimeMillis() + CACHE_MS;
+                }
+                return value;
+            }
+        };
     }
 
     private double read(String series) {

@@ -150,6 +150,10 @@ public final class BrokerProcess {
 
     private Map<String, Object> specification() {
         Map<String, String> properties = new HashMap<>();
+        // Tidings allows higher values in group configs by default.
+        config.values().forEach((name, value) -> {
+            if (name.matches("group\\.(consumer|share|streams)\\.max\\..*\\.ms")) properties.put(name, text(value));
+        });
         // Kafka's controller creates topics and enforces ACLs, so tests configure those there.
         for (KafkaConfig source : List.of(cluster.controllerConfig, config)) {
             source.originals().forEach((name, value) -> properties.put(name, text(value)));
