@@ -451,6 +451,10 @@ class RunningBroker:
             recorder.note(*self._thread.with_log(lambda log: stored_events(log, recorder.events)))
         return late
 
+    def note_idle(self, topic: str) -> None:
+        """Tell trouble that the consumer of a topic is idle, which may start a rebalance."""
+        self._thread.call(lambda: self._thread.trouble.note_idle(topic))
+
     def allow_restarts(self, shut_down: "ShutDown | None") -> None:
         """Let trouble end the application's process with `shut_down`; None revokes that.
 

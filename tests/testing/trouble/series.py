@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import AbstractContextManager
-from itertools import chain, zip_longest
+from itertools import chain
 from multiprocessing import get_context
 from pathlib import Path
 from typing import NamedTuple
@@ -115,7 +115,7 @@ def run_all(all_series: Sequence[Series], options: argparse.Namespace) -> list[S
     with ProcessPoolExecutor(options.jobs, get_context("spawn")) as pool:
         all_seeds = pool.map(_run_baseline, counts, counts.values())
         turns = [_turns(series, seeds) for series, seeds in zip(counts, all_seeds, strict=True)]
-        interleaved = filter(None, chain.from_iterable(zip_longest(*turns)))
+        interleaved = sorted(chain.from_iterable(turns), key=lambda turn: turn[1][0])
         for future in [pool.submit(_run_turn, *turn) for turn in interleaved]:
             future.result()
     for series in counts:

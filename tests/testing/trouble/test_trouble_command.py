@@ -17,6 +17,7 @@ from tidings.testing.real_broker import RunningBroker
 from tidings.testing.trouble import commands, idle_detection, search
 from tidings.testing.trouble.history import Content, Event, Recorder, What
 from tidings.testing.trouble.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S, Waiter
+from tidings.testing.trouble.moments import At
 from tidings.testing.trouble.promises import promise
 
 pytestmark = pytest.mark.real
@@ -30,6 +31,7 @@ common = {"bootstrap.servers": os.environ["MY_KAFKA"], "log_level": 0}
 producer = Producer({**common, "enable.idempotence": IDEMPOTENT})
 consumer = Consumer(
     {**common, "group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    | {"heartbeat.interval.ms": 100}
 )
 consumer.subscribe(["orders"])
 producer.list_topics("invoices")
@@ -134,7 +136,7 @@ def test_crash_hang_and_loss_are_told_apart(
 
 def test_late_input_reveals_a_consumer_that_stopped_reading(tmp_path, monkeypatch) -> None:
     # Late input must wait for the commit, however long that takes.
-    monkeypatch.setattr(commands, "LATE_INPUT_TIMEOUT_S", EXIT_TIMEOUT_S)
+    monkeypatch.setattr(commands, "PAUSE_TIMEOUT_S", EXIT_TIMEOUT_S)
     setup = (
         "orders = [consumer.poll(60)]\n"
         "if consumer.get_watermark_offsets(TopicPartition('orders', 0))[1] == 2:\n"
@@ -150,6 +152,17 @@ def test_late_input_reveals_a_consumer_that_stopped_reading(tmp_path, monkeypatc
     assert "1. orders got its last records only when the application had become" in result.output
     assert "unprocessed: id 2" in result.output
     assert "id 1" not in result.output
+
+
+def test_late_input_follows_the_rebalance_of_an_idle_group(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(commands, "PAUSE_TIMEOUT_S", EXIT_TIMEOUT_S)
+    setup = "consumer.subscribe(['orders'], on_revoke=lambda *_: print('revoked', flush=True))"
+    step = "print('offset', order.offset(), flush=True); write(order); commit(order)"
+    with forced(kind_named("late input"), kind_named("second member", at=At.IDLE)):
+        result = serve(tmp_path, "--seed", "1", setup=setup, step=step)
+    assert "occurred: late input (1), second member (1)." in result.output
+    log = (tmp_path / "runs" / "run-1.log").read_text()
+    assert re.match(r"started\noffset 0\n(revoked\n)+offset 1\n", log), log
 
 
 def test_batch_job_gets_no_late_input(tmp_path: Path, monkeypatch) -> None:

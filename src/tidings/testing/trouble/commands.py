@@ -44,9 +44,11 @@ POLL_S = 0.1
 QUIET_S = 1.0
 """An application that has finished its work is stopped after it has been idle for this long."""
 
-LATE_INPUT_QUIET_S = 0.3
-LATE_INPUT_TIMEOUT_S = 2.0
-"""Late input is written after this idle time: the first if no work is left, else the second."""
+PAUSE_QUIET_S = 0.3
+PAUSE_TIMEOUT_S = 2.0
+"""The idle time that counts as a pause: the first if no work is left, otherwise the second.
+
+A second member may visit during the application's first pause. Late input is written after it."""
 
 START_S = 10.0
 """How long after it connected an application with no work left may take to fetch."""
@@ -192,6 +194,7 @@ class _Supervisor:
         late_inputs: LateInputs,
     ) -> None:
         self._late_inputs = late_inputs
+        self._is_pause_due = task.input is not None
         self._task = task
         self._broker = broker
         self._recorder = recorder
@@ -309,13 +312,17 @@ class _Supervisor:
             yield None
         connected_s = recorder.now()
         new_waiter = partial(Waiter, [promise], recorder, broker.is_rebalancing, is_running=True)
-        if self._late_inputs:
-            waiter = new_waiter(idle_timeout_s=LATE_INPUT_TIMEOUT_S, quiet_s=LATE_INPUT_QUIET_S)
+        if self._is_pause_due:
+            waiter = new_waiter(idle_timeout_s=PAUSE_TIMEOUT_S, quiet_s=PAUSE_QUIET_S)
             while not waiter.is_over():
                 yield None
-            while self._late_inputs:
-                partition, record = self._late_inputs.popitem()
-                broker.append(promise.source, [record], partition=partition)
+            self._is_pause_due = False
+            broker.note_idle(promise.source)
+            while broker.is_rebalancing():
+                yield None
+        while self._late_inputs:
+            partition, record = self._late_inputs.popitem()
+            broker.append(promise.source, [record], partition=partition)
 
         def has_started() -> bool:
             # After a restart all outputs may exist already. It must get the chance to repeat them.

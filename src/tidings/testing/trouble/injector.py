@@ -29,7 +29,8 @@ from tidings.testing.trouble.input_writer import Input, LateInputs, write_input
 from tidings.testing.trouble.kinds import INPUT_KINDS, KINDS, Kind
 from tidings.testing.trouble.kinds.inputs import CompactedInput, EmptyBatches
 from tidings.testing.trouble.kinds.kind import RequestKind
-from tidings.testing.trouble.moments import Moment, group_of
+from tidings.testing.trouble.kinds.rebalances import SecondMemberJoinsIdleGroup
+from tidings.testing.trouble.moments import At, Moment, group_of
 from tidings.testing.trouble.nodes import with_nodes
 from tidings.testing.trouble.plan import BASELINE, Plan
 from tidings.testing.trouble.rejoins import COMMIT_LATENCY_S
@@ -292,6 +293,16 @@ class Trouble:
         known_bugs = self._run.setup.scope.triggers_known_bugs
         layout = self._draw_layout(broker, source)
         return await write_input(broker, source, layout, triggers_known_bugs=known_bugs)
+
+    def note_idle(self, topic: str) -> None:
+        """Cause the trouble that is due when the consumer of a topic has become idle."""
+        run = self._run
+        moment = Moment(At.IDLE, topic, 1, 1, partition=TopicPartition(topic, 0))
+        drawn = run.draw(moment)
+        if drawn is not None:
+            assert isinstance(drawn.kind, SecondMemberJoinsIdleGroup), "the only kind for At.IDLE"
+            run.report(drawn, moment)
+            drawn.kind.start(run.cluster, moment)
 
     def _draw_layout(self, broker: Broker, source: Input) -> list[Kind]:
         run, topic = self._run, source.topic

@@ -40,6 +40,8 @@ class At(Enum):
     """No client is involved: the runner writes the application's input."""
     LAST_INPUT = "last input"
     """The same, for the last records of the input."""
+    IDLE = "idle"
+    """No request: the runner has noticed for the first time that the application is idle."""
     FIRST_FETCH = "first fetch"
     """The first fetch of a run that has records to return."""
     PRODUCE = "produce"

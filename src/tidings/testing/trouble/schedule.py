@@ -32,6 +32,7 @@ _REQUEST_GAPS = (0, 0, 1)
 RATES = {
     At.INPUT: Rate(0.35),
     At.LAST_INPUT: Rate(0.6),
+    At.IDLE: Rate(0.35),
     At.FIRST_FETCH: Rate(0.4),
     At.PRODUCE: Rate(0.75, 3, _RECORD_GAPS),
     At.FETCH: Rate(0.5, 2, _RECORD_GAPS),

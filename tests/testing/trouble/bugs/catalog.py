@@ -150,6 +150,13 @@ BUGS = (
         kafkajs("1.16.0"),
     ),
     Bug(
+        "KafkaJS 1361",
+        "https://github.com/tulios/kafkajs/issues/1361",
+        "A member that gets no partitions stops its heartbeats, and never rejoins",
+        kafkajs("2.0.0"),
+        kafkajs("2.2.4"),
+    ),
+    Bug(
         "aiokafka 781",
         "https://github.com/aio-libs/aiokafka/issues/781",
         "The consumer crashes at an abort marker without records",

@@ -81,6 +81,7 @@ KINDS: tuple[Kind, ...] = (
         )
         for sorts_first in (True, False)
     ),
+    rebalances.SecondMemberJoinsIdleGroup(),
     rebalances.Eviction(),
     rebalances.LostCommit(),
     rebalances.EvictionAmidRecords(),

@@ -8,7 +8,7 @@ from tidings.kafka.handlers.classic_groups import claim_of
 from tidings.protocol.wire.codec import Buffers, field
 from tidings.testing.trouble.cluster import Cluster
 from tidings.testing.trouble.exchange import Exchange
-from tidings.testing.trouble.kinds.kind import RequestKind
+from tidings.testing.trouble.kinds.kind import Kind, RequestKind
 from tidings.testing.trouble.moments import At, Moment
 
 
@@ -50,6 +50,26 @@ class SecondMemberJoins(RequestKind):
         return await exchange.proceed()
 
 
+class SecondMemberJoinsIdleGroup(Kind):
+    """The same once the application is idle, so that no later restart hides a stuck member."""
+
+    name = SecondMemberJoins.name
+    at = At.IDLE
+
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
+        """See `Kind`."""
+        return bool(_group_to_join(cluster, moment))
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        group_id = _group_to_join(cluster, moment)
+        return f"a second member joined the group {group_id} while it was idle, and left again"
+
+    def start(self, cluster: Cluster, moment: Moment) -> None:
+        """Start the visit."""
+        cluster.add_second_member(_group_to_join(cluster, moment), sorts_first=True)
+
+
 def _group_to_join(cluster: Cluster, moment: Moment) -> str:
     """Return a group that is at work at this moment, preferably the client's own; else empty."""
     candidates = []
@@ -61,7 +81,11 @@ def _group_to_join(cluster: Cluster, moment: Moment) -> str:
         if isinstance(group, GroupDocument) and not group.is_assigned:
             continue
         is_reader = moment.partition.topic in subscriber.topics or bool(subscriber.pattern)
-        is_related = {At.COMMIT: group_id == moment.subject, At.FETCH: is_reader}
+        is_related = {
+            At.COMMIT: group_id == moment.subject,
+            At.FETCH: is_reader,
+            At.IDLE: is_reader,
+        }
         if is_related.get(moment.at, True):
             clients = [member.client_id for member in group.members]
             candidates.append((moment.request.client_id not in clients, group_id))
