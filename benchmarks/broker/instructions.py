@@ -169,9 +169,9 @@ WORKLOADS: dict[str, tuple[Workload, int]] = {
     "one OffsetCommit": (commits(1), 20),
     "OffsetCommit, 16 at once": (commits(16), 4),
     "OffsetCommit, 200 at once": (commits(200), 2),
-    "Heartbeat": (classic_heartbeats, 30),
-    "ConsumerGroupHeartbeat": (consumer_heartbeats, 30),
-    "the three requests of a transaction": (transactions, 30),
+    "Heartbeat": (classic_heartbeats, 100),
+    "ConsumerGroupHeartbeat": (consumer_heartbeats, 100),
+    "the three requests of a transaction": (transactions, 60),
 }
 """Each with the number of groups that are counted. As many come before, to warm up."""
 

@@ -21,7 +21,7 @@ PROOFS = {
             "test_quiet_topic_keeps_committed_records_and_forgets_aborted_ones",
         ],
         "A committed offset goes back only on request": [
-            "test_commit_fenced_by_an_own_save_is_retried_unless_that_would_undo_a_later_one",
+            "test_commit_fenced_by_an_own_save_is_retried_before_the_next_one",
             "test_chaos_broker_that_is_killed_five_times_loses_and_repeats_nothing",
         ],
         "If the disk is full": [
