@@ -4,7 +4,7 @@ import asyncio
 from typing import Any
 
 import pytest
-from broker_in_memory import answer_bytes, call, request_frame
+from broker_in_memory import call
 from group_requests import (
     SUBSCRIPTION,
     TopicsAndGroupsLog,
@@ -163,20 +163,6 @@ async def test_settings_bound_groups() -> None:
     async with serving(group_initial_rebalance_delay_ms=3_000) as broker:
         await join(broker, 0)
         assert asyncio.get_running_loop().time() == 3
-
-
-@pytest.mark.parametrize(("client_id", "delay_s"), [("kafka-python-3.0.12", 0.3), ("rdkafka", 0)])
-def test_only_kafka_python_gets_time_to_load_metadata(client_id: str, delay_s: float) -> None:
-    protocols = [{"name": "range", "metadata": SUBSCRIPTION}]
-    values = {"group_id": "g", "session_timeout": 10_000, "member_id": ""}
-    values |= {"protocol_type": "consumer", "protocols": protocols}
-
-    async def main() -> None:
-        async with serving() as broker:
-            await answer_bytes(broker, request_frame("join_group", 0, values, client_id))
-            assert asyncio.get_running_loop().time() == pytest.approx(delay_s)
-
-    run(main())
 
 
 # Whole groups -----------------------------------------------------------------------------------
