@@ -140,7 +140,7 @@ def test_cluster_shows_each_broker_and_the_newest_checkpoint(cluster: str) -> No
     assert second.endswith("5       the order store did not respond within 2 s")
     assert third.endswith("it was started without --metrics-port")
     assert "Connection refused" in fourth
-    assert last.startswith("newest checkpoint: slot 1,100, made ")
+    assert last.startswith("newest checkpoint: slot 1,100, written ")
     assert last.endswith("; 134 slots since")
 
 
