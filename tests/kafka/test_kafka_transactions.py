@@ -283,6 +283,23 @@ def test_second_producer_fences_the_first_and_aborts_its_transaction() -> None:
     with_broker(scenario)
 
 
+def test_duration_filter_counts_from_the_start_of_the_last_transaction() -> None:
+    async def scenario(broker: Broker) -> None:
+        async def listed(duration_ms: int) -> list[str]:
+            response = await call(broker, "list_transactions", 1, duration_filter=duration_ms)
+            return [item.transaction_state for item in response.transaction_states]
+
+        client = Client(broker)
+        await client.init()
+        await client.produce()
+        await asyncio.sleep(2)
+        assert (await listed(1000), await listed(3000)) == (["Ongoing"], [])
+        await client.end()
+        assert (await listed(1000), await listed(3000)) == (["CompleteCommit"], [])
+
+    with_broker(scenario)
+
+
 def test_check_interval_bounds_the_delay_of_an_abort() -> None:
     async def scenario(broker: Broker) -> None:
         client = Client(broker)

@@ -49,8 +49,8 @@ async def list_transactions(broker: Broker, context: Context, request: Entity) -
         return {"error_code": ErrorCode.invalid_regular_expression}
     states = set(request.state_filters)
     producer_ids = set(request.producer_id_filters)
-    open_ms = field(request, "duration_filter", _NONE)
-    before_ms = broker.clock.now_ms() - open_ms
+    duration_ms = field(request, "duration_filter", _NONE)
+    before_ms = broker.clock.now_ms() - duration_ms
     return {
         "error_code": ErrorCode.none,
         "unknown_state_filters": sorted(states - {*STATE_NAMES.values(), *_OTHER_STATES}),
@@ -67,9 +67,8 @@ async def list_transactions(broker: Broker, context: Context, request: Entity) -
             and matches(name)
             and (not states or STATE_NAMES[producer.status] in states)
             and (not producer_ids or producer.producer_id in producer_ids)
-            and (
-                open_ms < 0 or (producer.status is Status.OPEN and producer.started_ms <= before_ms)
-            )
+            # As in Kafka, the duration also counts for a transaction that has ended.
+            and (duration_ms < 0 or producer.started_ms < before_ms)
         ),
     }
 
