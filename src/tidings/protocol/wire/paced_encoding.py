@@ -9,7 +9,9 @@ an already encoded structure, and an array may be `EncodedItems`.
 import asyncio
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
 from functools import cache
-from typing import Any, NamedTuple
+from typing import Any
+
+import msgspec
 
 from tidings.protocol.wire.encoding import (
     AN_ENTITY,
@@ -43,7 +45,7 @@ async def encode_paced(
     return out
 
 
-class EncodedItems(NamedTuple):
+class EncodedItems(msgspec.Struct, frozen=True):
     """An already encoded array, which can be written several times."""
 
     item_count: int
