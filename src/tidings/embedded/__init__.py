@@ -1,6 +1,6 @@
 """The embedded log: Tidings as a library, without a server.
 
-`opening` implements `tidings.open`, which returns a `log.EmbeddedLog`. `batches` encodes appended
+`opening` implements `tidings.open`, which returns the class in `log`. `batches` encodes appended
 records as Kafka record batches. Records are read one by one in `reader`, as a table in `tables`,
 and by queries through `topic_source`. `transaction` buffers changes that are written atomically.
 `records` has the record types, and `arguments` validates arguments. `lifetime` handles calls that
