@@ -341,6 +341,9 @@ def result_of(
         return ProducedPartition(name.partition, ErrorCode.none, outcome, log_append_time_ms, start)
     text = str(outcome)
     if (claim := batch.transaction) is not None:
+        is_unadded = isinstance(outcome, NoTransaction) and version < JOINS_FROM
+        if is_unadded and broker.transactions.lost_additions.note(claim, name):
+            return ProducedPartition(name.partition, ErrorCode.not_enough_replicas, error_text=text)
         holder = claim.producer_id, claim.epoch
         text = broker.transactions.reason_of(outcome, claim.transactional_id, holder)
     return ProducedPartition(name.partition, _refusal_code(outcome, version), error_text=text)

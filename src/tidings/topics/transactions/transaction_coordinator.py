@@ -39,6 +39,7 @@ from tidings.errors import (
 )
 from tidings.ports import Clock
 from tidings.protocol.wire.pacing import Pace
+from tidings.topics.transactions.lost_additions import LostAdditions
 from tidings.topics.transactions.markers import marker
 from tidings.topics.transactions.timeouts import TransactionTimeouts
 from tidings.types import TopicPartition
@@ -93,6 +94,7 @@ class TransactionCoordinator:
         self._check_interval_s = check_interval_s
         self._is_own = is_own
         self._time_outs = TransactionTimeouts()
+        self.lost_additions = LostAdditions(log)
 
     # Requests -----------------------------------------------------------------------------------
     #
@@ -312,11 +314,14 @@ class TransactionCoordinator:
     async def run(self) -> None:
         """Abort transactions that are open for too long, until cancelled."""
         await self._log.wait_until_recovered()
+        self.lost_additions.start()
         loop = asyncio.get_running_loop()
         forget_s = loop.time() + FORGET_INTERVAL_S
         while True:
+            await self.lost_additions.write()
             await self.abort_overdue()
             if loop.time() >= forget_s:
+                self.lost_additions.expire()
                 await self.forget_idle()
                 forget_s = loop.time() + FORGET_INTERVAL_S
             await asyncio.sleep(self._check_interval_s)
