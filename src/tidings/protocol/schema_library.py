@@ -15,7 +15,7 @@ _IMPORTS_HYPOTHESIS = "kio.static._phantom"
 
 
 def import_without_hypothesis() -> None:
-    """Import kio's module, unless it or hypothesis is already imported.
+    """Import kio's phantom types module, unless that module or hypothesis is already imported.
 
     This affects only the imports of that module, so other threads can still import hypothesis.
     """
@@ -41,7 +41,7 @@ def _import(
     names: Sequence[str] = (),
     level: int = 0,
 ) -> ModuleType:
-    """Replace `__import__` with one that fails for hypothesis."""
+    """A replacement for `__import__` that refuses to import hypothesis."""
     if name.partition(".")[0] == "hypothesis":
         raise ImportError(name)
     return __import__(name, module, scope, names, level)

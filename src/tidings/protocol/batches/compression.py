@@ -21,7 +21,7 @@ DECOMPRESSED_BYTES_MAX = 32 * 1024 * 1024
 SCRATCH_BYTES_MIN = 64 * 1024
 SCRATCH_BYTES_MAX = 4 * 1024 * 1024
 SCRATCH_GROWTH = 4
-"""The size of a thread's scratch buffer, which grows when records do not fit."""
+"""The growth factor of a thread's scratch buffer, applied when the records do not fit."""
 
 LZ4_LEVEL = 9
 ZSTD_LEVEL = 3
@@ -39,7 +39,7 @@ _LZ4_CHUNK_BYTES = 256 * 1024
 
 _LZ4_BLOCK_SIZE = struct.Struct("<I")
 _LZ4_BLOCK_MASK = 0x7FFF_FFFF
-"""The highest bit marks an uncompressed block."""
+"""Extracts the size from a block header, whose highest bit marks an uncompressed block."""
 
 _XERIAL_MAGIC = b"\x82SNAPPY\x00"
 _XERIAL_HEADER_BYTES = 16
@@ -66,7 +66,7 @@ class TooManyBytes(InvalidRequest):
 
 
 def compress(code: int, data: bytes, level: int | None = None) -> bytes:
-    """Return compressed records; `code` is one of `Compression`, and `level` one of its levels."""
+    """Compress records. `code` is a `Compression` value, and `level` is valid for that codec."""
     match code:
         case Compression.GZIP:
             return bytes(cramjam.gzip.compress(data, level))
@@ -108,7 +108,7 @@ _scratch = _Scratch()
 def decompress(
     code: int, data: memoryview, size_bytes_max: int = DECOMPRESSED_BYTES_MAX
 ) -> memoryview:
-    """Return the decompressed records; `code` is one of `Compression`.
+    """Decompress records. `code` is a `Compression` value.
 
     Raises:
         InvalidRequest: The data is not valid for this codec.
@@ -152,7 +152,8 @@ def _decompress(code: int, data: memoryview, size_bytes_max: int) -> memoryview:
 def _check_lz4(data: memoryview) -> None:
     """Accept only a single frame of independent blocks, since Java clients read nothing else.
 
-    They would get stuck on any other batch. `cramjam` and `lz4` write such frames by default.
+    A Java consumer would get stuck on any other LZ4 batch. `cramjam` and `lz4` write such frames by
+    default.
     """
     if len(data) < _LZ4_HEADER_BYTES or data[:4] != _LZ4_MAGIC:
         raise InvalidRequest("invalid LZ4 data: the frame header is missing")
@@ -177,7 +178,7 @@ def _check_lz4(data: memoryview) -> None:
 
 
 def _check_xerial(data: memoryview) -> None:
-    """Refuse bytes after the last block, like librdkafka."""
+    """Reject trailing bytes after the last block, as librdkafka does."""
     position = _XERIAL_HEADER_BYTES
     while position + _BLOCK_SIZE.size <= len(data):
         position += _BLOCK_SIZE.size + max(_BLOCK_SIZE.unpack_from(data, position)[0], 0)
@@ -186,7 +187,7 @@ def _check_xerial(data: memoryview) -> None:
 
 
 def _from_frame(code: int, data: memoryview, size_bytes_max: int) -> memoryview:
-    """Decompress a frame, which need not contain its decompressed size.
+    """Decompress a frame, which may not declare its decompressed size.
 
     The buffer grows only if it is too small, never because the data is invalid.
     """
@@ -212,7 +213,7 @@ def _larger_buffer(size_bytes_max: int) -> memoryview:
 
 @cache
 def _buffer_full_message(code: int) -> str:
-    """Return cramjam's message for a full buffer; it has no exception type for that."""
+    """Return cramjam's error message for a full buffer, which has no exception type of its own."""
     try:
         _FRAMED[code](_SAMPLES[code](), bytearray(1))
     except cramjam.DecompressionError as error:
@@ -238,7 +239,7 @@ def _from_snappy(data: memoryview, size_bytes_max: int) -> memoryview:
 
 
 def _xerial_blocks(data: memoryview) -> Sequence[memoryview]:
-    """Return the blocks of a frame.
+    """Return the blocks of a snappy-java (xerial) frame.
 
     The frame has an 8-byte magic, two 4-byte versions, and then size-prefixed blocks.
     """

@@ -10,7 +10,10 @@ _LENGTH_PREFIX_BYTES = 12
 
 
 def batches_of(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield complete batches with their base offsets. The next fetch repeats a truncated one."""
+    """Yield (base offset, batch) for each complete batch.
+
+    A truncated batch at the end is skipped; the next fetch returns it again.
+    """
     cursor = Cursor(data)
     while cursor.position + HEADER_BYTES <= len(data):
         header = read_header(data[cursor.position : cursor.position + HEADER_BYTES])
@@ -25,7 +28,7 @@ def batches_of(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def end_of(data: bytes) -> int:
-    """Return the offset after the last complete batch in fetched bytes; 0 if there is none."""
+    """Return the offset after the last complete batch in `data`, or 0 if there is none."""
     return max(
         (base + read_header(batch).last_offset_delta + 1 for base, batch in batches_of(data)),
         default=0,

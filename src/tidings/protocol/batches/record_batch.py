@@ -39,7 +39,7 @@ from tidings.types import Offset
 MAGIC = 2
 HEADER_BYTES = 61
 RECORD_BYTES_MIN = 7
-"""The smallest record: a length of one byte and six fields of one byte each."""
+"""The minimum size of a record: a one-byte length and six one-byte fields."""
 
 LEADER_EPOCH = 0
 """The leader epoch of every partition. It is constant, because any broker can append to any
@@ -60,10 +60,10 @@ _COMPRESSION_MAX = 4
 LOG_APPEND_TIME_BIT = 0x08
 
 TRANSACTIONAL = 0x10
-"""The attribute of a batch that belongs to a transaction."""
+"""The attribute bit that marks a transactional batch."""
 
 CONTROL = 0x20
-"""The attribute of a control batch, which brokers write and consumers hide."""
+"""The attribute bit that marks a control batch, which brokers write and consumers hide."""
 
 _ZSTD_PRODUCE_VERSION_MIN = 7
 """The first Produce version that allows zstd (KIP-110). Older consumers could not read such
@@ -110,12 +110,12 @@ class BatchHeader(NamedTuple):
 
     @property
     def compression_code(self) -> int:
-        """The compression codec; one of `Compression` in a validated batch."""
+        """The compression codec. In a validated batch, this is a `Compression` value."""
         return self.attributes & COMPRESSION_MASK
 
     @property
     def has_log_append_time(self) -> bool:
-        """Whether the max timestamp is the timestamp of every record, set by the broker."""
+        """Whether the batch uses LogAppendTime: its max timestamp applies to every record."""
         return bool(self.attributes & LOG_APPEND_TIME_BIT)
 
     @property
@@ -125,12 +125,12 @@ class BatchHeader(NamedTuple):
 
     @property
     def is_control(self) -> bool:
-        """Whether it is a transaction marker rather than a producer's records."""
+        """Whether this is a control batch (a transaction marker) rather than producer data."""
         return bool(self.attributes & CONTROL)
 
     @property
     def is_idempotent(self) -> bool:
-        """Whether the producer wants each batch to be appended only once."""
+        """Whether the batch comes from an idempotent producer."""
         return self.producer_id > NO_PRODUCER_ID
 
 
@@ -142,7 +142,7 @@ A plain tuple, because one is created for every batch.
 
 
 class RecordError(NamedTuple):
-    """The error of one invalid record in a batch."""
+    """The error for one invalid record in a batch."""
 
     place: int
     """The index of the record in the batch."""
@@ -150,26 +150,26 @@ class RecordError(NamedTuple):
 
 
 class Refusal(NamedTuple):
-    """Why a batch is not appended."""
+    """The reason why a batch was rejected."""
 
     error_code: ErrorCode
     text: str
     record_errors: Sequence[RecordError] = ()
-    """The first invalid records, if they are the cause."""
+    """Errors for the first invalid records, if the batch was rejected because of its records."""
 
 
 def read_header(data: bytes) -> BatchHeader:
-    """Return the header of a batch that is in the log."""
+    """Return the header of a stored batch."""
     return BatchHeader._make(_HEADER.unpack_from(data))
 
 
 def check(
     data: bytes | None, *, produce_version: int, size_bytes_max: int
 ) -> BatchHeader | Refusal:
-    """Check the records for a partition in a Produce request; return the refusal or the header.
+    """Validate one partition's data in a Produce request; return the batch header or a `Refusal`.
 
-    They must be exactly one valid batch of magic 2. The order of the checks and the error codes are
-    those of Kafka 4.
+    The data must be exactly one valid v2 record batch (magic 2). The order of the checks and the
+    error codes match Kafka 4.
     """
     data = data or b""
     refusal = _check_shape(data)
@@ -187,9 +187,9 @@ def check(
 
 
 def read_plain(data: bytes) -> PlainBatch | None:
-    """Return the essential fields of a valid batch, or None if `check` must decide.
+    """Fast path: return the main header fields of a valid batch, or None to fall back to `check`.
 
-    It does not check the size limit. Nearly all batches pass this fast path.
+    The size limit is not checked. Nearly all batches take this path.
     """
     size = len(data)
     if size < HEADER_BYTES:
@@ -233,12 +233,12 @@ def read_plain(data: bytes) -> PlainBatch | None:
 
 
 def is_compressed(data: bytes) -> bool:
-    """Whether the records of a batch are compressed, by its header."""
+    """Whether the batch header indicates compression."""
     return len(data) >= HEADER_BYTES and data[_ATTRIBUTES_POSITION + 1] & COMPRESSION_MASK != 0
 
 
 def stamped(data: bytes, base_offset: Offset) -> tuple[bytes, memoryview]:
-    """Return a batch for a consumer in two parts: the stamped prefix, and the rest.
+    """Set a batch's base offset and leader epoch; return the new prefix and the rest of the batch.
 
     The rest is a view, not a copy.
     """
@@ -247,7 +247,10 @@ def stamped(data: bytes, base_offset: Offset) -> tuple[bytes, memoryview]:
 
 
 def add_stamped(out: bytearray, data: bytes, base_offset: Offset) -> None:
-    """Append a stamped copy of a batch to a buffer: cheaper than views for small batches."""
+    """Append a batch to `out`, with its base offset and leader epoch set.
+
+    For small batches, this copy is cheaper than the view that `stamped` returns.
+    """
     position = len(out)
     out += data
     _STAMP.pack_into(out, position, base_offset, data[8:12], LEADER_EPOCH)
@@ -284,7 +287,7 @@ def with_log_append_time(data: bytes, header: BatchHeader, now_ms: int) -> bytes
 
 
 def _check_shape(data: bytes) -> Refusal | None:
-    """Refuse bytes that do not begin with a complete batch of magic 2."""
+    """Reject data that does not start with a complete v2 record batch (magic 2)."""
     if len(data) <= _MAGIC_POSITION:
         return Refusal(ErrorCode.invalid_record, "the record batch is missing")
     (length,) = _LENGTH.unpack_from(data, 8)

@@ -1,4 +1,4 @@
-"""The timestamp of each record of a batch."""
+"""Reads the timestamps of the records in a batch."""
 
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -20,8 +20,8 @@ class RecordTime(NamedTuple):
 def record_times(data: bytes, from_ms: int | None = None) -> Iterator[RecordTime]:
     """Yield the timestamp of each record of a batch, in order.
 
-    With `from_ms`, the records before the first one at or after that time may be skipped, which is
-    much faster.
+    With `from_ms`, leading records that are older than that time may be skipped, which is much
+    faster.
 
     Raises:
         InvalidRequest: The records do not match the header; some may have been yielded.

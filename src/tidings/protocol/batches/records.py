@@ -53,10 +53,10 @@ def encode_batch(
     producer: tuple[int, int, int] = NO_PRODUCER,
     flags: int = 0,
 ) -> bytes:
-    """Return a batch as a producer sends it.
+    """Encode records as a record batch, as a producer would send it.
 
-    `producer` is the id, epoch and sequence of an idempotent producer. `flags` are attributes
-    besides the compression: `TRANSACTIONAL`, `CONTROL`.
+    `producer` is the id, epoch and sequence of an idempotent producer. `flags` are additional
+    attribute bits: `TRANSACTIONAL`, `CONTROL`.
 
     Raises:
         InvalidRequest: A header's key cannot be encoded in UTF-8.
@@ -76,7 +76,7 @@ def encode_batch(
 
 
 def decode_batch(data: bytes, first_delta: int = 0) -> Iterator[PlacedRecord]:
-    """Yield the records of a batch, in order; those before `first_delta` may be skipped.
+    """Yield the records of a batch, in order. Offset deltas below `first_delta` may be skipped.
 
     Raises:
         InvalidRequest: The records do not match the header; some may have been yielded.
@@ -160,7 +160,7 @@ def _not_compiled(*_: object) -> None:
 
 
 def _load_decoder() -> Callable[..., list[PlacedRecord] | None]:
-    """Return the compiled decoder for batches of valid records, if it is available."""
+    """Return the compiled batch decoder, if available. It handles only valid records."""
     try:
         from tidings.protocol.batches import _walk  # noqa: PLC0415 -- optional
     except ImportError:

@@ -18,7 +18,7 @@ def read_varint(data: bytes | memoryview, position: int, bits: int = 64) -> tupl
     """Decode a varint; return it and the position after it.
 
     Raises:
-        InvalidRequest: It is truncated, or has more than `bits` bits.
+        InvalidRequest: The varint is truncated, or has more than `bits` bits.
     """
     try:
         byte = data[position]

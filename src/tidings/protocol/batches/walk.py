@@ -14,7 +14,7 @@ from tidings.errors import InvalidRequest
 from tidings.protocol.batches.varints import read_varint
 
 NO_TIMESTAMP_MS = -1
-"""Marks a record without a timestamp. It passes any timestamp limits."""
+"""The timestamp value of a record that has none. It is exempt from timestamp limits."""
 
 TIMESTAMP_MS_MIN, TIMESTAMP_MS_MAX = -(2**63), 2**63 - 1
 
@@ -22,21 +22,21 @@ NULL = -1
 """The length of a null key or value."""
 
 FAULTS_MAX = 100
-"""The walk ends after this many faults. `_walk.c` has the same value."""
+"""Validation stops after this many invalid records. `_walk.c` has the same value."""
 
 _NATIVE_VERSION = 1
 """The version of `_walk.c` that matches this module."""
 
 Fault = tuple[int, int]
-"""A faulty record: its index among the records, and its position in the data.
+"""An invalid record: its index in the batch, and its byte position in the data.
 
-The index is the record count if bytes follow the last record.
+For trailing bytes after the last record, the index equals the record count.
 """
 
 WalkResult = tuple[int, bool, list[Fault] | None]
-"""The newest timestamp, whether the offset deltas are 0, 1, 2 and so on, and the faults, if any.
+"""The max timestamp, whether the offset deltas are consecutive from 0, and any invalid records.
 
-The newest timestamp is at least -1, as in the headers that Kafka writes.
+The max timestamp is at least -1, as in the headers that Kafka writes.
 """
 
 
@@ -51,9 +51,10 @@ Walk = Callable[[bytes | memoryview, int, int, int, Limits], WalkResult]
 def walk_in_python(
     data: bytes | memoryview, start: int, count: int, base_ms: int, limits: Limits, /
 ) -> WalkResult:
-    """Walk over `count` records from `start` to the end of the data.
+    """Validate `count` records, from position `start` to the end of the data.
 
-    A record is faulty if it exceeds the limits, or if it is malformed, which ends the walk.
+    A record is invalid if it violates `limits` or is malformed. Validation stops at the first
+    malformed record.
     """
     oldest_ms, newest_ms, needs_key = limits
     faults: list[Fault] = []
@@ -81,10 +82,10 @@ def walk_in_python(
 
 
 def read_record(data: bytes | memoryview, start: int, base_ms: int) -> tuple[int, int, bool, int]:
-    """Return a record's timestamp and offset delta, whether it has a key, and its end.
+    """Parse a record; return its timestamp, offset delta, whether it has a key, and end position.
 
     Raises:
-        InvalidRequest: It is malformed; the message says why.
+        InvalidRequest: The record is malformed; the message says why.
     """
     length, start = read_varint(data, start, 32)
     end = start + length
@@ -122,7 +123,10 @@ def _skip_headers(data: bytes | memoryview, position: int, end: int, count: int)
 
 
 def _skip(position: int, size_bytes: int, end: int, field: str) -> int:
-    """Return the end of a field. Java treats any negative length as null, librdkafka only -1."""
+    """Return the end position of a field, after validating its length.
+
+    Java treats any negative length as null, but librdkafka accepts only -1.
+    """
     if size_bytes < 0:
         raise InvalidRequest(f"its {field} has the invalid length {size_bytes}")
     if position + size_bytes > end:
@@ -141,7 +145,7 @@ def _load_walk() -> Walk:
 
 
 walk_records = _load_walk()
-"""The compiled walk if it exists, else `walk_in_python`."""
+"""The C implementation if it is available, otherwise `walk_in_python`."""
 
 RECORDS_ON_LOOP_MAX = 2_000 if walk_records is walk_in_python else 200_000
 """Batches with more records are validated on a worker thread."""

@@ -4,7 +4,7 @@ import asyncio
 from typing import NamedTuple, Protocol
 
 FAILURE_DELAY_S = 0.1
-"""Failure responses are delayed to a multiple of this, to hide how long the check took."""
+"""Failure responses are delayed to a multiple of this interval, to hide how long the check took."""
 
 
 class LoginRefused(Exception):
@@ -27,13 +27,13 @@ class Accepted(NamedTuple):
 
 
 async def delay_rejection(began_s: float) -> None:
-    """Delay a rejection to hide its timing. `began_s` is the loop time of the request."""
+    """Delay a rejection to hide its timing. `began_s` is the request's start in loop time."""
     elapsed_s = asyncio.get_running_loop().time() - began_s
     await asyncio.sleep(FAILURE_DELAY_S - elapsed_s % FAILURE_DELAY_S)
 
 
 class Exchange(Protocol):
-    """The broker's side of one login."""
+    """The broker's side of one SASL authentication exchange."""
 
     async def take(self, message: bytes) -> bytes | Accepted:
         """Process the client's next message; return the reply, or `Accepted` at the end.

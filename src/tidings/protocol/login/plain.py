@@ -7,7 +7,7 @@ from tidings.protocol.login.exchange import Accepted, LoginRefused
 PLAIN = "PLAIN"
 
 MESSAGE_BYTES_MAX = 4096
-"""Longer messages are refused."""
+"""The maximum message size. Longer messages are rejected."""
 
 
 class PlainExchange:

@@ -5,8 +5,8 @@
     client    c=biws,r=NONCE…,p=PROOF
     broker    v=SIGNATURE
 
-The broker stores two keys derived from the password (`Credential`), not the password.
-Neither these nor the messages are enough to log in.
+The broker stores two keys derived from the password (`Credential`), not the password. Neither these
+keys nor the exchanged messages are enough to log in.
 
 A client must not find out which users exist. An unknown user therefore also gets a salt, derived
 from the name and a secret, so it is the same each time and on every broker. The login then fails at
@@ -27,7 +27,7 @@ from tidings.protocol.login.exchange import Accepted, LoginRefused
 
 
 class Scram(StrEnum):
-    """The SCRAM mechanisms, by their names in SASL."""
+    """The SCRAM mechanisms. The values are their SASL names."""
 
     SHA_256 = "SCRAM-SHA-256"
     SHA_512 = "SCRAM-SHA-512"
@@ -45,7 +45,7 @@ class Scram(StrEnum):
 
 ITERATIONS_MIN = 4096
 ITERATIONS_MAX = 16384
-"""The limit of Kafka's brokers and clients."""
+"""The maximum iteration count that Kafka's brokers and clients accept."""
 
 SALT_BYTES = 32
 SALT_BYTES_MAX = 1024
@@ -54,7 +54,7 @@ NONCE_BYTES = 24
 """The length of the broker's part of the nonce."""
 
 MESSAGE_BYTES_MAX = 4096
-"""Longer messages are refused."""
+"""The maximum message size. Longer messages are rejected."""
 
 
 class Credential(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -72,7 +72,7 @@ def salted_password(scram: Scram, password: str, salt: bytes, iterations: int) -
 
 
 def credential(scram: Scram, salted: bytes, salt: bytes, iterations: int) -> Credential:
-    """Return the stored form of a salted password."""
+    """Derive the stored credential from a salted password."""
     client_key = hmac.digest(salted, b"Client Key", scram.digest)
     server_key = hmac.digest(salted, b"Server Key", scram.digest)
     stored_key = hashlib.new(scram.digest, client_key).digest()
@@ -80,7 +80,7 @@ def credential(scram: Scram, salted: bytes, salt: bytes, iterations: int) -> Cre
 
 
 def decoy(scram: Scram, name: str, secret: bytes, salt_bytes: int, iterations: int) -> Credential:
-    """Return a credential for an unknown user, with which no login succeeds.
+    """Return a fake credential for an unknown user. No password matches it.
 
     The same name and secret give the same salt.
     """
@@ -171,7 +171,7 @@ class ScramExchange:
 
 
 def _decode_name(name: bytes) -> str:
-    """Decode a user name and its SCRAM escapes."""
+    """Decode a user name, resolving SCRAM escape sequences."""
     try:
         return name.replace(b"=2C", b",").replace(b"=3D", b"=").decode()
     except UnicodeDecodeError as error:

@@ -1,7 +1,7 @@
-"""ACLs: their meaning and their stored form (KIP-11, KIP-290).
+"""The semantics and storage format of ACLs (KIP-11, KIP-290).
 
-An ACL allows or denies an operation on resources to a principal from a host. A request is refused
-if any ACL denies it, or if none allows it.
+An ACL specifies that a principal, connecting from a host, is allowed or denied an operation on a
+set of resources. A request is refused if any ACL denies it, or if none allows it.
 
 Allowing READ, WRITE, DELETE or ALTER implies DESCRIBE. Allowing ALTER_CONFIGS implies
 DESCRIBE_CONFIGS. Denying an operation implies nothing.
@@ -21,7 +21,7 @@ from tidings.errors import InvalidRequest
 from tidings.protocol.security.principal import USER, Client
 
 ANYTHING = "*"
-"""The wildcard for resource names, hosts and, after `User:`, users."""
+"""The wildcard for resource names, hosts and users (`User:*`)."""
 
 EVERYBODY = f"{USER}:{ANYTHING}"
 
@@ -29,14 +29,14 @@ HOSTS_MAX = 10_000
 """The size of the cache of parsed host addresses."""
 
 CLUSTER_NAME = "kafka-cluster"
-"""The only resource of the type CLUSTER."""
+"""The name of the only CLUSTER resource."""
 
 
 class ResourceType(IntEnum):
     """Types of resources, with Kafka's numeric codes."""
 
     ANY = 1
-    """In filters only."""
+    """Valid only in filters."""
     TOPIC = 2
     GROUP = 3
     CLUSTER = 4
@@ -51,9 +51,9 @@ class PatternType(IntEnum):
     """How an ACL's name matches resources, with Kafka's numeric codes."""
 
     ANY = 1
-    """Only in filters: matches literal and prefixed patterns."""
+    """Valid only in filters: matches literal and prefixed patterns."""
     MATCH = 2
-    """In filters only: all ACLs that apply to the resource with this name."""
+    """Valid only in filters: matches all ACLs that apply to the named resource."""
     LITERAL = 3
     PREFIXED = 4
 
@@ -64,7 +64,7 @@ class Operation(IntEnum):
     """Operations, with Kafka's numeric codes."""
 
     ANY = 1
-    """In filters only."""
+    """Valid only in filters."""
     ALL = 2
     READ = 3
     WRITE = 4
@@ -87,7 +87,7 @@ class Permission(IntEnum):
     """Whether an ACL allows or denies, with Kafka's numeric codes."""
 
     ANY = 1
-    """In filters only."""
+    """Valid only in filters."""
     DENY = 2
     ALLOW = 3
 
@@ -112,7 +112,7 @@ _IMPLIED = {
     Operation.ALTER: Operation.DESCRIBE,
     Operation.ALTER_CONFIGS: Operation.DESCRIBE_CONFIGS,
 }
-"""Maps an operation to the one that allowing it implies."""
+"""Implied operations: allowing the key also allows the value."""
 
 OPERATIONS_OF = {
     ResourceType.TOPIC: operations(
@@ -162,7 +162,7 @@ class Acl(msgspec.Struct, frozen=True, array_like=True, gc=False, order=True):
     permission: Permission
 
     def __str__(self) -> str:
-        """Describe the ACL for the log."""
+        """Describe the ACL for log messages."""
         names = "names from" if self.pattern_type is PatternType.PREFIXED else "the name"
         return (
             f"{self.permission.name} {self.operation.name} on {self.resource_type.name}, {names} "
@@ -211,7 +211,7 @@ def check_acl(acl: Acl) -> None:
     """Check that an ACL can be added.
 
     Raises:
-        InvalidRequest: It has a value that only filters may have, an empty name, or is too long.
+        InvalidRequest: The ACL uses a filter-only value, has an empty name, or is too long.
     """
     for value in (acl.resource_type, acl.operation, acl.permission):
         if value.name == "ANY":
@@ -231,7 +231,7 @@ def check_acl(acl: Acl) -> None:
 
 
 def is_host(text: str) -> bool:
-    """Whether an ACL for this host can match: clients have addresses, not host names."""
+    """Whether `text` is a usable ACL host. Clients are matched by IP address, not host name."""
     try:
         ipaddress.ip_address(text)
     except ValueError:
@@ -241,7 +241,7 @@ def is_host(text: str) -> bool:
 
 @lru_cache(HOSTS_MAX)
 def _canonical_host(host: str) -> str:
-    """Return the canonical form of an IP address; anything else unchanged."""
+    """Return the canonical form of an IP address. Other strings are returned unchanged."""
     try:
         address = ipaddress.ip_address(host)
     except ValueError:
@@ -260,7 +260,7 @@ class Acls:
             self.add(acl)
 
     def add(self, acl: Acl) -> None:
-        """Add an ACL, unless it exists."""
+        """Add an ACL, unless it already exists."""
         key = acl.resource_type, acl.pattern_type, acl.resource_name
         if key not in self._by_pattern:
             self._by_pattern[key] = {}
@@ -294,7 +294,10 @@ class Acls:
         *,
         without_acl: Operations = 0,
     ) -> Operations:
-        """Return a client's operations on a resource; `without_acl` if no ACL applies to it."""
+        """Return the operations that a client is allowed to perform on a resource.
+
+        If no ACL applies to the resource, return `without_acl`.
+        """
         applicable = [*self._applicable(resource_type, name)]
         if not applicable:
             return without_acl
@@ -315,7 +318,10 @@ class Acls:
         *,
         without_acl: Operations = 0,
     ) -> bool:
-        """Whether a client has a right to at least one resource, existing or not."""
+        """Whether a client may perform `operation` on at least one resource of this type.
+
+        The resource does not have to exist.
+        """
         matches_client = _client_matcher(client)
         names = [_UNUSED_NAME]
         names += [
@@ -371,18 +377,21 @@ def _denied_by(operation: Operation) -> Operations:
 # Storing ----------------------------------------------------------------------------------------
 
 DOCUMENTS = "acl/"
-"""The prefix of the documents' names. Each holds one ACL."""
+"""The name prefix of ACL documents. Each document holds one ACL."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(Acl).decode
 
 
 def document(acl: Acl) -> tuple[str, bytes]:
-    """Return the name and content of an ACL's document, which are equal for equal ACLs."""
+    """Return the name and content of the document that stores an ACL.
+
+    Equal ACLs produce identical documents.
+    """
     content = _encode(acl)
     return DOCUMENTS + hashlib.sha256(content).hexdigest(), content
 
 
 def read_document(content: bytes) -> Acl:
-    """Return the ACL of a document."""
+    """Decode an ACL from its stored document."""
     return _decode(content)

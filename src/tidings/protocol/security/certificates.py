@@ -31,27 +31,27 @@ _FileState = tuple[tuple[int, int, int], ...]
 
 
 class Certificates:
-    """The certificate of one or more listeners, and the CAs that they trust for clients."""
+    """The certificate of one or more listeners, and the trusted CAs for client certificates."""
 
     def __init__(self, settings: TlsSettings) -> None:
-        """Read the files.
+        """Load the certificate, key and CA files.
 
         Raises:
-            InvalidRequest: One of them cannot be used; the message says why.
+            InvalidRequest: A file cannot be used; the message says why.
         """
         self.settings = settings
         self._loaded_state: _FileState | None = None
         self._warned_state: _FileState | None = None
         self.context: ssl.SSLContext
-        """The context for new connections."""
+        """The SSL context for new connections."""
         self.own: bytes
         """The broker's own certificate, in DER."""
         self.expires_s: float | None
-        """When it expires, in seconds since 1970; None if it is not valid now."""
+        """The certificate's expiry as a Unix timestamp, or None if it is not currently valid."""
         self._read()
 
     async def keep_fresh(self, clock: Clock, notify: Callable[[], None]) -> None:
-        """Check the files until cancelled.
+        """Poll the files and reload them when they change, until cancelled.
 
         `notify` is called when the certificate has changed, and when it has expired.
         """
@@ -66,7 +66,7 @@ class Certificates:
             was_valid = is_valid
 
     def following_context(self) -> ssl.SSLContext:
-        """Return a context that always presents the newest certificate, without being replaced."""
+        """Return a long-lived SSL context that always presents the latest certificate."""
 
         def follow(connection: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext) -> None:
             self.renew()
@@ -122,7 +122,7 @@ class Certificates:
 
 
 def server_context(settings: TlsSettings) -> ssl.SSLContext:
-    """Return a context for TLS 1.2 and 1.3 with Python's defaults.
+    """Return a server SSL context for TLS 1.2 and 1.3, with Python's defaults.
 
     Raises:
         InvalidRequest: A file cannot be used; the message says why.
@@ -148,7 +148,7 @@ def server_context(settings: TlsSettings) -> ssl.SSLContext:
 def load_certificate(
     context: ssl.SSLContext, certificate: PemSource, key: PemSource | None, password: str | None
 ) -> None:
-    """Load a certificate chain and its private key into a context.
+    """Load a certificate chain and its private key into an SSL context.
 
     Raises:
         InvalidRequest: A source cannot be used; the message says why.
@@ -171,7 +171,7 @@ def load_certificate(
 def load_authorities(
     context: ssl.SSLContext, source: PemSource, password: str | None = None
 ) -> None:
-    """Make a context trust the certificate authorities in a source.
+    """Load trusted CA certificates from a PEM source into an SSL context.
 
     Raises:
         InvalidRequest: The source cannot be used; the message says why.
@@ -194,13 +194,13 @@ _WEAKNESSES = {
     "CA_KEY_TOO_SMALL": "the key of an issuer is too short. RSA needs 2048 bits",
     "EE_KEY_TOO_SMALL": "its key is too short. RSA needs 2048 bits",
 }
-"""Explanations of weak certificates, by OpenSSL's reason code."""
+"""Explanations of why a certificate is too weak, keyed by OpenSSL reason code."""
 
 _MISMATCHES = ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
-"""OpenSSL's reason codes if a key belongs to another certificate, perhaps one of another type."""
+"""OpenSSL reason codes for a key that does not match the certificate or its key type."""
 
 _UNREADABLE = (None, "BAD_DECRYPT", "BAD_PASSWORD_READ")
-"""OpenSSL's reason codes if it cannot read a key."""
+"""OpenSSL reason codes for an unreadable key."""
 
 
 def _reason(
@@ -236,7 +236,7 @@ def client_rejection(settings: TlsSettings, host: str) -> str | None:
 
 
 def expiry_s(settings: TlsSettings) -> float | None:
-    """Return when the certificate expires, in seconds since 1970; None if it is not valid now."""
+    """Return the certificate's expiry as a Unix timestamp, or None if it is not currently valid."""
     try:
         peer_certificate = _self_handshake(settings, None)
     except ssl.SSLCertVerificationError:
@@ -245,7 +245,9 @@ def expiry_s(settings: TlsSettings) -> float | None:
 
 
 def _self_handshake(settings: TlsSettings, host: str | None) -> Mapping[str, object]:
-    """Do a TLS handshake in memory, as a client that trusts this certificate; return it.
+    """Run an in-memory TLS handshake with a client that trusts the broker's certificate.
+
+    Return the certificate as the client decoded it.
 
     Raises:
         SSLCertVerificationError: The client rejects the certificate.

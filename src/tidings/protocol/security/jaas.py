@@ -1,4 +1,4 @@
-"""JAAS, the format in which Kafka's clients and brokers configure logins."""
+"""Parses JAAS, the login configuration format of Kafka's clients and brokers."""
 
 import re
 from typing import NamedTuple
@@ -23,7 +23,7 @@ class LoginModule(NamedTuple):
     """One entry of a JAAS configuration."""
 
     section: str
-    """Such as `KafkaServer`; empty in the value of `sasl.jaas.config`."""
+    """The section name, such as `KafkaServer`. Empty for a `sasl.jaas.config` value."""
     class_name: str
     options: dict[str, str]
 

@@ -29,13 +29,13 @@ class Keystore(NamedTuple):
     """The contents of a keystore."""
 
     certificates: tuple[bytes, ...]
-    """In DER; the key's certificate comes first."""
+    """The DER-encoded certificates. The private key's certificate comes first."""
     key: bytes | None
-    """In DER, and not encrypted."""
+    """The DER-encoded, unencrypted private key."""
 
 
 def read_jks(data: bytes, password: str | None) -> Keystore:
-    """Parse a JKS file. Only keys need the password.
+    """Parse a JKS file. The password is needed only for private keys.
 
     Raises:
         InvalidRequest: The password is wrong.
@@ -121,7 +121,7 @@ def _decrypt_key(encrypted: bytes, password: str) -> bytes:
 
 
 def _last_octets(data: bytes) -> bytes:
-    """Return the content of the octet string that follows the algorithm in an encrypted key."""
+    """Return the content of the octet string after an encrypted key's algorithm identifier."""
     _, inner = der_value(data)
     algorithm_end, _ = der_value(inner)
     return der_value(inner[algorithm_end:])[1]

@@ -42,7 +42,7 @@ _DER_SEQUENCE = b"\x30"
 
 
 class Pem(NamedTuple):
-    """The contents of a source, each as PEM for OpenSSL."""
+    """The certificates and keys of a source, each as a PEM block that OpenSSL accepts."""
 
     certificates: tuple[str, ...]
     keys: tuple[str, ...]
@@ -93,7 +93,7 @@ def _decode(data: bytes) -> str:
 
 
 def _convert(file: Path, data: bytes, password: str | None) -> Pem | None:
-    """Convert a keystore or a DER certificate; return None if the file is neither."""
+    """Convert a keystore or a DER certificate to PEM; return None if the file is neither."""
     try:
         if data.startswith(JKS):
             keystore = read_jks(data, password)
@@ -126,7 +126,7 @@ def _unknown_format(file: Path) -> InvalidRequest:
 
 
 def _block(label: str, body: str) -> str:
-    """Return a block with normalized line breaks and no other whitespace."""
+    """Return a PEM block with normalized line breaks and no other whitespace."""
     headers = []
     while (header := _HEADER.match(body)) is not None:
         headers.append(" ".join(header[1].split()))
@@ -137,7 +137,7 @@ def _block(label: str, body: str) -> str:
 
 
 def _certificate(body: str, source: PemSource) -> str:
-    """Return a certificate without the trust settings that OpenSSL can append to it."""
+    """Return a certificate as a PEM block, without any trust settings that OpenSSL appended."""
     try:
         data = base64.b64decode("".join(body.split()), validate=True)
         end, _ = der_value(data)

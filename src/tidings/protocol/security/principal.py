@@ -9,7 +9,7 @@ USER = "User"
 
 
 def user(name: str) -> str:
-    """Return the principal of a user, as ACLs name it."""
+    """Return the principal for a user name, in the form used by ACLs (`User:name`)."""
     return f"{USER}:{name}"
 
 
@@ -18,25 +18,25 @@ ANONYMOUS = user("ANONYMOUS")
 
 
 class Client(NamedTuple):
-    """The properties of a client that ACLs match."""
+    """The client attributes that ACLs are matched against."""
 
     host: str
-    """Its IP address."""
+    """The client's IP address."""
 
     principal: str = ANONYMOUS
-    """`User:` and its name. A login replaces it."""
+    """The client's principal, `User:name`. It is replaced when the client logs in."""
 
     @property
     def user(self) -> str:
-        """Its name for quotas."""
+        """The user name that quotas apply to."""
         return self.principal.partition(":")[2]
 
 
 def read_principals(text: str) -> tuple[str, ...]:
-    """Return the principals in a list. Semicolons separate them, because names may contain commas.
+    """Parse a list of principals, separated by semicolons because names may contain commas.
 
     Raises:
-        InvalidRequest: One of them does not begin with `User:`.
+        InvalidRequest: A principal does not begin with `User:`.
     """
     principals = tuple(part.strip() for part in text.split(";") if part.strip())
     for principal in principals:

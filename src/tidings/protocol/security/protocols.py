@@ -1,4 +1,4 @@
-"""The security protocols of listeners, by Kafka's names."""
+"""The security protocols of listeners, named as in Kafka."""
 
 from enum import StrEnum
 

@@ -22,14 +22,14 @@ class PemText:
 
     text: str = field(repr=False)
     setting: str
-    """The name of the setting."""
+    """The name of the setting that holds the text."""
 
     def __str__(self) -> str:
         return self.setting
 
 
 PemSource = Path | PemText
-"""A source of certificates or keys. Its `str` is its name for messages."""
+"""A source of certificates or keys. `str()` returns a name to use in error messages."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,13 +37,13 @@ class TlsSettings:
     """A broker's certificate, and its rules for client certificates."""
 
     certificate: PemSource
-    """PEM with the chain, the broker's own certificate first; may contain the key."""
+    """The PEM certificate chain, with the broker's certificate first. It may include the key."""
     key: PemSource | None = None
     """The private key in PEM, or None if it is included in `certificate`."""
     key_password: str | None = field(default=None, repr=False)
     """The password of the key."""
     client_authorities: PemSource | None = None
-    """PEM with the CAs that sign client certificates."""
+    """The PEM certificates of the CAs that sign client certificates."""
     client_auth: ClientAuth = ClientAuth.NONE
     principal_mapping_rules: str = DEFAULT_RULES
     """See `tidings.kafka.security.certificate_names`."""
@@ -52,10 +52,10 @@ class TlsSettings:
 
 
 MECHANISMS = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN")
-"""Mechanisms for users with a password."""
+"""The password-based SASL mechanisms."""
 
 OAUTHBEARER = "OAUTHBEARER"
-"""The mechanism for users with a token."""
+"""The token-based SASL mechanism."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,13 +63,13 @@ class TokenSettings:
     """The rules for validating OAuth tokens."""
 
     keys: str
-    """The key set of the issuer: a URL, or the path of a file."""
+    """The URL or file path of the issuer's key set (JWKS)."""
     issuer: str | None = None
     """The required token issuer, or None to accept any."""
     audiences: tuple[str, ...] = ()
     """The accepted token audiences. If empty, tokens must not have an audience."""
     user_claim: str = "sub"
-    """The claim with the name of the user."""
+    """The claim that contains the user name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,4 +84,4 @@ class LoginSettings:
     tokens: TokenSettings | None = None
     """If set, clients can also log in with OAUTHBEARER."""
     first_users: tuple[tuple[str, str], ...] = field(default=(), repr=False)
-    """Names and passwords of users who are created at startup, unless they exist."""
+    """The names and passwords of users to create at startup, if they do not already exist."""

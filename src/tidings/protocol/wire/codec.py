@@ -53,13 +53,13 @@ Buffers = Sequence[bytes | memoryview]
 
 
 class Encoded(msgspec.Struct, frozen=True):
-    """The body of a response as buffers that are sent one after the other, without copying."""
+    """An encoded response body: buffers that are sent in order, without copying."""
 
     buffers: Buffers
 
 
 class Prefix(msgspec.Struct, frozen=True, gc=False):
-    """The first fields of every request, whatever the API and version."""
+    """The header fields that start every request, regardless of API and version."""
 
     api_key: int
     api_version: int
@@ -72,11 +72,11 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     client_id: str | None
     body: Any
     item_count: int
-    """The number of items in all its arrays."""
+    """The total number of array items in the request."""
 
 
 def read_prefix(frame: bytes | memoryview) -> Prefix:
-    """Return the first fields of a request.
+    """Return the header fields that start every request.
 
     Raises:
         InvalidRequest: The frame is too short to be a request.
@@ -87,7 +87,7 @@ def read_prefix(frame: bytes | memoryview) -> Prefix:
 
 
 def read_client_id(frame: bytes | memoryview) -> str:
-    """Return the client id of a request of any API and version; empty if it is null or invalid."""
+    """Return the client id of any request, or an empty string if the id is null or invalid."""
     try:
         return _read_client_id(frame)[0] or ""
     except (InvalidRequest, ValueError, struct.error):
@@ -97,12 +97,12 @@ def read_client_id(frame: bytes | memoryview) -> str:
 def decode(
     module: str, version: int, frame: bytes | memoryview, items_max: int = ITEMS_MAX
 ) -> Request:
-    """Decode a whole request: header and body; `module` is kio's name of the API.
+    """Decode a request's header and body. `module` is kio's name for the API.
 
     Bytes after the body are ignored, as in Kafka.
 
     Raises:
-        TooManyItems: Its arrays have more than `items_max` items.
+        TooManyItems: The request has more than `items_max` array items.
         InvalidRequest: The request is malformed.
     """
     read_body, flexible = _request_reader(module, version)
@@ -141,7 +141,7 @@ async def encode_item_paced(
 async def encode_response_paced(
     module: str, version: int, body: Mapping[str, Any], grow: Grow | None = None
 ) -> memoryview:
-    """Encode a body in steps; `tidings.protocol.wire.paced_encoding` describes the values."""
+    """Encode a response body in steps; see `tidings.protocol.wire.paced_encoding`."""
     return memoryview(await encode_paced(response_class(module, version), body, Steps(grow)))
 
 
@@ -176,7 +176,7 @@ def is_flexible(module: str, version: int) -> bool:
 
 
 def field(entity: Entity, name: str, default: _T) -> _T:
-    """Return a field that only some versions have; `default` in other versions."""
+    """Return a version-dependent field, or `default` if this version does not have it."""
     value: _T = getattr(entity, name, default)
     return value
 
@@ -184,7 +184,7 @@ def field(entity: Entity, name: str, default: _T) -> _T:
 def _read_client_id(frame: bytes | memoryview) -> tuple[str | None, int]:
     """Return the client id and the position after it.
 
-    It is a non-compact string in every header version, so that any broker can read it.
+    The client id is a non-compact string in every header version, so that any broker can read it.
     """
     (size,) = _SHORT.unpack_from(frame, _PREFIX.size)
     if size == -1:

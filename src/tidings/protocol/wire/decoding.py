@@ -6,8 +6,8 @@ for durations, None for the zero id. Tagged fields that the schema does not know
 
 kio's native readers are faster, but unsafe for a server. They refuse unknown tagged fields, and
 allocate arrays by their count before reading an item: a request of thirty bytes makes them allocate
-250 GB, which ends the process. Here every array must fit into the rest of its request, and all
-together have at most `ITEMS_MAX` items.
+250 GB, which ends the process. Here every array must fit into the rest of its request, and a
+request may have at most `ITEMS_MAX` array items in total.
 """
 
 import asyncio
@@ -53,11 +53,11 @@ _FORMATS = {
 
 
 class TooManyItems(InvalidRequest):
-    """The arrays of a request have more items than the limit allows."""
+    """A request has more array items than the limit allows."""
 
 
 class Cursor:
-    """A position in a request."""
+    """The current read position in a request."""
 
     __slots__ = ("data", "items_left", "position")
 
@@ -85,7 +85,7 @@ class Cursor:
         """Read an unsigned varint: seven bits per byte, least significant first.
 
         Raises:
-            InvalidRequest: It is truncated or too long.
+            InvalidRequest: The varint is truncated or too long.
         """
         data, start = self.data, self.position
         if start < len(data) and data[start] < 0x80:
@@ -153,7 +153,7 @@ def _numbers_entity_reader(
     *,
     flexible: bool,
 ) -> Reader:
-    """Return a reader of an entity whose regular fields are all numeric; it unpacks them at once.
+    """Return a reader for an entity whose regular fields are all numeric, using a single unpack.
 
     Requests for many partitions consist of such entities.
     """
@@ -180,9 +180,10 @@ def _numbers_entity_reader(
 
 @cache
 def _object_class(entity: Entity) -> type[msgspec.Struct]:
-    """Return a class with an entity's fields.
+    """Create a struct class with the fields of an entity.
 
-    The garbage collector ignores its objects: a request may have 250,000, and they form no cycles.
+    The garbage collector does not track its instances: a request may have 250,000 of them, and they
+    form no cycles.
     """
     plain = [field.name for field in fields_of(entity) if field.tag is None]
     tagged = [(f.name, Any, _absent(f)) for f in fields_of(entity) if f.tag is not None]
@@ -281,7 +282,7 @@ def _number_reader(layout: str) -> Callable[[Cursor], Number]:
 
 
 def _size_reader(layout: str, *, flexible: bool) -> Callable[[Cursor], int]:
-    """Return a function that reads a size; null has the size -1."""
+    """Return a function that reads a length prefix. The function returns -1 for null."""
     if flexible:
         return _read_compact_size
     return _number_reader(layout)
@@ -302,7 +303,7 @@ def _string_reader(read_size: Callable[[Cursor], int], *, nullable: bool) -> Rea
 
 
 def _short_string_reader(read_any: Reader, *, nullable: bool) -> Reader:
-    """Return a reader of compact strings that needs no further call if the size has one byte."""
+    """Return a compact string reader with a fast path for one-byte length prefixes."""
 
     def read_short_string(cursor: Cursor) -> str | None:
         data, position = cursor.data, cursor.position
@@ -388,9 +389,9 @@ def _duration_reader(layout: str) -> Reader:
 
 @lru_cache(maxsize=64)
 def duration(time_ms: int) -> timedelta:
-    """Return a duration.
+    """Convert milliseconds to a `timedelta`.
 
-    Results are cached, because clients use few distinct values and creating one is slow.
+    Results are cached, because clients use few distinct values and creating a `timedelta` is slow.
     """
     return timedelta(milliseconds=time_ms)
 

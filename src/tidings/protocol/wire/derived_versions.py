@@ -20,7 +20,7 @@ _PYTHON_TYPES: Mapping[str, Any] = {
     "string": str | None,
     "uuid": uuid.UUID | None,
 }
-"""The annotation of an added field, by Kafka's type. All added strings are nullable."""
+"""Python annotations for added fields, keyed by Kafka type. All added strings are nullable."""
 
 _OPERATIONS = "authorized_operations"
 
@@ -29,7 +29,7 @@ class Remove(NamedTuple):
     """A field that the derived version does not have."""
 
     path: str
-    """Field names from the message down to the field, joined by dots."""
+    """The dotted path to the field, starting at the message."""
 
 
 class Add(NamedTuple):
@@ -37,15 +37,15 @@ class Add(NamedTuple):
 
     path: str
     kind: str | type
-    """Kafka's name of its type, or the class of a nullable structure."""
+    """The field's Kafka type name, or the class of a nullable structure."""
     default: object
-    """Its value if a response leaves it out. The empty tuple makes the field an array."""
+    """The value to use if a response omits the field. An empty tuple makes the field an array."""
     after: str
-    """The field of the base version that precedes it."""
+    """The name of the preceding field in the base version."""
 
 
 class Derivation(NamedTuple):
-    """The definition of one version."""
+    """The definition of a derived version."""
 
     base_version: int
     request: Sequence[Add | Remove] = ()
@@ -144,11 +144,11 @@ DERIVATIONS: Mapping[tuple[str, int], Derivation] = {
         ],
     ),
 }
-"""By kio's name of the API, and the version."""
+"""The derived versions, keyed by kio's API name and the version number."""
 
 
 def derive(base: type, version: int, changes: Sequence[Add | Remove]) -> type:
-    """Return a class like kio's class `base`, with changes to its fields."""
+    """Return a copy of the kio class `base`, with `changes` applied to its fields."""
     fields: list[tuple[str, Any, Any]] = []
     for field in dataclasses.fields(base):
         if Remove(field.name) not in changes:
@@ -168,7 +168,7 @@ def derive(base: type, version: int, changes: Sequence[Add | Remove]) -> type:
 def _inherited(
     field: dataclasses.Field[Any], version: int, changes: Sequence[Add | Remove]
 ) -> tuple[str, Any, Any]:
-    """Return a field of the base class. If it is an array of structures, these may change."""
+    """Return the definition of an inherited field, with any changes to nested structures."""
     prefix = f"{field.name}."
     nested = [
         change._replace(path=change.path.removeprefix(prefix))

@@ -39,7 +39,7 @@ NO_ENTITY, AN_ENTITY = b"\xff", b"\x01"
 
 
 def encode(entity: Entity, values: Mapping[str, Any]) -> bytes:
-    """Return the bytes of a message.
+    """Encode a message.
 
     Raises:
         struct.error: A number is out of range for its field.
@@ -72,7 +72,7 @@ def writer_of(entity: Entity) -> Writer:
 def write_tagged(
     out: bytearray, values: Mapping[str, Any], fields: Sequence[tuple[Field, Writer]]
 ) -> None:
-    """Append the section of tagged fields, without those that have their default."""
+    """Append the tagged fields section, omitting fields that have their default value."""
     present = [
         (field.tag, write, values[field.name])
         for field, write in fields

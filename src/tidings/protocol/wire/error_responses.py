@@ -1,7 +1,7 @@
 """Builds a response that rejects a whole request with one error, for any API.
 
 The error goes into every error field of the response: at the top level, and for each topic,
-partition or other resource that the request names.
+partition or other resource named in the request.
 """
 
 from collections.abc import Mapping
@@ -19,7 +19,7 @@ _KEY_KINDS = ("string", "uuid", "int8", "int32")
 def refusing(
     module: str, version: int, request: Entity, error_code: ErrorCode, reason: str
 ) -> dict[str, Any]:
-    """Return the body of the response to a request that is refused as a whole."""
+    """Return the body of an error response that rejects the whole request."""
     refusal = {
         "error_code": error_code,
         "partition_error_code": error_code,
@@ -50,7 +50,10 @@ def _values(
 
 
 def _requested_items(request_fields: dict[str, Any], name: str) -> Any:  # noqa: ANN401 -- of any kind
-    """Return the request's array with this name, or else the items of all its arrays."""
+    """Return the request's array field `name`.
+
+    If there is no such field, return the items of all array fields.
+    """
     if name in request_fields:
         return request_fields[name] or ()
     return [
@@ -75,7 +78,7 @@ def _fits(field: Field, value: object) -> bool:
 
 
 def _has_error(entity: Entity) -> bool:
-    """Whether a structure, or one nested in it, has an error code."""
+    """Whether a structure, or any structure nested in it, has an error code field."""
     return any(
         field.name.startswith(("error_code", "partition_error"))
         or (field.entity is not None and _has_error(field.entity))

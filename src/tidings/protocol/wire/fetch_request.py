@@ -25,7 +25,7 @@ READ_FROM = 13
 """The first version that this reader supports."""
 
 REQUEST_BYTES_MAX = 4096
-"""Larger requests, of about 120 partitions, go to the general reader."""
+"""The size limit for this reader (about 120 partitions). Larger requests use the general reader."""
 
 _REPLICA_ID_BEFORE = 15
 _REPLICA_ID_BYTES = 4
@@ -35,17 +35,17 @@ _LIMITS = struct.Struct(">iiibiiB")
 _PARTITION = struct.Struct(">iiqiqiB")
 
 _EMPTY = 1
-"""The size of an empty compact array."""
+"""The length prefix of an empty compact array."""
 
 _LONG_SIZE = 0x80
-"""Compact sizes from this value on take more than one byte."""
+"""The smallest compact length prefix that takes more than one byte."""
 
 PartitionFields = tuple[int, int, int, int, int, int, int]
 """Index, leader epoch, fetch offset, last fetched epoch, log start offset, max bytes, and 0."""
 
 
 class FewPartitions(NamedTuple):
-    """The fields of the request."""
+    """A decoded Fetch request for a few partitions."""
 
     max_wait_ms: int
     min_bytes: int
@@ -54,7 +54,7 @@ class FewPartitions(NamedTuple):
     session_id: int
     session_epoch: int
     topics: Mapping[bytes, Sequence[PartitionFields]]
-    """The partitions of each topic, by its id."""
+    """The requested partitions, keyed by topic id."""
 
 
 def read_few_partitions(version: int, frame: bytes | memoryview) -> FewPartitions | None:

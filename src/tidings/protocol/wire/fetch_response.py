@@ -34,7 +34,7 @@ NO_SESSION = 0
 _PARTITIONS_PER_TURN = 500
 
 COPIED_BYTES_MAX = 4096
-"""Smaller batches are copied, because a buffer of their own would cost more."""
+"""Batches below this size are copied, which is cheaper than sending a separate buffer."""
 
 _COUNT = struct.Struct(">i")
 _SIZE = struct.Struct(">h")
@@ -47,13 +47,13 @@ _NO_THROTTLE = bytes(4)
 _NO_PREFERRED_REPLICA = b"\xff\xff\xff\xff"
 _NULL_ARRAY = b"\xff\xff\xff\xff"
 _EMPTY_TAIL = b"\0" + _NO_PREFERRED_REPLICA + b"\1\0"
-"""The end of a partition without records, from version 12 on."""
+"""The trailing bytes of a partition with no records, in version 12 and later."""
 _EMPTY_TAIL_COMMITTED = b"\1" + _EMPTY_TAIL[1:]
 """Like `_EMPTY_TAIL`, with an empty list of aborted transactions."""
 
 
 class FetchedBatch(NamedTuple):
-    """A batch as it was appended, and its base offset."""
+    """A stored batch and its base offset."""
 
     base_offset: Offset
     data: bytes
@@ -72,12 +72,12 @@ class FetchedPartition(NamedTuple):
     """Aborted transactions, whose records a `read_committed` consumer skips."""
 
     def end_offset(self, *, is_committed: bool) -> int:
-        """Return the end of the records that a client may read."""
+        """Return the last stable offset if `is_committed`, otherwise the high watermark."""
         return self.last_stable_offset if is_committed else self.high_watermark
 
     @property
     def size_bytes(self) -> int:
-        """The size of its records."""
+        """The total size of the partition's record batches."""
         return sum(len(batch.data) for batch in self.batches) if self.batches else 0
 
 
@@ -86,12 +86,12 @@ class FetchedTopic(NamedTuple):
 
     name: str
     topic_id: bytes
-    """16 bytes; used from version 13 on, instead of the name."""
+    """The 16-byte topic id, which replaces the name in version 13 and later."""
     partitions: Sequence[FetchedPartition]
 
 
 class _Output:
-    """Collects buffers: small parts are joined, large ones are passed on as views."""
+    """Collects output buffers. Small parts are concatenated, and large parts are kept as views."""
 
     def __init__(self) -> None:
         self.pending = bytearray()
@@ -167,7 +167,7 @@ def _finish(out: _Output, version: int) -> list[bytes | memoryview]:
 def throttled(
     version: int, body: Sequence[bytes | memoryview], delay_ms: int
 ) -> list[bytes | memoryview]:
-    """Return a body from `encode` with its throttle time set."""
+    """Set the throttle time in a response body returned by `encode`."""
     del version
     first, *others = body
     return [_COUNT.pack(delay_ms) + first[len(_NO_THROTTLE) :], *others]

@@ -26,14 +26,15 @@ _HTTP = (b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"OPTI", b"PRI ")
 """The first four bytes of HTTP requests, such as those of browsers and health checks."""
 
 _COPIED_BYTES_MAX = 16 * 1024
-"""A frame up to this size is copied if it is the whole chunk."""
+"""A frame up to this size is copied if it fills a received chunk exactly."""
 
 
 def read_size(data: Buffer, position: int, frame_bytes_max: int) -> int:
-    """Return the size of the frame that begins at a position.
+    """Read the size prefix of the frame at `position`.
 
     Raises:
-        InvalidRequest: It is negative or above the limit, or the client speaks another protocol.
+        InvalidRequest: The size is negative or above the limit, or the client speaks another
+            protocol.
     """
     size: int = _SIZE.unpack_from(data, position)[0]
     if 0 <= size <= frame_bytes_max:

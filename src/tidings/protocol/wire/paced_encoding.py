@@ -2,8 +2,8 @@
 
 The values are those of `tidings.protocol.wire.encoding`, with some additions. An array of
 structures may be any iterable or asynchronous iterable, such as a generator: each item is then
-created as it is written, so a large response never exists as objects. An item may be the bytes of
-an already encoded structure, and an array may be `EncodedItems`.
+created as it is written, so a large response is never held in memory as objects. An item may be the
+bytes of an already encoded structure, and an array may be `EncodedItems`.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ PacedWriter = Callable[[bytearray, Any, "Steps"], Awaitable[None]]
 async def encode_paced(
     entity: Entity, values: Mapping[str, Any], pace: "Steps | None" = None
 ) -> bytearray:
-    """Return the bytes of an entity; see `tidings.protocol.wire.encoding.encode` for the errors."""
+    """Encode an entity in steps. See `tidings.protocol.wire.encoding.encode` for the errors."""
     out = bytearray()
     await _writer_of(entity)(out, values, pace or Steps())
     return out
@@ -79,7 +79,7 @@ class Steps(Pace):
         self._reported_bytes = 0
 
     async def wrote(self, size_bytes: int) -> None:
-        """Count an item that was written; other tasks may run."""
+        """Count the bytes of an item that was written. This may yield to the event loop."""
         self.counted_bytes += size_bytes
         growth_bytes = self.counted_bytes - self._reported_bytes
         if self._grow is not None and growth_bytes >= GROWTH_BYTES:
@@ -90,7 +90,7 @@ class Steps(Pace):
 
 @cache
 def _writer_of(entity: Entity) -> PacedWriter:
-    """Return a function that appends an entity with arrays of structures to a buffer."""
+    """Return a paced writer for an entity that contains arrays of structures."""
     flexible = entity.__flexible__
     plain = [
         (field.name, field.default, *_field_writers(field, flexible=flexible))
@@ -119,7 +119,7 @@ def _writer_of(entity: Entity) -> PacedWriter:
 
 
 def _field_writers(field: Field, *, flexible: bool) -> tuple[Writer, PacedWriter | None]:
-    """Return the regular writer of a field, and one that writes in steps if it may be large."""
+    """Return a field's regular writer, and its paced writer if the field can be large."""
     write = field_writer(field, flexible=flexible)
     if field.entity is None:
         return write, None

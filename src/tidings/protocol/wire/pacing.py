@@ -43,7 +43,7 @@ class _Slices(AsyncIterator[Sequence[T]]):
 
 
 class Pace:
-    """Counts the steps of one piece of work, and regularly yields to the event loop.
+    """Counts the steps of a long-running job, and periodically yields to the event loop.
 
     Steps are counted, not timed, so that a simulation runs the same way every time. Log state
     read before a step may be stale after it.
@@ -55,14 +55,14 @@ class Pace:
         self._remaining = STEPS_PER_TURN
 
     async def step(self) -> None:
-        """Count a step; other tasks may run."""
+        """Count one step. This may yield to the event loop."""
         self._remaining -= 1
         if self._remaining <= 0:
             self._remaining = STEPS_PER_TURN
             await asyncio.sleep(0)
 
     async def over(self, items: Iterable[T]) -> AsyncIterator[T]:
-        """Yield items; each is a step."""
+        """Iterate over `items`, counting each item as a step."""
         for item in items:
             yield item
             await self.step()

@@ -24,7 +24,7 @@ _LOG_START_OFFSET_FROM = 5
 _ERROR_MESSAGE_FROM = 8
 
 NO_OFFSET = -1
-"""The offset in responses to failed produces."""
+"""The offset reported for a partition whose produce failed."""
 
 NO_TIME_MS = -1
 
@@ -46,7 +46,7 @@ class ProducedPartition(NamedTuple):
     log_start_offset: int = NO_OFFSET
     error_text: str | None = None
     record_errors: Sequence[tuple[int, str]] = ()
-    """The index in the batch and the error of each bad record."""
+    """An (index in the batch, error message) pair for each invalid record."""
 
 
 class ProducedTopic(NamedTuple):
@@ -54,7 +54,7 @@ class ProducedTopic(NamedTuple):
 
     name: str
     topic_id: bytes
-    """16 bytes; used from version 13 on, instead of the name."""
+    """The 16-byte topic id, which replaces the name in version 13 and later."""
     partitions: Sequence[ProducedPartition]
 
 
@@ -72,7 +72,7 @@ def encode(version: int, topics: Sequence[ProducedTopic]) -> bytes:
 
 
 def throttled(version: int, body: Sequence[bytes | memoryview], delay_ms: int) -> list[bytes]:
-    """Return a body from `encode` with its throttle time set."""
+    """Set the throttle time in a response body returned by `encode`."""
     data = b"".join(body)
     end = len(data) - (version >= FLEXIBLE_FROM)
     return [data[: end - len(_NO_THROTTLE)] + _COUNT.pack(delay_ms) + data[end:]]

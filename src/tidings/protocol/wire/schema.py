@@ -20,7 +20,7 @@ Entity: TypeAlias = Any
 """An object of one of kio's generated classes. Its attributes are not typed."""
 
 ENTITY_KIND = "entity"
-"""The kind of a field that is a structure; other kinds are kio's names of primitive types."""
+"""The `kind` of a field that holds a structure. Other kinds are kio's primitive type names."""
 
 _ZERO: Mapping[str, object] = {
     "bool": False,
@@ -41,7 +41,7 @@ class Field:
     name: str
     kind: str
     entity: Entity | None
-    """The class of a structure; None for other kinds."""
+    """The structure's class, or None if the field is not a structure."""
     is_array: bool
     is_nullable: bool
     """Whether the value, or the array as a whole, may be None."""
@@ -52,12 +52,12 @@ class Field:
 
 
 def request_class(module: str, version: int) -> Entity:
-    """Return kio's class of a request; `module` is kio's name of the API."""
+    """Return the kio class for a request. `module` is kio's name for the API."""
     return _message_class(module, version, "Request")
 
 
 def response_class(module: str, version: int) -> Entity:
-    """Return kio's class of a response; `module` is kio's name of the API."""
+    """Return the kio class for a response. `module` is kio's name for the API."""
     return _message_class(module, version, "Response")
 
 
@@ -83,7 +83,7 @@ def fields_of(entity: Entity) -> tuple[Field, ...]:
 
 @cache
 def item_class(entity: Entity, array: str) -> Entity:
-    """Return kio's class of the structures in an array of an entity."""
+    """Return the kio class for the items of the array field `array`."""
     return next(field.entity for field in fields_of(entity) if field.name == array)
 
 
