@@ -1,4 +1,4 @@
-"""A Kafka-compatible log whose order is one compare-and-swap and whose bytes are written once.
+"""A Kafka-compatible log that orders writes by compare-and-swap and writes record data only once.
 
 A request enters through a front end: `kafka` (the broker), `embedded` (the library behind `open`)
 or the Maelstrom node in `challenge`. It becomes a call to the `engine`, which folds the journal
@@ -12,7 +12,7 @@ with `core` and reaches its `stores` through `ports`.
 - `inputs` parses what users type, `web` serves HTTP, and `extras` detects optional dependencies.
 - `child_process` runs a module in another process.
 - `types`, `errors`, `clock` and `crc` are used by every layer.
-- `maelstrom` and `trouble` are documented aliases of modules in `challenge` and `testing`.
+- `maelstrom` and `trouble` are public aliases of modules in `challenge` and `testing`.
 """
 
 TYPE_CHECKING = False  # as typing has it, which need not be imported for it
@@ -31,12 +31,13 @@ def open(  # noqa: A001 -- as of gzip and tarfile; nobody imports it by itself
 ) -> "AbstractAsyncContextManager[EmbeddedLog]":
     """Open a log inside this process: `async with tidings.open("data") as log: …`.
 
-    `"memory:"`, or a data folder, as a path or `file:` URL; docs/library.md has examples.
+    `path_or_url` is `"memory:"`, or the path or `file:` URL of a data folder. See docs/library.md
+    for examples.
 
     Raises:
         Unavailable: Another process has the folder open, or it cannot be used.
-        InvalidRequest: It is a folder of something else, or a URL that is not known.
-        Corrupt: What is stored is damaged, or of a later version.
+        InvalidRequest: The folder belongs to another program, or the URL is not supported.
+        Corrupt: The stored data is damaged, or was written by a later version.
     """
     # A node of the challenge imports tidings, too, and must start fast.
     from tidings.embedded import open_log  # noqa: PLC0415

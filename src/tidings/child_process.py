@@ -1,7 +1,7 @@
 """Runs a module of Tidings in a child process, and exchanges messages with it over pipes.
 
-A message is its length in four bytes, followed by MessagePack. A child inherits none of the
-environment variables that may hold secrets, and it exits when its parent does.
+Each message is MessagePack with a 4-byte length prefix. A child inherits none of the environment
+variables that may hold secrets, and it exits when its parent does.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ WATCH_INTERVAL_S = 0.5
 """How often a child checks that its parent is alive."""
 
 WRITE_BYTES_MAX = 1024 * 1024
-"""The event loop writes a message in pieces of this size."""
+"""The chunk size in which the event loop writes a message."""
 
 _LENGTH = struct.Struct(">I")
 
@@ -35,7 +35,7 @@ class ChildExited(Exception):
 
 
 class MessageTooLarge(Exception):
-    """A child announced a message that exceeds the limit."""
+    """A message from a child process declares a size that exceeds the limit."""
 
 
 def _command(module: str, arguments: tuple[str, ...]) -> list[str]:
@@ -50,7 +50,7 @@ def _environment() -> dict[str, str]:
 
 
 class Channel:
-    """One end of the pipes between two processes, with blocking calls."""
+    """A blocking message channel over the pipes between two processes."""
 
     def __init__(self, incoming: IO[bytes], outgoing: IO[bytes]) -> None:
         self._incoming = incoming
@@ -79,7 +79,7 @@ class Channel:
 
 
 def start_blocking(module: str) -> tuple[subprocess.Popen[bytes], Channel]:
-    """Start a child without an event loop. Raises OSError if the system refuses."""
+    """Start a child process without an event loop. Raises OSError if it cannot be spawned."""
     process = subprocess.Popen(  # noqa: S603 -- our own module
         _command(module, ()),
         env=_environment(),
@@ -103,7 +103,7 @@ class Child:
 
     @classmethod
     async def start(cls, module: str, *arguments: str, is_silent: bool = False) -> Self:
-        """Start a child. Raises OSError if the system refuses."""
+        """Start a child process. Raises OSError if it cannot be spawned."""
         process = await asyncio.create_subprocess_exec(
             *_command(module, arguments),
             env=_environment(),
@@ -115,7 +115,7 @@ class Child:
 
     @property
     def is_alive(self) -> bool:
-        """False once the event loop has noticed that the child exited."""
+        """Whether the child is running. It becomes False once the event loop notices the exit."""
         return self.process.returncode is None
 
     async def send(self, message: object) -> None:
@@ -140,7 +140,7 @@ class Child:
             raise ChildExited from error
 
     def kill(self) -> None:
-        """Kill the child, unless it has exited."""
+        """Kill the child, unless it has already exited."""
         with suppress(ProcessLookupError):
             self.process.kill()
 

@@ -1,4 +1,4 @@
-"""The machine's wall clock, as the `Clock` port."""
+"""Implements the `Clock` port with the system's wall clock."""
 
 import time
 

@@ -1,4 +1,4 @@
-"""Every exception that Tidings raises on purpose.
+"""The exceptions that Tidings raises.
 
     TidingsError
     ├── InvalidRequest            fix the call; it had no effect
@@ -25,7 +25,7 @@ class TidingsError(Exception):
     """The base class; only its subclasses are raised."""
 
     definite: ClassVar[bool] = True
-    """Whether the operation has certainly not taken effect, and never will."""
+    """True if the operation definitely did not take effect, and never will."""
 
 
 class InvalidRequest(TidingsError):
@@ -37,11 +37,11 @@ class UnknownTopicOrPartition(TidingsError):
 
 
 class OffsetOutOfRange(TidingsError):
-    """An offset below the log start offset or beyond what an operation allows."""
+    """An offset is below the log start offset, or above the highest offset the operation allows."""
 
 
 class Conflict(TidingsError):
-    """The state that the operation depends on has changed; it had no effect."""
+    """The operation had no effect because the state it depends on has changed."""
 
 
 class Fenced(TidingsError):

@@ -1,4 +1,4 @@
-"""The optional dependencies: whether an extra is installed, and how to install it."""
+"""Detects optional dependencies (extras), and explains how to install missing ones."""
 
 import re
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ _REQUIREMENT = re.compile(r"""(?P<package>[^;]+);\s*extra == ['"](?P<extra>\w+)[
 
 @dataclass(frozen=True, slots=True)
 class Extra:
-    """An extra of pyproject.toml, and the modules by which a feature detects it."""
+    """An extra defined in pyproject.toml, and the modules that show whether it is installed."""
 
     name: str
     modules: tuple[str, ...]
@@ -21,12 +21,12 @@ class Extra:
         return all(find_spec(module) is not None for module in self.modules)
 
     def require(self, feature: str) -> None:
-        """Raise InvalidRequest, with the command to run, if the extra is not installed."""
+        """Raise InvalidRequest with an installation command if the extra is not installed."""
         if not self.is_installed():
             raise InvalidRequest(self.missing_message(feature))
 
     def missing_message(self, feature: str) -> str:
-        """Return a message that says that `feature` requires the extra, and how to install it.
+        """Return an error message saying that `feature` requires the extra, and how to install it.
 
         The command names the packages of the extra rather than Tidings, so it is correct however
         Tidings was installed, and never fetches another project of the same name.
@@ -47,7 +47,7 @@ class Extra:
 
 
 ARROW = Extra("tables", ("pyarrow",))
-"""Arrow tables and Parquet files, which the `sql` extra also provides."""
+"""The extra for Arrow tables and Parquet files. The `sql` extra also provides them."""
 ETCD = Extra("etcd", ("grpc",))
 KEYSTORES = Extra("oauth", ("cryptography",))
 OAUTH = Extra("oauth", ("joserfc",))

@@ -1,4 +1,4 @@
-"""`python -m tidings.maelstrom DESIGN`: the documented name of `tidings.challenge.node`."""
+"""`python -m tidings.maelstrom DESIGN`: the public entry point for `tidings.challenge.node`."""
 
 from tidings.challenge.node.launch import main
 

@@ -1,4 +1,4 @@
-"""The vocabulary that every layer shares."""
+"""Basic types that every layer shares."""
 
 from typing import Any, NamedTuple, NewType, TypeAlias
 
@@ -10,11 +10,11 @@ Offset = NewType("Offset", int)
 
 
 class TopicPartition(NamedTuple):
-    """The name of one partition."""
+    """A topic name and a partition number."""
 
     topic: str
     partition: int
 
 
 Json: TypeAlias = Any
-"""Any value that JSON can carry."""
+"""Any JSON value."""

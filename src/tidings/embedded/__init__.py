@@ -1,10 +1,10 @@
 """The embedded log: Tidings as a library, without a server.
 
 `opening` implements `tidings.open`, which returns the class in `log`. `batches` encodes appended
-records as Kafka record batches. Records are read one by one in `reader`, as a table in `tables`,
-and by queries through `topic_source`. `transaction` buffers changes that are written atomically.
-`records` has the record types, and `arguments` validates arguments. `lifetime` handles calls that
-are in progress when the log closes.
+records as Kafka record batches. `reader` reads records one by one, `tables` reads them into an
+Arrow table, and `topic_source` provides them to SQL queries. `transaction` buffers changes that are
+written atomically. `records` has the record types, and `arguments` validates arguments. `lifetime`
+handles calls that are in progress when the log closes.
 """
 
 from tidings.embedded.log import EmbeddedLog

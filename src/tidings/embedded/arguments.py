@@ -10,7 +10,7 @@ def whole(value: object, what: str) -> int:
     """Return an integer argument as an `int`.
 
     Raises:
-        InvalidRequest: It is not an integer, such as 1.5 or "1".
+        InvalidRequest: The value is not an integer, such as 1.5 or "1".
     """
     try:
         return operator.index(value)  # type: ignore[arg-type]  # this call is the type check
@@ -22,7 +22,7 @@ def text(value: object, what: str) -> str:
     """Return a string argument.
 
     Raises:
-        InvalidRequest: It is not a string, or cannot be encoded as UTF-8.
+        InvalidRequest: The value is not a string, or cannot be encoded as UTF-8.
     """
     if not isinstance(value, str):
         raise InvalidRequest(f"{what} must be a string, not {_described(value)}")
@@ -48,7 +48,7 @@ def mapping(values: object, what: str) -> Mapping[object, object]:
     """Return a mapping argument.
 
     Raises:
-        InvalidRequest: It is not a mapping.
+        InvalidRequest: The value is not a mapping.
     """
     if not isinstance(values, Mapping):
         raise InvalidRequest(f"{what} must be a mapping, not {_described(values)}")

@@ -1,4 +1,4 @@
-"""Encodes the records of one call as record batches."""
+"""Encodes the records passed to an append as Kafka record batches."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -14,17 +14,17 @@ from tidings.topics.append_rules import AppendRules, accept
 from tidings.types import TopicPartition
 
 _PRODUCE_VERSION = 13
-"""Batches are validated as in this version of Produce, which allows every compression type."""
+"""Batches are validated by the rules of this Produce version, which allows every codec."""
 
 _RECORD_OVERHEAD_BYTES = 36
-"""The maximum size of a record apart from its key, value and headers."""
+"""The maximum encoded size of a record, excluding its key, value and headers."""
 
 _HEADER_OVERHEAD_BYTES = 10
-"""The maximum size of a header apart from its key and value."""
+"""The maximum encoded size of a header, excluding its key and value."""
 
 
 class PlacedRecord(NamedTuple):
-    """A record, and its index in the call."""
+    """A record and its index in the caller's input list."""
 
     place: int
     fields: RecordFields
@@ -36,10 +36,10 @@ class PlannedBatch(NamedTuple):
     new: NewBatch
     records: Sequence[PlacedRecord]
     log_append_time_ms: int
-    """The timestamp of all its records, or -1 if each has its own."""
+    """The timestamp shared by all records in the batch, or -1 if each keeps its own."""
 
     def appended(self, base_offset: int) -> list[tuple[int, Record]]:
-        """Return the records with their offsets, each with its index in the call."""
+        """Return (input index, record) pairs, with offsets assigned from `base_offset`."""
         topic, partition = self.new.partition
         return [
             (
@@ -120,7 +120,7 @@ def _cut(records: Sequence[PlacedRecord], size_bytes_max: int) -> list[list[Plac
 
 
 def _size_bytes(fields: RecordFields) -> int:
-    """Return an upper bound of a record's encoded size."""
+    """Return an upper bound on a record's encoded size."""
     return (
         _RECORD_OVERHEAD_BYTES
         + len(fields.key or b"")

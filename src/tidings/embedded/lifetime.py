@@ -1,4 +1,4 @@
-"""The state of an embedded log: open or closed, and the calls in progress."""
+"""Tracks whether an embedded log is open, and which calls are in progress."""
 
 import asyncio
 from collections.abc import Iterator
@@ -8,11 +8,11 @@ from tidings.engine.read.watch import Watch
 from tidings.errors import InvalidRequest
 
 CLOSE_TIMEOUT_S = 10.0
-"""How long closing waits for calls in progress."""
+"""How long to wait for calls in progress when the log is closed."""
 
 
 class Lifetime:
-    """Tracks whether a log is open, and the calls that closing must wait for or wake up."""
+    """Tracks whether a log is open, and the pending calls to wait for or wake up on close."""
 
     def __init__(self) -> None:
         self.is_open = True
@@ -29,7 +29,7 @@ class Lifetime:
 
     @contextmanager
     def write(self) -> Iterator[None]:
-        """Register a write, for which closing waits.
+        """Register a write in progress, so that closing the log waits for it.
 
         Raises:
             InvalidRequest: The log was closed.
@@ -60,7 +60,7 @@ class Lifetime:
             watch.stir()
 
     async def drain(self) -> None:
-        """Wait for calls in progress, for a limited time."""
+        """Wait up to `CLOSE_TIMEOUT_S` for calls in progress to finish."""
         with suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 await self._is_idle.wait()

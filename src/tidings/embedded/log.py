@@ -1,4 +1,4 @@
-"""`EmbeddedLog`: topics, records and consumer groups inside a program."""
+"""`EmbeddedLog`: the in-process API for topics, records and consumer groups."""
 
 import logging
 from collections import defaultdict
@@ -62,7 +62,7 @@ class EmbeddedLog:
     def __init__(
         self, log: Log, clock: Clock, lifetime: Lifetime, blobs: BlobStore | None = None
     ) -> None:
-        """Wrap an engine log that has recovered and is the only user of its stores.
+        """Wrap an engine log, which must be recovered and have exclusive use of its stores.
 
         `blobs` is accepted for compatibility and has no effect.
         """
@@ -100,7 +100,7 @@ class EmbeddedLog:
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
-            InvalidRequest: It already has that many, or the number is too large.
+            InvalidRequest: The topic already has that many partitions, or the count is too large.
         """
         topic, partitions = text(topic, "a topic's name"), whole(partitions, "partitions")
         with self._lifetime.write():
@@ -126,7 +126,7 @@ class EmbeddedLog:
         }
 
     async def offsets(self, topic: str) -> dict[int, range]:
-        """Return the range of readable offsets, by partition.
+        """Return the range of readable offsets for each partition.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
@@ -141,7 +141,7 @@ class EmbeddedLog:
         }
 
     async def offsets_at(self, topic: str, time: datetime) -> dict[int, int]:
-        """Return the offset of the first record at or after a time, by partition.
+        """Return, for each partition, the offset of the first record at or after `time`.
 
         A partition without such a record gets its end offset. If records are not ordered by time,
         older ones may follow.
@@ -203,8 +203,8 @@ class EmbeddedLog:
 
         Without `partition`, a record with a key goes to the same partition as with Kafka's Java
         client. All records without a key go to one partition, which rotates with each call.
-        `commit` is a group and records, which are committed as by the `commit` method in the same
-        atomic write.
+        `commit` is a (group, records) pair. Their offsets are committed in the same atomic write;
+        see the `commit` method.
 
         With `expected_offset`, the records are appended only if the first one gets that offset, so
         two tasks that have read the same records cannot both act on them. The records must fit into
@@ -217,7 +217,7 @@ class EmbeddedLog:
             Conflict: The next offset is not `expected_offset`.
             UnknownTopicOrPartition: There is no such topic or partition, or the topic id differs.
             InvalidRequest: A record is invalid, too large or too far in the future for the topic,
-                or the records exceed the limit of one call (64 MiB).
+                or the records exceed the size limit per call (64 MiB).
         """
         topic = text(topic, "a topic's name")
         partition = None if partition is None else whole(partition, "partition")
@@ -284,15 +284,15 @@ class EmbeddedLog:
                 transaction.append("payments", b"paid")
                 transaction.commit("billing", order)
 
-        It is written in one step when the block ends, and discarded if the block raises. Readers
-        see all of it or nothing.
+        The transaction is written in one step when the block ends, and discarded if the block
+        raises. Readers see all of it or nothing.
         """
         return Transaction(self._carry_out)
 
     async def _carry_out(
         self, changes: Sequence[NewRecords], commits: Sequence[Commit]
     ) -> list[Record]:
-        """Append the records and commits of a transaction with one write to the journal."""
+        """Write a transaction's records and offset commits with a single journal write."""
         with self._lifetime.write():
             now_ms = self._clock.now_ms()
             batches = self._plan(changes, now_ms)
@@ -324,13 +324,13 @@ class EmbeddedLog:
         group: str | None = None,
         committed: bool = True,
     ) -> Reading:
-        """Return an iterator over the records that exist now.
+        """Return an iterator over the records currently in the topic.
 
         Transactional records of Kafka clients are omitted until they are committed.
         `committed=False` includes them.
 
-        It reads one partition or all of them, each in order. With `group`, it starts at the group's
-        committed offsets, and at `start` in partitions without one.
+        The iterator reads `partition`, or all partitions, each in order. With `group`, it starts at
+        the group's committed offsets; partitions with no committed offset start at `start`.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic or partition.
@@ -355,7 +355,8 @@ class EmbeddedLog:
     ) -> Reading:
         """Like `read`, but wait for new records until the log is closed.
 
-        The start is fixed when this is called, so all later records are included.
+        The start position is resolved when this method is called, so all later records are
+        included.
 
         Raises:
             UnknownTopicOrPartition, OffsetOutOfRange: See `read`.
@@ -401,11 +402,11 @@ class EmbeddedLog:
         end: Start | datetime = "end",
         committed: bool = True,
     ) -> "pyarrow.Table":
-        """Return records as an Arrow table, in memory: for DuckDB, Polars and pandas.
+        """Return records as an in-memory Arrow table, for use with DuckDB, Polars or pandas.
 
         Its columns are partition, offset, time, key, headers and value. If all values are JSON
         objects or have registered schemas, value is a struct with their fields; likewise for keys.
-        `end` is the first excluded offset or time; partitions without one are read to their end.
+        `end` is an exclusive offset or time; partitions with no `end` are read to their end offset.
         Records that are appended later are never in the table.
 
         Raises:
@@ -429,7 +430,7 @@ class EmbeddedLog:
             await log.sql("select value.status, count(*) from orders group by 1")
 
         A topic has the same columns as in `table`, plus `raw`, which holds the original bytes of
-        any value with a field that does not fit its column. Such values cause a warning in the log.
+        any value with a field that does not fit its column. A warning is logged for such values.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
@@ -463,7 +464,7 @@ class EmbeddedLog:
     # Groups -------------------------------------------------------------------------------------
 
     async def commit(self, group: str, *records: Record) -> None:
-        """Mark these records, and all earlier ones, as processed by a group.
+        """Commit a group's offsets, marking these records and all earlier ones as processed.
 
         This never moves a committed offset backwards.
 
@@ -479,7 +480,7 @@ class EmbeddedLog:
             )
 
     async def commit_offsets(self, group: str, topic: str, offsets: Mapping[int, int]) -> None:
-        """Set a group's next offset in each of these partitions. Offsets may move backwards.
+        """Set a group's committed offsets for the given partitions. Offsets may move backwards.
 
         Raises:
             UnknownTopicOrPartition: There is no such partition; nothing was committed.
@@ -494,14 +495,14 @@ class EmbeddedLog:
             await self._log.commit_offsets(group, names, may_move_back=True)
 
     async def transactional_ids(self) -> dict[str, str]:
-        """Return the state of each transactional id of Kafka clients, using Kafka's state names."""
+        """Return the state of each Kafka client's transactional id, using Kafka's state names."""
         self._lifetime.check()
         await self._log.barrier()
         by_id = self._log.state.transactions.by_id
         return {name: STATE_NAMES[transaction.status] for name, transaction in by_id.items()}
 
     async def committed(self, group: str, topic: str) -> dict[int, int]:
-        """Return a group's next offset in each partition that has a committed one.
+        """Return a group's committed offsets (the next offsets to read), by partition.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
@@ -514,7 +515,7 @@ class EmbeddedLog:
     # Names --------------------------------------------------------------------------------------
 
     def _names(self, topic: str, partition: int | None) -> list[TopicPartition]:
-        """Return one partition of a topic, or all.
+        """Return the given partition, or all partitions of the topic if `partition` is None.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic or partition.
@@ -582,7 +583,7 @@ def _commit_of(group: str, records: Record | Sequence[Record]) -> CommitOffsets:
 def _on_condition(
     batches: Sequence[PlannedBatch], expected_offset: int, commit: Commit | None
 ) -> PlannedBatch:
-    """Make the append of the only batch conditional on its offset."""
+    """Return the single batch in `batches`, to be appended only at `expected_offset`."""
     expected = whole(expected_offset, "expected_offset")
     if expected < 0:
         raise InvalidRequest(f"expected_offset must be 0 or more, not {expected}")

@@ -21,10 +21,10 @@ from tidings.topics.compaction_keys import KeyedBatches
 from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 
 _NODE = "n1"
-"""The node id, which is the same as that of a broker on this folder."""
+"""The node id. A broker that serves the same folder uses the same id."""
 
 TIDY_S_MAX = 1.0
-"""How long closing waits for the first round of upkeep.
+"""How long to wait on close for the first round of background upkeep.
 
 Without this wait, short-lived programs would never delete anything.
 """
@@ -64,7 +64,7 @@ async def _private_folder(path: Path) -> AsyncIterator[Storage]:
 
 @asynccontextmanager
 async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIterator[EmbeddedLog]:
-    """Run a log on stores that no other process uses, until the block ends.
+    """Run a log for the duration of the block. No other process may use its stores.
 
     Raises:
         Corrupt: The stored data is damaged.

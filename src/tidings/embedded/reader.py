@@ -15,7 +15,7 @@ from tidings.topics.aborted import is_aborted
 from tidings.types import Offset, TopicPartition
 
 FETCH_BYTES_MAX = 256 * 1024
-"""The record bytes to read from one partition before moving on to the next."""
+"""The maximum number of bytes to read from one partition before moving on to the next."""
 
 
 class Reading(AsyncIterator[Record]):
@@ -50,7 +50,7 @@ class Reading(AsyncIterator[Record]):
         self._ready: Iterator[Record] = iter(())
 
     def stop_at(self, ends: Mapping[int, int]) -> None:
-        """Stop at these offsets. Call this before reading the first record."""
+        """Set the end offsets. Call this before reading the first record."""
         assert self._ends is not None, "only a bounded reading can be shortened"
         self._ends = {number: min(end, ends[number]) for number, end in self._ends.items()}
 
@@ -64,7 +64,7 @@ class Reading(AsyncIterator[Record]):
         return self
 
     async def __anext__(self) -> Record:
-        """Return the next record. Without an end, wait for it while the log is open.
+        """Return the next record. If there is no end offset, wait for it while the log is open.
 
         Raises:
             StopAsyncIteration: The end is reached, or the log was closed.
@@ -79,7 +79,7 @@ class Reading(AsyncIterator[Record]):
         return record
 
     async def _fetch(self) -> bool:
-        """Fetch records of the first partition that has any; return False if none has."""
+        """Fetch from the first partition with unread records; return False if there is none."""
         if not self._lifetime.is_open:
             return False
         self._check_topic()
@@ -95,7 +95,7 @@ class Reading(AsyncIterator[Record]):
         return False
 
     async def _wait(self) -> bool:
-        """Wait for a record; False if no more will come."""
+        """Wait for a new record; return False if no more records will arrive."""
         if self._ends is not None:
             return False
         names = [TopicPartition(self._topic, partition) for partition in self._next]
@@ -137,7 +137,7 @@ class Reading(AsyncIterator[Record]):
 def committed_of(
     log: Log, name: TopicPartition, batches: Sequence[RecordBatch]
 ) -> list[RecordBatch]:
-    """Return the batches below the last stable offset, with aborted ones emptied."""
+    """Return the batches below the last stable offset, with the data of aborted batches removed."""
     if not batches:
         return []
     stable = log.state.stable_offset(name)

@@ -1,4 +1,4 @@
-"""The records of an embedded log."""
+"""The record types of the embedded log."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -27,14 +27,14 @@ class Record:
     topic: str
     partition: int
     offset: int
-    """Its offset in the partition: 0, 1, 2, …"""
+    """The record's offset in its partition: 0, 1, 2, …"""
     timestamp_ms: int
     """Milliseconds since the Unix epoch."""
     key: bytes | None
     value: bytes | None
     headers: tuple[Header, ...] = ()
     topic_id: bytes = field(default=b"", compare=False, repr=False)
-    """The id of its topic, which changes if the topic is deleted and recreated."""
+    """The topic id, which changes if the topic is deleted and recreated."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ logger = logging.getLogger(__name__)
 
 
 async def table_of(source: Source, topic: str, spans: Mapping[int, range]) -> pa.Table:
-    """Return the records at these offsets of each partition."""
+    """Return an Arrow table of the records in the given offset range of each partition."""
     table, warnings = await export_topic(source, topic, spans, to_table)
     for warning in warnings:
         logger.warning("%s", warning)

@@ -1,4 +1,4 @@
-"""The topics of an embedded log, for queries; see `tidings.data.sql.source`."""
+"""Exposes the topics of an embedded log to SQL queries; see `tidings.data.sql.source`."""
 
 from collections.abc import Mapping, Sequence
 
@@ -14,10 +14,10 @@ from tidings.types import Offset, TopicPartition
 
 
 class LogSource:
-    """Reads a log on its event loop."""
+    """A query source that reads an embedded log on the log's event loop."""
 
     def __init__(self, log: Log, lifetime: Lifetime, *, committed: bool = True) -> None:
-        """`read` includes open and aborted transactions unless `committed` is true."""
+        """If `committed` is true, `read` omits the records of open and aborted transactions."""
         self._committed = committed
         self._log = log
         self._lifetime = lifetime
@@ -60,7 +60,7 @@ class LogSource:
         ]
 
     async def _part(self, name: TopicPartition, offset: Offset, size: int) -> Part:
-        """Return batches as a broker sends them, skipping any that were deleted meanwhile."""
+        """Return a partition's batches in Fetch response format, skipping deleted offsets."""
         offset = max(offset, self._log.state.log_start_offset(name))
         batches = await self._log.fetch(name, offset, size)
         visible = committed_of(self._log, name, batches) if self._committed else batches

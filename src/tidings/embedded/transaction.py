@@ -15,7 +15,7 @@ Commit: TypeAlias = tuple[str, Record | Sequence[Record]]
 
 
 class NewRecords(NamedTuple):
-    """The records of one call."""
+    """The records passed to a single append, with their topic, partition and compression."""
 
     topic: str
     records: Iterable[NewRecord | bytes]
@@ -40,7 +40,7 @@ class Transaction:
         self._commits: list[Commit] = []
         self._is_open = False
         self.records: list[Record] = []
-        """After the block: the appended records with their offsets, in call order."""
+        """The appended records with their offsets, in call order. Set when the block exits."""
 
     def append(
         self,
@@ -52,7 +52,7 @@ class Transaction:
         timestamp_ms: int | None = None,
         partition: int | None = None,
     ) -> None:
-        """Add a record."""
+        """Add a record to the transaction."""
         record = NewRecord(value, key, headers, timestamp_ms)
         self.append_many(topic, [record], partition=partition)
 
@@ -64,14 +64,14 @@ class Transaction:
         partition: int | None = None,
         compression: CompressionName = "none",
     ) -> None:
-        """Add records."""
+        """Add records to the transaction."""
         self._check()
         topic = text(topic, "a topic's name")
         partition = None if partition is None else whole(partition, "partition")
         self._changes.append(NewRecords(topic, list(records), partition, compression))
 
     def commit(self, group: str, *records: Record) -> None:
-        """Mark these records, and all earlier ones, as processed by a group."""
+        """Commit a group's offsets, marking these records and all earlier ones as processed."""
         self._check()
         self._commits.append((group, records))
 

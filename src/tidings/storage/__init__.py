@@ -3,5 +3,5 @@
 - `standalone` is the storage of a single broker or an embedded log.
 - `shared` opens the stores of a cluster, at the URLs in `location`.
 - `identity` reads or creates the cluster's id and secret.
-- `cells` names other cells of the order store that several packages use.
+- `cells` defines the names of order-store cells that several packages use.
 """

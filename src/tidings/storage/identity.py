@@ -1,6 +1,6 @@
 """The id of a cluster, and the secret with which its brokers authenticate each other.
 
-Both are in one cell of the order store, which is written once. Anyone who can read that store can
+Both are stored in a single write-once cell of the order store. Anyone who can read that store can
 also write the journal, so hiding the secret from them would gain nothing. Brokers can also be
 started with a different secret.
 """
@@ -19,10 +19,10 @@ SECRET_BYTES = 32
 
 
 class Identity(msgspec.Struct, frozen=True, array_like=True):
-    """The contents of the cell. Fields may be added at the end, with defaults."""
+    """The contents of the identity cell. Fields may be added at the end, with defaults."""
 
     cluster_id: str
-    """As in Kafka: 16 random bytes as 22 characters of URL-safe base64."""
+    """The cluster id in Kafka's format: 16 random bytes as 22 characters of URL-safe base64."""
     secret: bytes
 
     def __repr__(self) -> str:
@@ -34,7 +34,7 @@ async def read_or_make_identity(order: OrderStore, rng: Random) -> Identity:
     """Return the cluster's identity, creating it if needed. `rng` must be cryptographically secure.
 
     Raises:
-        Unavailable: The order store did not respond, or its journal is still being copied to it.
+        Unavailable: The order store did not respond, or a journal is still being copied into it.
         AccessDenied: The journal has moved to other stores.
         Corrupt: The cell's contents are invalid.
     """
@@ -55,7 +55,7 @@ async def read_or_make_identity(order: OrderStore, rng: Random) -> Identity:
 
 
 def decode_identity(cell: bytes) -> Identity:
-    """Return the identity in the cell.
+    """Decode the contents of the identity cell.
 
     Raises:
         Corrupt: The cell's contents are invalid.

@@ -1,4 +1,4 @@
-"""Opens the stores that brokers share, by their URLs."""
+"""Opens a cluster's shared stores, given their URLs."""
 
 import asyncio
 import logging
@@ -33,8 +33,9 @@ ENGINE = Settings(
 )
 """Engine settings for remote stores.
 
-Their calls take several milliseconds anyway. Records move to blobs early, because etcd keeps all
-writes until a compaction and holds only a few GiB, and PostgreSQL would write records twice.
+Calls to these stores take several milliseconds, so a short linger costs little. Records move to
+blobs early, because etcd keeps all writes until a compaction and holds only a few GiB, and
+PostgreSQL would write records twice.
 """
 
 LINGER_ON_POSTGRES_S = 0.002
@@ -48,14 +49,14 @@ LOG_INTERVAL_S = 60.0
 
 
 class OnEntry(Protocol):
-    """A callback for a filled slot, with its entry if that is known."""
+    """A callback for a filled journal slot. It receives the slot's entry, if known."""
 
     def __call__(self, slot: Slot, entry: bytes | None, /) -> None:
         """Handle a filled slot."""
 
 
 class FollowedOrderStore(OrderStore, Protocol):
-    """An order store that reports filled slots."""
+    """An order store that notifies a callback when journal slots are filled."""
 
     async def follow(self, on_entry: OnEntry) -> None:
         """Call `on_entry` for filled slots until cancelled. Some slots may be skipped."""
@@ -78,7 +79,9 @@ class SharedStorage:
 
 @asynccontextmanager
 async def open_shared(order_url: str, blobs_url: str) -> AsyncIterator[SharedStorage]:
-    """Open both stores, creating them if needed. Wait while a store is unavailable.
+    """Open the order store and the blob store, creating them if needed.
+
+    If a store is unavailable, wait for it.
 
     Raises:
         InvalidRequest: A URL is not supported, or its library is not installed.
@@ -107,17 +110,17 @@ async def open_shared(order_url: str, blobs_url: str) -> AsyncIterator[SharedSto
 
 
 def engine_on(order_url: str) -> Settings:
-    """Return the engine's settings for an order store."""
+    """Return the engine settings that suit the order store at this URL."""
     if _scheme(order_url) in POSTGRES:
         return replace(ENGINE, linger_s=LINGER_ON_POSTGRES_S)
     return ENGINE
 
 
 def check_urls(order_url: str, blobs_url: str) -> None:
-    """Check the URLs of stores.
+    """Validate the URLs of the order store and the blob store.
 
     Raises:
-        InvalidRequest: One is invalid; the message says what to do.
+        InvalidRequest: A URL is invalid; the message says how to fix it.
     """
     order, blobs = _scheme(order_url), _scheme(blobs_url)
     if order not in (*ETCD, *POSTGRES):
@@ -148,10 +151,10 @@ def _scheme(url: str) -> str:
 async def open_stores(
     stack: AsyncExitStack, order_url: str, blobs_url: str
 ) -> tuple[FollowedOrderStore, BlobStore]:
-    """Open both stores until the stack is closed.
+    """Open the order store and the blob store, and register them with `stack` for cleanup.
 
     Raises:
-        Unavailable: A store does not answer.
+        Unavailable: A store did not respond.
         InvalidRequest, AccessDenied, Corrupt: See `open_shared`.
     """
     if _scheme(order_url) in ETCD:

@@ -1,4 +1,4 @@
-"""The storage of a single-node log: stores without other writers, and no peers."""
+"""Storage for a single-node log, which has no peers and is the only writer to its stores."""
 
 import base64
 import random
@@ -30,12 +30,12 @@ class Storage(Protocol):
 
     @property
     def cluster_id(self) -> str:
-        """The unique id of the cluster, 22 characters."""
+        """The cluster's unique 22-character id."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stores:
-    """Storage made of two existing stores."""
+    """A `Storage` that wraps an existing order store and blob store."""
 
     order: OrderStore
     blobs: BlobStore
@@ -50,14 +50,14 @@ class NoPeers:
         self.node_ids = [node_id]
 
     def send(self, node_id: str, message: bytes) -> None:
-        """See `Peers`; the message is lost."""
+        """See `Peers`. The message is discarded."""
 
 
 _alone: type[Peers] = NoPeers
 
 
 def new_memory(cluster_id: str | None = None) -> Stores:
-    """Return empty storage in memory, with a new cluster id unless one is given."""
+    """Return empty in-memory storage, with a new cluster id unless one is given."""
     if cluster_id is None:
         cluster_id = base64.urlsafe_b64encode(random.Random().randbytes(16)).decode().rstrip("=")
     return Stores(MemoryOrderStore(is_exclusive=True), MemoryBlobStore(), cluster_id)
@@ -65,5 +65,5 @@ def new_memory(cluster_id: str | None = None) -> Stores:
 
 @asynccontextmanager
 async def in_memory() -> AsyncIterator[Stores]:
-    """Provide storage in memory, as `open_folder` does on disk."""
+    """Provide in-memory storage; the counterpart of `open_folder`."""
     yield new_memory()

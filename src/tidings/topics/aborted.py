@@ -8,7 +8,7 @@ from tidings.protocol.batches.record_batch import read_header
 
 
 def is_aborted(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> bool:
-    """Return whether a batch belongs to one of these transactions of its partition."""
+    """Return whether a batch belongs to one of its partition's `aborted` transactions."""
     if not aborted:
         return False
     header = read_header(batch.data)

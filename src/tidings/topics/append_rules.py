@@ -54,7 +54,7 @@ _COMPRESSIONS = {
     "lz4": Compression.LZ4,
     "zstd": Compression.ZSTD,
 }
-"""Compressions by the value of `compression.type`, except `producer`."""
+"""Maps each value of `compression.type`, except `producer`, to its codec."""
 
 
 class AppendRules(NamedTuple):
@@ -69,12 +69,12 @@ class AppendRules(NamedTuple):
     compression: Compression | None = None
     """The compression of stored batches, or None to keep the producer's."""
     compression_level: int | None = None
-    """None for the codec's default."""
+    """The compression level, or None for the codec's default."""
     decompressed_record_bytes_max: int = 2147483639
-    """The largest record in a compressed batch, without its length prefix."""
+    """The maximum size of a record in a compressed batch, excluding its length prefix."""
 
     def limits(self, now_ms: int) -> Limits:
-        """Return the limits for every record."""
+        """Return the per-record constraints: the timestamp range and whether a key is required."""
         if self.log_append_time:
             return TIMESTAMP_MS_MIN, TIMESTAMP_MS_MAX, self.needs_keys
         return (
@@ -85,14 +85,14 @@ class AppendRules(NamedTuple):
 
 
 class Accepted(NamedTuple):
-    """A batch to store."""
+    """A validated batch that is ready to store."""
 
     data: bytes
     header: BatchHeader
     """The header that the producer sent."""
     max_timestamp_ms: int
     log_append_time_ms: int
-    """-1 if the records keep their producer's timestamps."""
+    """The log-append time, or -1 if the records keep the producer's timestamps."""
 
 
 class TooSlowForLoop(Exception):
@@ -111,7 +111,7 @@ class Room:
     def __init__(
         self, decompressed_bytes_max: int = DECOMPRESSED_BYTES_MAX, *, is_on_loop: bool = False
     ) -> None:
-        """With `is_on_loop`, work that is too slow for the event loop raises `TooSlowForLoop`."""
+        """With `is_on_loop`, work that would block the event loop raises `TooSlowForLoop`."""
         self.bytes_left = decompressed_bytes_max
         self.is_on_loop = is_on_loop
 
@@ -167,10 +167,11 @@ def accept(
     now_ms: int,
     room: Room | None = None,
 ) -> Accepted | Refusal:
-    """Return the batch to store, or why the topic rejects it.
+    """Validate a batch; return the batch to store, or the reason for rejecting it.
 
     Raises:
-        TooSlowForLoop: `room` is for the event loop, and the batch needs too much work.
+        TooSlowForLoop: The call runs on the event loop (see `Room`), and the batch would take too
+            long.
     """
     room = room or Room()
     header = check(data, produce_version=produce_version, size_bytes_max=rules.max_message_bytes)
@@ -224,7 +225,7 @@ def accept_plain(
     joins: bool = False,
     room: Room | None = None,
 ) -> NewBatch | None:
-    """The fast path: return a batch that `accept` would store unchanged, or None if unsure.
+    """Fast path: return the batch if `accept` would store it unchanged, or None if unsure.
 
     With a transactional id, only transactional batches are accepted. For `joins`, see
     `InTransaction`.
@@ -306,7 +307,7 @@ def _find_oversized(records: memoryview, rules: AppendRules) -> Refusal | None:
 def _refuse(
     records: memoryview, header: BatchHeader, limits: Limits, faults: Sequence[Fault]
 ) -> Refusal:
-    """Return the refusal for faulty records."""
+    """Return the refusal for a batch with invalid records."""
     oldest_ms, _, needs_key = limits
     code = ErrorCode.invalid_record
     errors = []
@@ -343,7 +344,7 @@ def _as_stored(
     *,
     is_changed: bool,
 ) -> bytes:
-    """Return the batch with the topic's configs applied. `records` are decompressed."""
+    """Return the batch with the topic's configs applied. `records` must already be decompressed."""
     code = header.compression_code if rules.compression is None else rules.compression
     attributes = header.attributes & ~(COMPRESSION_MASK | LOG_APPEND_TIME_BIT) | code
     if rules.log_append_time:
@@ -363,7 +364,7 @@ def _as_stored(
 
 
 def _numbered(records: memoryview, count: int) -> bytes:
-    """Return valid records with the offset deltas 0, 1, 2 and so on.
+    """Renumber the offset deltas of well-formed records as 0, 1, 2 and so on.
 
     Some clients send wrong deltas, and consumers would assign wrong offsets.
     """

@@ -1,4 +1,4 @@
-"""Selects the records of a batch that compaction keeps, by their keys.
+"""Selects, by key, the records of a batch that survive compaction.
 
 As in Kafka, a batch keeps its position, producer and compression, and its records keep their
 offsets and timestamps. When compaction first finds a tombstone, it stores a delete horizon in the
@@ -28,15 +28,18 @@ from tidings.protocol.batches.walk import read_record
 T = TypeVar("T")
 
 KEY_BYTES_MAX = 32
-"""Longer keys are replaced by a hash that is one byte longer. `_walk.c` has the same value."""
+"""Keys longer than this are replaced by a hash.
+
+The hash is one byte longer than this limit. `_walk.c` has the same value.
+"""
 
 DELETE_HORIZON = 0x40
-"""The attribute bit of a batch whose base timestamp is the delete horizon of its tombstones."""
+"""The attribute bit that marks a batch's base timestamp as the delete horizon for tombstones."""
 
 _TIME_MS_MAX = 2**63 - 1
 
 KeptRecord = tuple[int, int, bool]
-"""A record's start and end, including its length prefix, and whether it has a value."""
+"""A record's start and end positions (including the length prefix), and whether it has a value."""
 
 
 def digest_of(key: bytes) -> bytes:
@@ -52,7 +55,7 @@ def note_keys_in_python(
     digest: Callable[[bytes], bytes],
     /,
 ) -> bool:
-    """Record the offset of each of `count` records that has a key.
+    """Map the key of each of `count` records to its offset. Records without a key are skipped.
 
     If a record is malformed, nothing is recorded and the result is False.
     """
@@ -72,7 +75,7 @@ def newest_records_in_python(
     digest: Callable[[bytes], bytes],
     /,
 ) -> list[KeptRecord] | None:
-    """Return the records whose key has no newer record; None if one is malformed."""
+    """Return the records that are the latest for their key, or None if any record is malformed."""
     try:
         return [
             (position, end, has_value)
@@ -86,7 +89,7 @@ def newest_records_in_python(
 def _records(
     data: bytes | memoryview, count: int, digest: Callable[[bytes], bytes]
 ) -> Iterator[tuple[int, int, int, bytes | None, bool]]:
-    """Yield position, end, offset delta, key or its hash, and whether there is a value.
+    """Yield (start, end, offset delta, key or key hash, has value) for each record.
 
     Raises:
         InvalidRequest: A record is malformed.
@@ -110,7 +113,7 @@ def _records(
 
 
 def _fastest(name: str, in_python: T) -> T:
-    """Return the compiled function if it exists, else the given one."""
+    """Return the C implementation of `name` if it is available, otherwise `in_python`."""
     try:
         from tidings.protocol.batches import _walk  # noqa: PLC0415 -- optional extension
     except ImportError:
@@ -164,7 +167,7 @@ class KeyedBatches:
         return _rewrite(data, header, bytes(plain), kept, horizon_ms)
 
     def empty(self, data: bytes) -> bytes:
-        """See `BatchFormat`. A marker is kept: some clients cannot skip an empty batch."""
+        """See `BatchFormat`. Control batches are kept: some clients cannot skip an empty batch."""
         header = read_header(data)
         if header.is_control:
             return data
@@ -190,7 +193,7 @@ def _plain(header: BatchHeader, data: bytes) -> memoryview | None:
 def _rewrite(
     data: bytes, header: BatchHeader, plain: bytes, kept: list[KeptRecord], horizon_ms: int | None
 ) -> Left:
-    """Return a batch with some of its records."""
+    """Rebuild a batch with only the records in `kept`."""
     base_ms = header.base_timestamp_ms
     attributes = header.attributes
     shift_ms = 0

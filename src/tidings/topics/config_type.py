@@ -15,7 +15,7 @@ _NUMBER = re.compile(r"[+-]?[0-9]{1,30}")
 _THROTTLED = re.compile(r"[0-9]{1,10}:[0-9]{1,10}")
 
 VALUE_CHARACTERS_MAX = 10_000
-"""The longest value of a config. A list of throttled replicas may be long."""
+"""The maximum length of a config value. It allows for long lists of throttled replicas."""
 
 
 class InvalidConfig(ValueError):
@@ -23,7 +23,7 @@ class InvalidConfig(ValueError):
 
 
 class ConfigType(IntEnum):
-    """Value types, with the numbers that DescribeConfigs uses."""
+    """Config value types, with their numeric codes in DescribeConfigs."""
 
     BOOLEAN = 1
     STRING = 2
@@ -43,25 +43,25 @@ class Treatment(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """One config that topics or brokers may have."""
+    """The definition of a topic or broker config."""
 
     name: str
     type: ConfigType
     default: str
     treatment: Treatment
     broker_name: str | None
-    """The broker config with the default for all topics, if Kafka has one."""
+    """The broker config that sets the default for all topics, if Kafka has one."""
     meaning: str
     """The effect of the config, or why only its default is accepted."""
     minimum: float | None = None
     maximum: float | None = None
     excluded: int | None = None
-    """An integer between the limits that is invalid."""
+    """An integer that is invalid even though it is within the limits."""
     choices: tuple[str, ...] = ()
     is_duration: bool = False
     """Whether the value is a duration, such as 10s. Its limits are then in seconds."""
     check: Callable[[str], object] | None = None
-    """Raises InvalidRequest for a string or list that is invalid."""
+    """A validator for string and list values. It raises InvalidRequest if the value is invalid."""
 
     def parse(self, value: str) -> str:
         """Validate a value, and return its stored form.

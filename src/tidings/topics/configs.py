@@ -1,7 +1,7 @@
-"""All of Kafka 4's topic configs and how Tidings treats them, followed by Tidings' own.
+"""Defines all Kafka 4 topic configs and how Tidings treats them, plus Tidings-specific configs.
 
-Some configs take effect. Others are accepted without effect, because the behavior that they request
-holds anyway. The rest accept only their default, because another value could not be honored. Lower
+Some configs take effect. Others are accepted without effect, because Tidings already behaves as
+they request. The rest accept only their default, because another value could not be honored. Lower
 bounds are easy to honor ("a tombstone stays at least this long"), so they are accepted where upper
 bounds are rejected. Names, types, defaults and limits match DescribeConfigs of Apache Kafka 4.4.
 """
@@ -363,7 +363,7 @@ _ROWS = (
 )
 
 UNLIMITED = "-1"
-"""The value of a config that sets no limit."""
+"""The config value that means no limit."""
 
 _OWN_ROWS = (
     Config(
@@ -435,7 +435,7 @@ TABLE_ENABLE, TABLE_INTERVAL, TABLE_RETENTION, TABLE_TYPES, TABLE_REBUILD = (
 MIN_INSYNC_REPLICAS = "min.insync.replicas"
 
 REPLICATION_FACTOR = "replication.factor"
-"""The name under which a topic's replication factor is stored among its configs.
+"""The key under which a topic's replication factor is stored with its configs.
 
 Kafka has no such config, so clients neither see nor change it.
 """
@@ -509,12 +509,12 @@ def check_replicas(configs: Mapping[str, str], broker_count: int) -> None:
 
 
 def own_configs(configs: Mapping[str, str]) -> dict[str, str]:
-    """Return the stored configs that clients have set."""
+    """Return the stored configs that clients have set, omitting internal entries."""
     return {name: value for name, value in configs.items() if name in TOPIC_CONFIGS}
 
 
 def stored_configs(configs: Mapping[str, str], factor: int) -> dict[str, str]:
-    """Return the stored configs of a new topic, its replication factor included."""
+    """Return the configs to store for a new topic, including its replication factor."""
     return {**configs, REPLICATION_FACTOR: str(factor)} if factor > 1 else dict(configs)
 
 

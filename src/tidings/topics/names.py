@@ -4,17 +4,17 @@ import re
 from collections.abc import Iterable
 
 NAME_CHARACTERS_MAX = 249
-"""The longest name of a topic."""
+"""The maximum length of a topic name."""
 
 INTERNAL_TOPICS = frozenset(("__consumer_offsets", "__transaction_state", "__share_group_state"))
-"""The topics in which Kafka's coordinators keep their state; ours keep it in the journal.
+"""The topics in which Kafka's coordinators store their state. Tidings uses the journal instead.
 
 As in Kafka, an administrator may create them, and producers may not write to them. They are never
 created automatically, so that a lag monitor gets an error instead of an empty topic.
 """
 
 METADATA_TOPIC = "__cluster_metadata"
-"""The log of Kafka's controllers. Clients cannot create it."""
+"""The metadata log of Kafka's controllers. Clients cannot create a topic with this name."""
 
 _NAME = re.compile(r"[A-Za-z0-9._-]+")
 
@@ -33,7 +33,7 @@ def name_refusal(name: str) -> str | None:
 
 
 class Names:
-    """Finds topics whose names differ only in '.' and '_', which Kafka treats as equal."""
+    """Detects collisions between topic names that differ only in '.' and '_', as Kafka does."""
 
     def __init__(self, existing: Iterable[str]) -> None:
         """`existing` are the names of the existing topics."""
@@ -42,7 +42,7 @@ class Names:
         self._known: dict[str, str] | None = None
 
     def colliding(self, name: str) -> str | None:
-        """Return a topic that differs from `name` only in these characters."""
+        """Return a topic whose name differs from `name` only in '.' and '_', or None."""
         folded = name.replace(".", "_")
         if "_" not in folded:
             return None
@@ -58,5 +58,5 @@ class Names:
 
 
 def colliding_name(name: str, existing: Iterable[str]) -> str | None:
-    """Return a topic that differs from `name` only in '.' and '_', which Kafka treats as equal."""
+    """Return an existing topic that collides with `name`; Kafka treats '.' and '_' as equal."""
     return Names(existing).colliding(name)

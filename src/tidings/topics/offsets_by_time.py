@@ -22,7 +22,7 @@ SEARCHED_BATCHES_MAX = 1000
 
 
 class Found(NamedTuple):
-    """An offset, and the timestamp of its record if a record was found."""
+    """A lookup result: an offset, and the record's timestamp if a record was found."""
 
     offset: int = -1
     timestamp_ms: int = -1
@@ -34,7 +34,7 @@ _timestamp = attrgetter("timestamp_ms")
 
 
 async def newest(log: Log, workers: Workers, name: TopicPartition) -> Found:
-    """Return the first of the records with the highest timestamp."""
+    """Find the record with the highest timestamp. In case of a tie, the first record wins."""
     best, start = NOTHING, 0
     for _ in range(SEARCHED_BATCHES_MAX):
         batch = await log.newest_batch_by_time(name, start)
@@ -52,7 +52,7 @@ async def newest(log: Log, workers: Workers, name: TopicPartition) -> Found:
 async def first_at(
     log: Log, name: TopicPartition, timestamp_ms: int, workers: Workers = NO_THREADS
 ) -> Found:
-    """Return the first record at or after a time, or NOTHING.
+    """Find the first record at or after a timestamp; return `NOTHING` if there is none.
 
     At a malformed batch, or after `SEARCHED_BATCHES_MAX` batches, return the offset that the search
     has reached, without a timestamp. A consumer that starts there misses nothing.
@@ -91,7 +91,9 @@ def _first_in(batch: RecordBatch, log_start_offset: Offset, timestamp_ms: int) -
 def _records(
     batch: RecordBatch, log_start_offset: Offset, from_ms: int | None = None
 ) -> Iterator[Found]:
-    """Yield the records of a batch that were not deleted; with `from_ms`, from that time on.
+    """Yield the offset and timestamp of each undeleted record in a batch.
+
+    With `from_ms`, records with an earlier timestamp are skipped.
 
     Raises:
         InvalidRequest: The batch is malformed.

@@ -8,11 +8,11 @@ from typing import Protocol, TypeVar
 T = TypeVar("T")
 
 THREADS_MAX = 2
-"""The size of the pool. Further work waits, and its requests count against the memory limit."""
+"""The thread pool size. Excess work is queued, and its requests count against the memory limit."""
 
 
 class Workers(Protocol):
-    """An executor for such work."""
+    """An executor for CPU-bound work."""
 
     async def run(self, work: Callable[[], T]) -> T:
         """Run `work`, and return its result or raise its exception."""

@@ -1,4 +1,4 @@
-"""A self-contained HTML page in the style of all reports."""
+"""Builds a self-contained HTML page with the style shared by all reports."""
 
 from importlib.resources import files
 

@@ -20,7 +20,7 @@ _DEFAULT_PORTS = {"http": "80", "https": "443"}
 
 
 def public_url(request: Request) -> str:
-    """Return the client's URL for the root of the service, without a trailing slash."""
+    """Return the service's public base URL as the client sees it, without a trailing slash."""
     headers = request.headers
     scheme = _forwarded(headers, "proto").lower()
     if scheme not in _DEFAULT_PORTS:

@@ -6,8 +6,8 @@ state-changing methods are rejected if they come from another site (CSRF).
 A web site can also make its own name resolve to a private address (DNS rebinding). Its page then
 has the same origin as the service at that address, and can read responses. So a browser must use a
 host name that an attacker cannot control. Other clients may use any name, except on loopback, where
-a browser's request can be indistinguishable from theirs. With a login any name is accepted, because
-browsers send a password only to the site for which it was entered.
+a browser's request can be indistinguishable from theirs. If a login is required, any name is
+accepted, because browsers send a password only to the site for which it was entered.
 """
 
 import binascii
@@ -27,7 +27,10 @@ _KEY = "tidings.user"
 _CHECK = "tidings.is_user"
 
 DIGITS_MAX = 1000
-"""The maximum number of digits in a URL's numbers. Python's `int` rejects a few thousand."""
+"""The maximum number of digits in a number in a URL.
+
+Python's `int` rejects strings of more than a few thousand digits.
+"""
 
 _LONG_NUMBER = re.compile(rb"\d{%d}" % (DIGITS_MAX + 1))
 
@@ -44,7 +47,7 @@ _BROWSER_HEADERS = ("accept-language", "origin", "referer", "sec-fetch-mode", "s
 _SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
 
 OWN_PAGE_HEADER = "x-tidings-console"
-"""The console sends this header. Browsers do not let pages of other sites add one."""
+"""A header that the console sends. Browsers do not let cross-site pages add it."""
 
 CROSS_SITE = "Requests from the pages of other sites are not allowed."
 
@@ -62,7 +65,7 @@ def is_cross_site(headers: Headers) -> bool:
 
 
 class Guard:
-    """ASGI middleware in front of every HTTP service of a broker."""
+    """ASGI middleware that protects each of a broker's HTTP services."""
 
     def __init__(
         self,
@@ -83,7 +86,7 @@ class Guard:
         self._names = {name.lower() for name in names}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Pass a request on, or reject it."""
+        """Pass a request to the application, or reject it."""
         if scope["type"] != "http":
             await self._application(scope, receive, send)
             return

@@ -1,4 +1,4 @@
-"""Serves HTTP on a socket, and imports the server when the first client connects."""
+"""Serves HTTP on a socket, deferring the server's import until the first client connects."""
 
 import asyncio
 import logging

@@ -25,7 +25,7 @@ HEAD_BYTES_MAX = 16 * 1024
 """The maximum size of a request line plus headers."""
 
 TIMEOUT_S = 10.0
-"""The timeout for a client to send its request headers, and to read a response."""
+"""The timeout for a client to send its request headers or to read a response."""
 
 BODY_TIMEOUT_S = 60.0
 """The timeout for a client to send its request body."""
@@ -100,7 +100,7 @@ class HttpServer:
     async def _run_encrypted(
         listening: socket.socket, connection: "MakeConnection", tls: ssl.SSLContext
     ) -> None:
-        """Serve TLS. If too many handshakes are in progress, the oldest is closed."""
+        """Serve over TLS. If too many handshakes are in progress, the oldest one is aborted."""
         loop = asyncio.get_running_loop()
         listening.settimeout(0)
         arriving: dict[asyncio.Task[None], None] = {}
@@ -145,7 +145,10 @@ class HttpServer:
 
 
 class _Connection(H11Protocol):
-    """A connection that is closed if its client is too slow, or idle at the connection limit."""
+    """An HTTP connection with timeouts.
+
+    It is closed if the client is too slow, or if it is idle when the connection limit is reached.
+    """
 
     def __init__(
         self,
@@ -194,7 +197,7 @@ class _Connection(H11Protocol):
         self._watch()
 
     def abort(self) -> None:
-        """Close the connection at once; nothing more is sent."""
+        """Close the connection immediately, without sending any more data."""
         # Remove it now: the transport reports the close in a later loop iteration.
         self._waiting.pop(self, None)
         self.connections.discard(self)

@@ -1,4 +1,4 @@
-"""The user types that `lazy_server`, `guard` and applications share."""
+"""`User` and related types, shared by `lazy_server`, `guard` and the applications."""
 
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple

@@ -1,7 +1,7 @@
-"""The marker: a control batch that ends a transaction in one partition (KIP-98).
+"""Transaction markers: control batches that end a transaction in one partition (KIP-98).
 
-It has one record. Key: version 0, then 0 for an abort or 1 for a commit. Value: version 0, then the
-epoch of the coordinator, which is always 0 here. All numbers are big-endian.
+A marker has one record. Key: version 0, then 0 for an abort or 1 for a commit. Value: version 0,
+then the epoch of the coordinator, which is always 0 here. All numbers are big-endian.
 """
 
 import struct
@@ -17,7 +17,7 @@ _NO_SEQUENCE = -1
 
 
 def marker(producer_id: int, epoch: int, *, is_commit: bool, now_ms: int) -> bytes:
-    """Return a marker as it is stored: with base offset 0."""
+    """Encode a transaction marker in its stored form, with base offset 0."""
     key, value = _KEY.pack(_VERSION, is_commit), _VALUE.pack(_VERSION, _COORDINATOR_EPOCH)
     return encode_batch(
         [RecordFields(now_ms, key, value, ())],

@@ -1,4 +1,4 @@
-"""Finds transactions that are open for too long, independently of wall clocks.
+"""Detects timed-out transactions without relying on synchronized wall clocks.
 
 The start of a transaction is known only by the wall clock of the broker that published it, and
 another broker may have to abort it. So each broker measures from when it first saw a transaction,
@@ -12,7 +12,7 @@ from math import inf
 from tidings.core.transactions import TransactionalProducer
 
 OpenTransaction = tuple[str, TransactionalProducer]
-"""A transactional id, and its producer with an open transaction."""
+"""A transactional id, and the state of its producer, which has an open transaction."""
 
 
 class TransactionTimeouts:
@@ -28,7 +28,7 @@ class TransactionTimeouts:
     ) -> list[OpenTransaction]:
         """Return the open transactions whose deadline has passed.
 
-        `now_s` is the time of the loop, `wall_ms` that of the wall clock.
+        `now_s` is the event loop's time, and `wall_ms` is the wall-clock time.
         """
         unwatched_s = now_s - self._looked_s
         before, self._ends_s, self._looked_s = self._ends_s, {}, now_s
