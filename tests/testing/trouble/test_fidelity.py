@@ -242,6 +242,18 @@ def test_error_that_hangs_librdkafka_is_opt_in(kafka, software, scope, is_refuse
     assert bool(response.error_code) == is_refused
 
 
+def test_lost_commit_has_no_effect_and_its_member_is_removed(kafka: RunningBroker) -> None:
+    topics = [{"name": "orders", "partitions": [{"committed_offset": 1}]}]
+    with forced(kind_named("lost commit")):
+        address = start(kafka)
+        member = join(address)
+        commit = {**member, "generation_id_or_member_epoch": member["generation_id"]}
+        with pytest.raises(EOFError):
+            call(address, "offset_commit", 6, **commit, topics=topics)
+        assert call(address, "heartbeat", 2, **member).error_code == ErrorCode.unknown_member_id
+    assert kafka.committed("billing", "orders") == {}
+
+
 def test_batch_does_not_overtake_one_that_was_rejected_as_corrupt(kafka) -> None:
     with forced(kind_named("refused write", "CORRUPT_MESSAGE")):
         address = start(kafka)

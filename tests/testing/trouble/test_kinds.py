@@ -26,7 +26,6 @@ DUPLICATING = {
     "restarted broker",
     "unconfirmed write",
     "rebalance",
-    "lost commit",
 }
 """After these, an application without idempotence or transactions writes a record twice."""
 
@@ -34,6 +33,7 @@ TESTED_SEPARATELY = {
     *(kind.name for kind in INPUT_KINDS),
     "just compacted",
     "evicted fetch session",
+    "lost commit",
     "rebalance amid records",
     "second member",
     "unnoticed loss",
