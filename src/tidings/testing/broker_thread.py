@@ -56,7 +56,7 @@ class BrokerThread:
     """Runs a broker. Its methods may be called from any other thread."""
 
     def __init__(self, settings: BrokerSettings, data: Path | None) -> None:
-        """Prepare a broker; `data` is its data folder, None for memory."""
+        """Configure a broker. `data` is its data folder; with None, data is kept in memory."""
         self._settings = settings
         self._data = data
         self._memory = new_memory()
@@ -148,11 +148,11 @@ class BrokerThread:
         return self.with_log(lambda log: recorder.complete(log, lambda: self._broker.log.state))
 
     def has_clients(self) -> bool:
-        """Whether any client is connected to this incarnation."""
+        """Whether any client is connected, not counting quarantined clients."""
         return self._servers[-1].connections.count > 0
 
     def has_had_clients(self) -> bool:
-        """Whether any client has connected to this incarnation."""
+        """Whether any client has connected since the last start."""
         return self._servers[-1].connections.arrivals > 0
 
     def _disconnect_node(self, port: int) -> None:

@@ -29,18 +29,18 @@ _MODULES = {api.module.replace("_", ""): api.module for api in APIS}
 
 
 class Kind(Enum):
-    """What happens to a request."""
+    """The effect of a fault on a request."""
 
     DELAY = auto()
-    """The broker executes it, and responds late."""
+    """The broker executes the request, and delays the response."""
     ERROR = auto()
-    """The broker responds with an error code, without executing it."""
+    """The broker returns an error code instead of executing the request."""
     DROP = auto()
-    """The broker ignores it, and all later requests on its connection."""
+    """The broker ignores the request, and all later requests on that connection."""
     CUT = auto()
-    """The broker cuts the connection, without executing it."""
+    """The broker closes the connection instead of executing the request."""
     CUT_BEFORE_REPLY = auto()
-    """The broker executes it, and cuts the connection before it responds."""
+    """The broker executes the request, and closes the connection instead of responding."""
 
 
 class Fault:
@@ -202,7 +202,7 @@ class Faults:
                 return buffers
 
     def _take(self, module: str) -> Fault | None:
-        """Return the oldest fault of an API, and count one use."""
+        """Return the oldest active fault for an API, and decrement its remaining uses."""
         fault = next((fault for fault in self._active if fault.module == module), None)
         if fault is not None:
             fault.times_left -= 1

@@ -148,7 +148,7 @@ class SimLoop(asyncio.AbstractEventLoop):
                 self.call_exception_handler({"message": repr(handle), "exception": error})
 
     def _holds_back(self, handle: SimHandle) -> bool:
-        """Whether a callback must wait; a subclass then runs it later."""
+        """Whether to postpone a callback. A subclass that returns True must run it later."""
         del handle
         return False
 
@@ -247,7 +247,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         self.unhandled.append(context)
 
     def get_debug(self) -> bool:
-        """Debug mode is off: it would read real clocks."""
+        """Return False, because asyncio's debug mode would read real clocks."""
         return False
 
     def is_running(self) -> bool:

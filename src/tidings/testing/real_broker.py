@@ -481,7 +481,7 @@ class RunningBroker:
         return self._thread.with_broker(read)
 
     def is_rebalancing(self) -> bool:
-        """Whether trouble's second member is visiting a group."""
+        """Whether a simulated second member is currently joining or leaving a group."""
         return self._thread.trouble.is_rebalancing
 
     def is_rejoin_overdue(self) -> bool:
@@ -512,7 +512,7 @@ class RunningBroker:
         return self._add_fault(Fault(Kind.DROP, api, times, self._remove_fault))
 
     def cut(self, api: str, *, times: int = 1) -> Fault:
-        """Cut the connections of the next requests before they are executed."""
+        """Close the connection instead of executing each of the next requests."""
         return self._add_fault(Fault(Kind.CUT, api, times, self._remove_fault))
 
     def cut_before_reply(self, api: str, *, times: int = 1) -> Fault:

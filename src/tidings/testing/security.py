@@ -228,7 +228,7 @@ class ClientSettings:
     bootstrap_servers: str
     _protocol: SecurityProtocol
     _mechanism: str | None
-    """None if there is no login."""
+    """The SASL mechanism; None without SASL."""
     _user: str
     _password: str = field(repr=False)
     _authority: Path | None

@@ -1,4 +1,4 @@
-"""`tidings.simulator.faults.sweep` under its documented name."""
+"""The public import path of `tidings.simulator.faults.sweep`."""
 
 from tidings.simulator.faults.sweep import sweep
 

@@ -91,7 +91,7 @@ async def blob_is_found_by_every_other_client(trial: BlobTrial) -> None:
 
 
 async def blob_that_is_put_again_stays(trial: BlobTrial) -> None:
-    """Any client may repeat a put: one that timed out is retried, and may arrive late."""
+    """Puts are idempotent: a timed-out put is retried, and the original may arrive late."""
     for _ in range(3):
         for store in trial.clients:
             await store.put("x", b"same")

@@ -55,7 +55,7 @@ def _shortened(value: object) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Trial(Generic[T]):
-    """The clients and seed of one run of a check."""
+    """The clients and the seed that a check runs with."""
 
     clients: Sequence[T]
     """Independent clients of one new store."""

@@ -26,7 +26,7 @@ RACE_SWAPS = 12
 
 READ_SLOTS_MAX = 6
 WRITER_PAUSE_MAX_S = 0.03
-"""The longest that a writer pauses while the others continue."""
+"""The maximum pause of a writer, during which other writers get ahead."""
 
 
 async def appends_that_race_are_linearizable(trial: OrderTrial) -> None:
@@ -35,13 +35,13 @@ async def appends_that_race_are_linearizable(trial: OrderTrial) -> None:
 
 
 async def trims_that_race_are_linearizable(trial: OrderTrial) -> None:
-    """Clients write and read the same slots while trims follow closely."""
+    """Clients write and read the same slots while recent slots are being trimmed."""
     promise = OrderPromise.ATOMIC_TRIM if trial.clients[0].can_trim else OrderPromise.CANNOT_TRIM
     await _race_for_slots(trial, promise, _write, _read, _trim)
 
 
 async def swaps_that_race_are_linearizable(trial: OrderTrial) -> None:
-    """Clients read a cell and swap the value that they saw for a new one."""
+    """Clients concurrently read a cell and compare-and-swap its value."""
     history = History()
     async with asyncio.TaskGroup() as tasks:
         for number, store in enumerate(trial.clients):

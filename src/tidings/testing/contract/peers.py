@@ -15,12 +15,12 @@ MESSAGES = 30
 SIZE_MAX = 2000
 
 ARRIVAL_S_MAX = 2.0
-"""The delivery timeout. On a lossy link, a check may wait this long in full."""
+"""The delivery timeout. A check waits for all of it whenever a message is lost."""
 
 TICK_S = 0.01
 
 EXTRA_WAIT_S = 0.1
-"""The extra wait for messages that should not arrive at all."""
+"""How much longer a check waits, to detect messages that should never arrive."""
 
 
 class PeersPromise(StrEnum):

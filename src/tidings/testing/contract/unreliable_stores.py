@@ -20,7 +20,7 @@ PAUSE_S_MAX = 0.004
 """The maximum delay of a request or a response."""
 
 LATE_S_MAX = 0.05
-"""How long after its caller gave up a call may still arrive."""
+"""The maximum delay of a call that reaches the store after its caller has timed out."""
 
 LATE_CHANCE = 0.15
 LOST_REPLY_CHANCE = 0.15

@@ -22,7 +22,7 @@ class Observations:
     events: list[TroubleEvent] = field(default_factory=list)
     opportunities: list[Opportunity] = field(default_factory=list)
     history: list[Event] = field(default_factory=list)
-    """Recorded only while a failure is shrunk, since only that report shows it."""
+    """The history. It is recorded only while a failure is being shrunk, for the HTML report."""
 
 
 class ActiveBrokers:

@@ -22,9 +22,9 @@ class Shutdown(Enum):
     """How trouble ends the application's process."""
 
     KILL = "kill"
-    """At once, as when its machine fails."""
+    """SIGKILL, which simulates a machine failure."""
     STOP = "stop"
-    """Gracefully, as during a deployment."""
+    """SIGTERM, as during a deployment."""
 
 
 ShutDown = Callable[[Shutdown], None]
@@ -32,10 +32,10 @@ ShutDown = Callable[[Shutdown], None]
 
 
 class Cluster:
-    """Everything that kinds of trouble inspect or change, besides the request at hand."""
+    """The cluster state that trouble reads and modifies."""
 
     broker: Broker
-    """Set with each request. A restart of the broker replaces it."""
+    """The current broker. It is updated with each request, because a restart replaces it."""
 
     def __init__(self, scope: Scope, disconnect_node: Callable[[int], None]) -> None:
         self.scope = scope
@@ -51,13 +51,13 @@ class Cluster:
         self.moments = Moments()
         self.recorder: Recorder | None = None
         self.shut_down: ShutDown | None = None
-        """None unless the runner can restart the application."""
+        """Stops the application's process; None unless the runner can restart the process."""
         self.ports_with_exemptions: set[int] = set()
         """Nodes that have served exempt requests, and therefore must not restart."""
         self.ports_down: set[int] = set()
         """Restarting nodes, which drop the next write that expects a response."""
         self.second_members: dict[str, SecondMember] = {}
-        """The visits in progress, by group id."""
+        """The active second members, by group id."""
         self._tasks: set[asyncio.Task[None]] = set()
 
     def elect_leader(self, partition: TopicPartition, *, moves: bool = True) -> None:
@@ -77,7 +77,7 @@ class Cluster:
         )
 
     def groups(self) -> Iterator[tuple[str, Subscriber, ConsumerGroup]]:
-        """Yield the groups that have members, none of which is exempt."""
+        """Yield the non-empty groups that are not exempt and have no exempt member."""
         for group_id, subscriber, group in self.members.active(self.broker):
             if not self.exempts_group(group_id) and not any(
                 self.scope.exempts_client(member.client_id) for member in group.members
@@ -85,7 +85,7 @@ class Cluster:
                 yield group_id, subscriber, group
 
     def add_second_member(self, group_id: str, *, sorts_first: bool) -> SecondMember:
-        """Let a second member visit a group, in the background."""
+        """Start a background task in which a second member joins a group and leaves it again."""
         subscriber = self.members.subscribers[group_id]
         member = SecondMember(self.broker, group_id, subscriber, sorts_first=sorts_first)
         self.second_members[group_id] = member
@@ -101,7 +101,7 @@ class Cluster:
         return member
 
     def close(self) -> None:
-        """Cancel the visits in progress."""
+        """Cancel the tasks of all second members."""
         for task in self._tasks:
             task.cancel()
 

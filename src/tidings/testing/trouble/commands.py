@@ -51,7 +51,7 @@ PAUSE_TIMEOUT_S = 2.0
 A second member may visit during the application's first pause. Late input is written after it."""
 
 START_S = 10.0
-"""How long after it connected an application with no work left may take to fetch."""
+"""How long to wait for the first fetch of a restarted application that has no work left."""
 
 FUTILE_EXITS_MAX = 3
 """Restarts end after this many consecutive exits without a new commit or new trouble."""
@@ -77,12 +77,12 @@ class Task(NamedTuple):
     command: Sequence[str]
     time_limit_s: float
     folder: Path
-    """Receives the output of each run."""
+    """The directory for the log of each run."""
     variables: Sequence[str] = VARIABLES
     promise: Promise | None = None
-    """With a promise, the command is stopped when it has nothing left to do."""
+    """The promise to check. If set, the command is stopped when it has finished its work."""
     input: Input | None = None
-    """With input, the command is restarted. One that writes its own input would write it twice."""
+    """The input to write. Without it, the command writes its own and is never restarted."""
     scope: Scope = UNLIMITED
     idle_timeout_s: float | None = None
     stop_timeout_s: float = STOP_TIMEOUT_S
@@ -97,11 +97,11 @@ class End(Enum):
     EXITED = "exited"
     """The process exited on its own."""
     FINISHED = "finished"
-    """It had nothing left to do."""
+    """The application finished its work."""
     IDLE = "idle"
-    """It made no progress for too long."""
+    """The application made no progress within the idle timeout."""
     STALLED = "stalled"
-    """It had nothing left to do, but kept its group from rebalancing."""
+    """The application finished its work, but blocked a rebalance of its group."""
     SHUT_DOWN = "shut down"
     """Trouble stopped or killed the process."""
     TIME_LIMIT = "the time limit"
@@ -228,7 +228,7 @@ class _Supervisor:
         return Result(end, status, seconds, path, exits, was_killed, had_clients=had_clients)
 
     def _progress_counts(self) -> tuple[int, int]:
-        """Return counts that rise when the application commits further, or meets trouble."""
+        """Return the number of distinct commits, and the number of trouble events."""
         events = self._recorder.events if self._recorder else ()
         commits = {
             (event.group, event.topic, event.partition, event.first)
@@ -305,7 +305,7 @@ class _Supervisor:
     def _check_work(
         self, promise: Promise, recorder: Recorder, first_event: int
     ) -> Iterator[End | None]:
-        """Yield None each time the application has to keep running, and then why it need not."""
+        """Yield None for as long as the application must keep running, then the reason to stop."""
         broker = self._broker
         # The idle timer starts with the first connection, since a start may take long.
         while not broker.has_clients():

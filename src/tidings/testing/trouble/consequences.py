@@ -61,7 +61,7 @@ class _Write(NamedTuple):
 
 
 class Consequences:
-    """The events of a run whose consequences may still come."""
+    """Tracks the events to which a client may still react."""
 
     def __init__(self) -> None:
         self._writes: dict[int, _Write] = {}
@@ -69,7 +69,7 @@ class Consequences:
         self._aborted_topics: dict[int, str] = {}
 
     def watch(self, state: State, number: int, moment: Moment, effect: Effect) -> str:
-        """Await the consequences of an event; return the advice that holds if there are none."""
+        """Start tracking an event; return the advice that applies if the client never reacts."""
         for watched in (self._writes, self._commits, self._aborted_topics):
             if len(watched) >= WATCHED_MAX:
                 del watched[next(iter(watched))]
@@ -87,7 +87,7 @@ class Consequences:
         return ""
 
     def observe(self, state: State, request: ClientRequest) -> Iterator[Consequence]:
-        """Yield the consequences of earlier events that a request reveals."""
+        """Yield the reactions to earlier events that this request shows."""
         if request.module == "fetch" and (self._commits or self._aborted_topics):
             yield from self._observe_fetch(state, request)
         elif request.module == "produce" and self._writes:

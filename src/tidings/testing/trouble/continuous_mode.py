@@ -1,4 +1,4 @@
-"""Endless trouble for a broker that runs all day: `tidings serve --trouble`."""
+"""Continuous fault injection for a development broker: `tidings serve --trouble`."""
 
 from collections.abc import Sequence
 

@@ -51,7 +51,7 @@ class Disconnect(InvalidRequest):
 
 
 class Exchange:
-    """A request on its way to the broker."""
+    """An intercepted request, which trouble can reject, modify or forward to the broker."""
 
     def __init__(
         self,
@@ -195,7 +195,7 @@ class Exchange:
         )
 
     async def _forward(self, body: Entity) -> Buffers:
-        """Pass a request body to the broker, in a form that the broker understands."""
+        """Forward a request body to the broker, without simulated epochs and fetch sessions."""
         cluster, module = self.cluster, self.request.module
         bytes_max = self._response_bytes_max
         if cluster.epochs and module in LEADER_APIS and module != "produce":

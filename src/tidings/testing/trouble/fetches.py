@@ -17,7 +17,7 @@ from tidings.testing.trouble.messages import REQUEST_LAYOUTS, partitions_of
 from tidings.types import Offset, TopicPartition
 
 WAIT_MAX_S = 0.05
-"""The longest that a fetch waits for records."""
+"""The maximum time that a fetch waits for records."""
 
 _READ_COMMITTED = 1
 

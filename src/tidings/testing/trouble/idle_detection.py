@@ -53,7 +53,7 @@ class Waiter:
         """The timeout that expired while the application had work left, if any."""
 
     def is_over(self) -> bool:
-        """Whether the wait is over. Call it every now and then."""
+        """Whether the application is done or has timed out. Poll this periodically."""
         steps, now_s = self._recorder.steps, self._recorder.now()
         if steps != self._steps:
             self._steps, self._idle_since_s, self._progress = steps, now_s, None

@@ -42,7 +42,7 @@ from tidings.types import TopicPartition
 logger = logging.getLogger(__name__)
 
 EVENTS_MAX = 10_000
-"""The most events that are kept for the report of a run."""
+"""The maximum number of events that a run keeps for its report."""
 
 CLOSED_CONNECTIONS_MAX = 100
 """The number of recently closed connections whose buffered requests are discarded."""
@@ -82,7 +82,7 @@ class Setup(NamedTuple):
     """The settings of a run."""
 
     plan: Plan | None = None
-    """None: the broker behaves as usual."""
+    """The plan of the run; None disables trouble."""
     scope: Scope = UNLIMITED
     is_recorded: bool = False
     """Whether the history is recorded from the start."""
@@ -90,7 +90,7 @@ class Setup(NamedTuple):
 
 
 class _Run:
-    """The trouble since the last reset."""
+    """The injector's state for one run, which lasts until the next reset."""
 
     def __init__(self, setup: Setup, disconnect_node: Callable[[int], None]) -> None:
         self.setup = setup
@@ -103,7 +103,7 @@ class _Run:
         self.closed: deque[Peer] = deque(maxlen=CLOSED_CONNECTIONS_MAX)
 
     def draw(self, moment: Moment) -> DrawnEvent | None:
-        """Return the event that happens at a moment. A baseline run only notes the moment."""
+        """Return the event scheduled for a moment, if any. A baseline only records the moment."""
 
         def fits(kind: Kind) -> bool:
             is_excluded = kind.name in self.setup.scope.excluded_kinds
@@ -142,7 +142,7 @@ class _Run:
             )
 
     async def handle(self, exchange: Exchange) -> Buffers:
-        """Return the response to a request, with the trouble that is due."""
+        """Handle a request, applying any trouble that is scheduled for it."""
         cluster, request = self.cluster, exchange.request
         if request.module == "fetch":
             exchange.may_wait = await fetches.wait_for_records(cluster.broker.log, request.body)
@@ -190,7 +190,7 @@ class _Run:
         return buffers
 
     async def _apply_next(self, exchange: Exchange, moments: Iterable[Moment]) -> Buffers:
-        """Apply the next event of a request. It continues with `exchange.proceed`, if at all."""
+        """Apply a request's next event, which may call `exchange.proceed` to continue."""
         for moment in moments:
             drawn = self.draw(moment)
             if drawn is not None:
@@ -202,7 +202,7 @@ class _Run:
 
 
 class Trouble:
-    """The trouble of a broker. Change it only from the broker's thread."""
+    """A broker's fault injector. Modify it only from the broker's thread."""
 
     def __init__(
         self, disconnect_node: Callable[[int], None], inner: RequestHandler = REQUEST_HANDLER
@@ -232,7 +232,7 @@ class Trouble:
 
     @property
     def is_rebalancing(self) -> bool:
-        """Whether a second member's visit is in progress."""
+        """Whether a second member is currently joining or leaving a group."""
         return bool(self._run.cluster.second_members)
 
     @property
@@ -295,7 +295,7 @@ class Trouble:
         return await write_input(broker, source, layout, triggers_known_bugs=known_bugs)
 
     def note_idle(self, topic: str) -> None:
-        """Cause the trouble that is due when the consumer of a topic has become idle."""
+        """Apply any event that is scheduled for the first pause of a topic's consumer."""
         run = self._run
         moment = Moment(At.IDLE, topic, 1, 1, partition=TopicPartition(topic, 0))
         drawn = run.draw(moment)

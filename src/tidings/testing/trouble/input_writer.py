@@ -51,7 +51,7 @@ class Input(NamedTuple):
 
     topic: str
     records: Sequence[tuple[bytes | None, bytes]]
-    """Keys and values."""
+    """The key and value of each record."""
     partition_count: int = 1
 
     @property

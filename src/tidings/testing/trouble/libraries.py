@@ -31,7 +31,7 @@ _KAFKA_GO_API_VERSIONS_AND_FETCH = (0, 10)
 
 
 class Libraries:
-    """What the clients of a run have revealed about their libraries."""
+    """Tracks which library each client of a run uses."""
 
     def __init__(self, *, triggers_known_bugs: bool) -> None:
         self._triggers_known_bugs = triggers_known_bugs
@@ -41,7 +41,7 @@ class Libraries:
         """Whether a consumer would hang at an empty batch."""
 
     def note_request(self, request: ClientRequest) -> None:
-        """Learn from a request."""
+        """Note the client's library, if the request reveals it."""
         if request.module == "api_versions" and len(self._handshakes) < CLIENTS_MAX:
             self._handshakes[request.client_id] = request
         elif request.module == "fetch" and request.client_id in self._handshakes:

@@ -21,7 +21,7 @@ from tidings.protocol.wire.codec import field
 from tidings.testing.trouble.messages import ClientRequest
 
 GROUPS_MAX = 1000
-"""The most groups that are tracked."""
+"""The maximum number of tracked groups."""
 
 ConsumerGroup = GroupDocument | ConsumerGroupDocument
 
@@ -48,7 +48,7 @@ class Members:
 
     def __init__(self) -> None:
         self.subscribers: dict[str, Subscriber] = {}
-        """By group id."""
+        """The subscription of each group, by group id."""
         # Members that trouble has hit, by group and client id.
         self._disturbed: dict[tuple[str, str], Claim] = {}
 

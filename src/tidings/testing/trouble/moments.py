@@ -1,4 +1,4 @@
-"""Finds the moments at which trouble can happen: requests by which an application makes progress.
+"""Identifies moments: the requests that make progress, and into which trouble can be injected.
 
 Trouble is tied to records rather than to time. A moment covers a range of positions, and an event
 that was drawn for position 3 hits the request that reaches it. The same event therefore hits the
@@ -25,7 +25,7 @@ RECENT_MAX = 1000
 """The number of recent batches and group generations that are kept, to recognize repeats."""
 
 STEP_MAX = 100_000
-"""The most positions that one request covers. Clients can commit any offset."""
+"""The maximum number of positions per request, since clients can commit any offset."""
 
 _MEMBER_ID_REQUIRED_VERSION = 4
 """From this version of JoinGroup on, a new member's first request only obtains a member id."""
@@ -39,7 +39,7 @@ class At(Enum):
     INPUT = "input"
     """No client is involved: the runner writes the application's input."""
     LAST_INPUT = "last input"
-    """The same, for the last records of the input."""
+    """The runner writes the last records of the input."""
     IDLE = "idle"
     """No request: the runner has noticed for the first time that the application is idle."""
     FIRST_FETCH = "first fetch"
@@ -67,7 +67,7 @@ NO_REQUEST = ClientRequest("", 0, "", None)
 
 
 class Moment(NamedTuple):
-    """A request that makes progress."""
+    """A point at which trouble can be injected, usually a request that makes progress."""
 
     at: At
     subject: str
@@ -117,7 +117,7 @@ class Moment(NamedTuple):
 
 
 class Moments:
-    """Finds the moments of one run."""
+    """Identifies the injection points (moments) in the requests of one run."""
 
     def __init__(self) -> None:
         self.small_fetches = False
@@ -186,13 +186,13 @@ class Moments:
         return first, last
 
     def _advance(self, group_id: str, partition: TopicPartition, offset: int) -> int:
-        """Return how far an offset is above the highest one so far."""
+        """Update the highest offset seen for a partition; return how much it increased."""
         highest = self._highest.get((group_id, partition), 0)
         self._highest[group_id, partition] = max(highest, offset)
         return max(0, offset - highest)
 
     def _is_new(self, key: object) -> bool:
-        """Remember a key; return whether it was not among the recent ones."""
+        """Add a key to the recently seen keys; return whether it is new."""
         if key in self._recent:
             return False
         if len(self._recent) >= RECENT_MAX:

@@ -26,7 +26,7 @@ def with_nodes(first: Listening) -> Sequence[Listening]:
 
 
 class ThreeNodes:
-    """The `KnownBrokers` of a broker that also acts as two others."""
+    """A `KnownBrokers` implementation that presents one broker as a three-node cluster."""
 
     absent_ids = ()
     may_count_as_dead = False
@@ -75,7 +75,7 @@ class ThreeNodes:
         self._moves[key] = self._moves.get(key, 0) + 1
 
     def has_moved_from(self, key: str | TopicPartition, port: int) -> bool:
-        """Whether a leader or coordinator has moved, and is not at this port now."""
+        """Whether a leader or coordinator has moved to a node other than the one at `port`."""
         if key not in self._moves or port not in self._ports:
             return False
         return self._ports[self.preferred(key) - self._first_id] != port

@@ -16,7 +16,7 @@ _SYNTAX = re.compile(r"(?P<seed>[0-9]{1,10})(?P<only>:(?:[0-9a-f]{4}(?:,[0-9a-f]
 
 
 class Plan(NamedTuple):
-    """The trouble of a run. Seed 0 has none."""
+    """Selects the trouble of a run. Seed 0 causes no trouble."""
 
     seed: int
     only: frozenset[str] | None = None
@@ -26,7 +26,7 @@ class Plan(NamedTuple):
         return str(self.seed) if self.only is None else f"{self.seed}:{','.join(sorted(self.only))}"
 
     def allows(self, name: str) -> bool:
-        """Whether one of the seed's events happens."""
+        """Whether the plan includes the event with this name."""
         return self.only is None or name in self.only
 
     def with_only(self, names: Iterable[str]) -> "Plan":

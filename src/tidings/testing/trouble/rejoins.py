@@ -22,7 +22,7 @@ can arrive before the client first checks for it, which would let the member esc
 class _Awaited:
     member_id: str
     offsets: object = None
-    """Those of its latest commit."""
+    """The offsets in the member's latest commit."""
     repeats: int = 0
 
 
@@ -32,7 +32,7 @@ class Rejoins:
     def __init__(self) -> None:
         self._by_group: dict[str, _Awaited] = {}
         self.is_overdue = False
-        """Whether one of them is overdue. Any thread may read it."""
+        """Whether any member is overdue. This attribute may be read from any thread."""
 
     def expect(self, heartbeat: ClientRequest) -> None:
         """Note that the response to a heartbeat has told a member to rejoin."""
@@ -44,7 +44,7 @@ class Rejoins:
         return group_id in self._by_group and self._by_group[group_id].repeats > 0
 
     def note_request(self, request: ClientRequest) -> None:
-        """Note a member's reaction, if the request is one."""
+        """Update the state of an awaited member that joins, leaves or commits."""
         body = request.body
         member = self._by_group.get(field(body, "group_id", ""))
         if member is None:

@@ -1,4 +1,4 @@
-"""Draws the events of a run from its seed: the positions at which they happen, and their kinds.
+"""Generates a run's event schedule from its seed: the position and kind of each event.
 
 Each topic, group and transactional id has its own sequence of events, which depends only on the
 seed, the name, and what clients do with it. Timing and other subjects have no influence.
@@ -17,10 +17,10 @@ from tidings.testing.trouble.moments import At, Moment
 
 
 class Rate(NamedTuple):
-    """How much trouble one subject gets in a run."""
+    """The frequency of events for one subject (a topic, group or transactional id)."""
 
     chance: float
-    """The probability that it gets any."""
+    """The probability that the subject has any events in a run."""
     events_max: int = 1
     gaps: Sequence[int] = (0,)
     """The choices for the mean distance between events, in positions."""
@@ -51,14 +51,14 @@ EARLY_SEEDS = 8
 """Seeds up to this one always hit one of the first records, since most tests have only a few."""
 
 ENDLESS_GAPS = (10, 30, 100)
-"""For a broker that runs all day: trouble never ends, but leaves time to work."""
+"""The mean gaps in continuous mode, which are long enough for applications to make progress."""
 
 _RANDOM_PART = re.compile(r"(?=[0-9a-fA-F-]*[0-9])[0-9a-fA-F-]{6,}")
 """A part of a name that looks like a random id, which a test may change in every run."""
 
 
 class DrawnEvent(NamedTuple):
-    """An event that a seed has drawn."""
+    """An event that a seed has scheduled."""
 
     name: str
     """Four hexadecimal digits, which are the same in every run of the seed."""
@@ -78,7 +78,7 @@ class Schedule:
         self._name_counts: dict[tuple[At, str], int] = {}
 
     def draw(self, moment: Moment, fits: Callable[[Kind], bool]) -> DrawnEvent | None:
-        """Return the first event in the moment's range of positions. Later ones there are lost."""
+        """Return the first event scheduled within the moment's positions, discarding the rest."""
         key = moment.at, moment.subject
         if key not in self._subjects:
             self._subjects[key] = self._new_subject(*key)
@@ -119,7 +119,7 @@ class _Subject:
         self._next = next(positions, None)
 
     def advance(self, last: int) -> int | None:
-        """Pass all event positions up to `last`; return the first of them."""
+        """Consume all event positions up to `last`; return the first of them, if any."""
         first = None
         while self._next is not None and self._next <= last:
             first = first or self._next

@@ -19,13 +19,13 @@ REPEATS = 3
 """How often a failing run is repeated, to measure how reliably it fails."""
 
 SHRINK_RUNS_MAX = 40
-"""The most runs that shrinking takes, not counting repeats."""
+"""The maximum number of runs spent on shrinking, not counting repeats."""
 
 SHRINK_TIME_S = 60.0
-"""Shrinking starts no run after this time, …"""
+"""The time budget for shrinking, unless `SHRINK_RUNS_MIN` requires more."""
 
 SHRINK_RUNS_MIN = 12
-"""… or after the time that this many failing runs take, whichever is longer."""
+"""The time budget for shrinking is at least the duration of this many failing runs."""
 
 
 class Run(NamedTuple, Generic[T]):
@@ -61,11 +61,11 @@ class Finding(Generic[T]):
     smallest: Run[T]
     """The failing run with the fewest events."""
     tally: Tally
-    """The runs with the events of `smallest`, including that one."""
+    """The failure rate of the smallest plan, including its first failure."""
     control: Tally
-    """Further runs without any trouble."""
+    """The failure rate of control runs without trouble."""
     is_minimal: bool = False
-    """Whether the run passed without each one of the events."""
+    """Whether removing any single event makes the run pass."""
 
 
 def plans_after(baseline: Run[T], count: int) -> list[Plan]:

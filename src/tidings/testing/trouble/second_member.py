@@ -45,12 +45,12 @@ Note = Callable[[What, str, str], None]
 
 
 class SecondMember:
-    """One visit to a group."""
+    """A simulated consumer that joins a group once and then leaves it."""
 
     def __init__(
         self, broker: Broker, group_id: str, subscriber: Subscriber, *, sorts_first: bool
     ) -> None:
-        """Prepare the visit. Most assignors give the lowest partitions to the lowest member id."""
+        """Create the member. With `sorts_first`, most assignors give it the lowest partitions."""
         self._coordinator = broker.coordinator
         self._group_id = group_id
         self._subscriber = subscriber

@@ -16,14 +16,14 @@ from tidings.testing.trouble.moments import NO_REQUEST, At, Moment
 from tidings.testing.trouble.schedule import DrawnEvent, Schedule
 
 CANDIDATES = 16
-"""Each seed is the best of this many that have events."""
+"""The number of candidate seeds, each with at least one event, compared for each run."""
 
 EMPTY_SEEDS_MAX = 2000
 """The search ends after this many consecutive seeds without events."""
 
 SUBJECTS_MAX = 64
 MOMENTS_PER_SUBJECT_MAX = 16
-"""The size of a profile. A subject's last moment is extended to cover all later ones."""
+"""Limits on a profile's size. Beyond them, a subject's last moment covers all later positions."""
 
 
 class Opportunity(NamedTuple):
@@ -62,7 +62,7 @@ class Profile:
 
 
 def avoid(opportunities: Sequence[Opportunity], kind: type[Kind]) -> list[Opportunity]:
-    """Return the opportunities, with those for a kind marked as avoided."""
+    """Return a copy in which the opportunities for `kind` are marked as avoided."""
     return [
         entry._replace(is_avoided=True) if kind in map(type, entry.kinds) else entry
         for entry in opportunities
@@ -88,7 +88,7 @@ def choose_seeds(opportunities: Sequence[Opportunity], count: int) -> list[int]:
 
 
 def _predictions(opportunities: Sequence[Opportunity]) -> Iterator[tuple[int, list[DrawnEvent]]]:
-    """Yield the seeds that have events, none of them avoided, with those events."""
+    """Yield each usable seed with its predicted events. Avoided events disqualify a seed."""
     seed = last_with_events = 0
     while seed - last_with_events < EMPTY_SEEDS_MAX:
         seed += 1
@@ -107,7 +107,7 @@ def _predictions(opportunities: Sequence[Opportunity]) -> Iterator[tuple[int, li
 
 
 def _features(events: Sequence[DrawnEvent]) -> dict[object, float]:
-    """Return what a run tries, with weights: kinds, variants, parts of the run, and a layout."""
+    """Return a run's weighted features: its kinds, variants, positions and input layout."""
     features: dict[object, float] = {}
     for _, kind, position in events:
         features |= {kind.name: 1.0, kind: 0.3, (kind.at, position.bit_length()): 0.3}

@@ -112,7 +112,7 @@ def is_empty_fetch(event: Event) -> bool:
 
 
 def data_of(content: bytes | None) -> Data:
-    """Convert bytes to their form in an event."""
+    """Convert bytes to their history representation."""
     if content is None:
         return None
     try:
@@ -124,6 +124,6 @@ def data_of(content: bytes | None) -> Data:
 def content_of(
     key: bytes | None, value: bytes | None, headers: Iterable[tuple[str, bytes | None]]
 ) -> Content:
-    """Convert a record to its form in an event."""
+    """Convert a record to its history representation."""
     converted = tuple((name, data_of(header)) for name, header in headers)
     return Content(data_of(key), data_of(value), converted)

@@ -1,4 +1,4 @@
-"""Events for facts that no recorded request shows, but the log does."""
+"""Derives events from the log itself, for changes that no recorded request made."""
 
 from collections.abc import Iterator, Sequence
 from functools import partial
@@ -39,7 +39,7 @@ async def stored_events(log: EmbeddedLog, events: Sequence[Event]) -> list[Event
 
 
 def event_of(at: float, record: Record, *, is_committed: bool = True) -> Event:
-    """Return the event of writing one record."""
+    """Return a `PRODUCED` event for a stored record."""
     return Event(
         at=at,
         what=What.PRODUCED,

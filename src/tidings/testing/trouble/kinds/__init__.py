@@ -1,4 +1,4 @@
-"""The kinds of trouble, grouped by what they hit.
+"""The kinds of trouble, grouped by target.
 
 `produce`, `fetch` and `transactions` hit those requests. `leaders` holds elections, `coordinators`
 fails requests to coordinators, and `rebalances` changes a group's membership. `restarts` ends the

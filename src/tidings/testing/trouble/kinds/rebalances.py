@@ -51,7 +51,7 @@ class SecondMemberJoins(RequestKind):
 
 
 class SecondMemberJoinsIdleGroup(Kind):
-    """The same once the application is idle, so that no later restart hides a stuck member."""
+    """A second member joins and leaves an idle group, so no later restart hides a stuck member."""
 
     name = SecondMemberJoins.name
     at = At.IDLE
@@ -66,7 +66,7 @@ class SecondMemberJoinsIdleGroup(Kind):
         return f"a second member joined the group {group_id} while it was idle, and left again"
 
     def start(self, cluster: Cluster, moment: Moment) -> None:
-        """Start the visit."""
+        """Add the second member to the group."""
         cluster.add_second_member(_group_to_join(cluster, moment), sorts_first=True)
 
 

@@ -11,7 +11,7 @@ from tidings.testing.trouble.kinds.kind import Effect, RequestKind
 from tidings.testing.trouble.moments import At, Moment
 
 STOP_DELAY_S = 0.05
-"""How long the application has its records before it is stopped."""
+"""The delay between delivering records to the application and sending it SIGTERM."""
 
 
 class _Restart(RequestKind):

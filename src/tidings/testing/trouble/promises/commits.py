@@ -21,7 +21,7 @@ class Commit(NamedTuple):
     """A committed offset that took effect."""
 
     effect: int
-    """The index of the event at which it took effect."""
+    """The index of the event at which the commit took effect."""
     event: int
     offset: int
 

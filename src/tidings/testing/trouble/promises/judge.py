@@ -79,7 +79,7 @@ def _remark_on_topics(promise: Promise, events: Sequence[Event], verdict: Verdic
 
 
 def topics_with(what: What, events: Sequence[Event]) -> list[str]:
-    """Return the first few topics, by name, that have events of one type."""
+    """Return the topics that have events of a given type, sorted and truncated."""
     return sorted({event.topic for event in events if event.what is what})[:_NAMES_SHOWN_MAX]
 
 

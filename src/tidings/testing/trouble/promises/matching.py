@@ -16,17 +16,17 @@ from tidings.testing.trouble.promises.promise import Promise
 from tidings.testing.trouble.promises.records import LoggedRecord
 
 Fingerprint = Callable[[Content], Hashable]
-"""Returns a value that an input shares with its outputs, and with no other input."""
+"""Computes a value that identifies an input record and also appears in its outputs."""
 
 
 class Matched(msgspec.Struct, kw_only=True):
-    """The inputs with one key, and their outputs."""
+    """The input records that share a key, and their outputs."""
 
     key: Key
     inputs: list[LoggedRecord]
     """By partition and offset, including uncommitted ones, but not `aborted_copies`."""
     outputs: list[list[LoggedRecord]]
-    """For each input, in the order in which they were produced."""
+    """The outputs of each input, in the order in which they were produced."""
     surplus: list[LoggedRecord] = []
     """Outputs beyond the number of inputs, if the match is not exact."""
     aborted_copies: list[LoggedRecord] = []
@@ -86,7 +86,7 @@ def _match(key: Key, records: list[LoggedRecord], outputs: list[LoggedRecord]) -
 def _find_fingerprint(
     inputs: Sequence[LoggedRecord], outputs: Sequence[LoggedRecord]
 ) -> Fingerprint | None:
-    """Return a way to tell inputs with the same key apart; None if there is no certain one.
+    """Return a function that distinguishes inputs with the same key; None if none is reliable.
 
     It is certain if all inputs differ, and each output has the value of one of them or all of its
     fields. Sharing only some fields is enough if there are fewer outputs than inputs, or if each

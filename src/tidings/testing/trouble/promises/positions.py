@@ -37,7 +37,7 @@ class GroupPositions:
         return bool(self._groups)
 
     def has_passed(self, record: LoggedRecord) -> bool:
-        """Whether the application's group, or else every group, has moved past a record."""
+        """Whether the promise's group (or every group, if it names none) is past a record."""
         return self.has_groups and all(
             self._offsets[group].get(record.partition, 0) > record.offset
             or (group, record.partition, record.offset) in self._settled

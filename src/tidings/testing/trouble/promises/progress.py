@@ -1,4 +1,4 @@
-"""Determines how far an application has come with its work."""
+"""Determines how much of its work an application has finished."""
 
 from collections.abc import Sequence
 from enum import IntEnum

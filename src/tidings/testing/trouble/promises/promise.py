@@ -22,7 +22,7 @@ class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The names that link an input to its output: JSON fields, `header:NAME`, or `RECORD_KEY`.
     Several names form a composite key."""
     sink_key: tuple[str, ...] = ()
-    """The same for the sink, if the names differ there."""
+    """The key names in the sink's records; empty if they are the same as `key`."""
     once: bool = False
     """Whether there is exactly one output for each input, instead of at least one."""
     ordered: bool = True

@@ -20,7 +20,7 @@ class LoggedRecord(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     offset: int
     content: Content
     event: int
-    """The index of the event that produced it."""
+    """The index of the event that produced the record."""
     visible: int
     """The index of the event that made it readable: the end of its transaction, if it has one."""
     is_withdrawn: bool = False
@@ -28,7 +28,7 @@ class LoggedRecord(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def location(self) -> Location:
-        """Its topic, partition and offset."""
+        """The record's topic, partition and offset."""
         return self.topic, self.partition, self.offset
 
 

@@ -41,7 +41,7 @@ class Violation(msgspec.Struct, frozen=True, kw_only=True):
     locations: tuple[Location, ...]
     """The records concerned."""
     events: tuple[int, ...]
-    """The indexes of the events that prove it, in order."""
+    """The indexes of the history events that prove the violation, in order."""
 
 
 class Verdict(msgspec.Struct, kw_only=True):

@@ -64,7 +64,7 @@ def _asset(name: str) -> str:
 
 
 def _featured(verdicts: Sequence[Verdict]) -> list[Violation]:
-    """Return the violations that get a story."""
+    """Return the violations that the report explains in detail."""
     featured = []
     for verdict in verdicts:
         for kind in verdict.counts:

@@ -4,7 +4,7 @@ from tidings.testing.trouble.history.events import Binary, Content, Data, Event,
 
 CONTENT_CHARS_MAX = 80
 CONTENTS_MAX = 3
-"""The most records of a batch that are shown."""
+"""The maximum number of records shown per batch."""
 
 
 def who(event: Event) -> str:

@@ -10,7 +10,7 @@ from tidings.testing.trouble.history.events import Event, What
 from tidings.testing.trouble.promises import Violation
 
 EVENTS_MAX = 24
-"""The most events in a story. Those nearest to the proof are kept."""
+"""The maximum number of events in a story. The events closest to the violation are kept."""
 
 _MARGIN_S = 1.0
 """Context events are included up to this long before and after the records' own events."""
